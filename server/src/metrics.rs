@@ -26,13 +26,15 @@ pub(crate) fn histogram(durations: &Histogram, name: &str, help: &str, to: &mut 
     let _ = writeln!(to, "pontoon_{name}_sum {sum}\npontoon_{name}_count {all}");
 }
 
-/// Gauges sampled at scrape time.
+/// Values sampled at scrape time.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Gauges {
     /// Disk space.
     pub(crate) disk_space: DiskStats,
     /// The size of the column cache, which holds scanned table rows in columnar form.
     pub(crate) column_cache_bytes: u64,
+    /// Successful replays of transactions.
+    pub(crate) replays: u64,
 }
 
 /// The counters of a node's SQL connections and statements.
@@ -90,6 +92,7 @@ impl Metrics {
             ("connections_total", "counter", "Connections accepted.", Some(self.connections.value())),
             ("statements_total", "counter", "Statements run.", Some(self.statements.value())),
             ("errors_total", "counter", "Errors sent to clients.", Some(self.errors.value())),
+            ("replays_total", "counter", "Conflicts that a replay of the transaction has resolved.", Some(gauges.replays)),
             ("column_cache_bytes", "gauge", "Memory of the column cache.", Some(cache)),
             ("disk_free_bytes", "gauge", "Free bytes on the disk of the data directory.", disk.free_bytes),
             ("disk_floor_bytes", "gauge", "Free bytes below which writes are refused.", floor),

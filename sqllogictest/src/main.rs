@@ -47,6 +47,9 @@ struct Options {
     /// Run our own cases.
     #[arg(long)]
     cases: bool,
+    /// Replay the transactions of our own cases wherever that is allowed. Fails if none is replayed.
+    #[arg(long, requires = "cases", conflicts_with_all = ["connect", "rewrite", "with"])]
+    force_replay: bool,
     /// Run a sample of the SQLite files.
     #[arg(long)]
     sqlite: bool,
@@ -240,13 +243,20 @@ fn own_cases(
     report: &mut String,
 ) -> Result<bool, BoxError> {
     let files = case_files(options)?;
+    if options.force_replay {
+        target.force_replay();
+    }
     let tally = run_cases(&options.case_dir, &files, target, &mut progress(options))?;
     for failure in tally.files.iter().flat_map(|file| &file.failures) {
         println!("  {}  {}", failure.place, shortened(&failure.sql, 100));
         println!("    {}", failure.detail.trim_end().replace('\n', "\n    "));
     }
     finish("own cases", &tally, 0, report);
-    Ok(tally.passed() == tally.counted())
+    let replays = options.force_replay.then(|| target.replays());
+    if let Some(replays) = replays {
+        println!("own cases: {replays} replays");
+    }
+    Ok(tally.passed() == tally.counted() && replays != Some(0))
 }
 
 fn sqlite(options: &Options, target: &mut Target, report: &mut String) -> Result<bool, BoxError> {

@@ -20,6 +20,9 @@ pub struct Target {
     /// The number of empty databases requested so far, one per test file.
     files: u64,
     restarts: u64,
+    forces_replay: bool,
+    /// The replays of the servers that have been replaced.
+    earlier_replays: u64,
 }
 
 /// The database cannot be reached at all.
@@ -54,6 +57,8 @@ impl Target {
             wait_max,
             files: 0,
             restarts: 0,
+            forces_replay: false,
+            earlier_replays: 0,
         })
     }
 
@@ -67,6 +72,8 @@ impl Target {
             wait_max,
             files: 0,
             restarts: 0,
+            forces_replay: false,
+            earlier_replays: 0,
         }
     }
 
@@ -78,6 +85,33 @@ impl Target {
     /// How often the server had to be replaced because it died.
     pub fn restarts(&self) -> u64 {
         self.restarts
+    }
+
+    /// Makes the sessions of our own cases replay their transactions wherever they may.
+    pub fn force_replay(&mut self) {
+        self.forces_replay = true;
+    }
+
+    /// The startup parameters of those sessions.
+    pub(crate) fn settings(&self) -> &'static [(&'static str, &'static str)] {
+        match self.forces_replay {
+            true => &[("pontoon.force_replay", "on")],
+            false => &[],
+        }
+    }
+
+    /// How many replays have succeeded on the servers that this runner has started.
+    pub fn replays(&self) -> u64 {
+        let Some(Server::Pontoon(node)) = &self.server else {
+            return 0;
+        };
+        let page = node.admin_page("/metrics").unwrap_or_default();
+        let count = |line: &str| {
+            line.strip_prefix("pontoon_replays_total ")?
+                .parse::<u64>()
+                .ok()
+        };
+        self.earlier_replays + page.lines().find_map(count).unwrap_or(0)
     }
 
     /// Where sessions connect to now.
@@ -140,6 +174,7 @@ impl Target {
         if !self.alive() {
             self.restarts += 1;
         }
+        self.earlier_replays = self.replays();
         self.server = None;
         let server = Server::start(self.engine)?;
         self.address = Address {

@@ -91,6 +91,7 @@ fn metrics(sources: &PageSources) -> String {
     let engine = sources.engine.upgrade();
     let mut text = sources.metrics.prometheus(Gauges {
         disk_space: sources.monitor.db().disk_stats(),
+        replays: engine.as_ref().map_or(0, |engine| engine.replays()),
         column_cache_bytes: engine.map_or(0, |engine| engine.column_cache_bytes()),
     });
     cluster::metrics(&sources.monitor, sources.network.as_ref(), &mut text);

@@ -268,19 +268,18 @@ impl AdvisoryLocks {
         }
     }
 
+    /// Discards the calls of the previous attempt that the retry has not repeated.
+    pub(super) fn forget_previous_calls(&self) {
+        if let Some(mut state) = self.state() {
+            state.previous_calls.clear();
+        }
+    }
+
     /// Makes a retry take again the transaction-level locks from the call `from` on, which a rollback has released.
     pub(crate) fn forget_transaction_calls_from(&self, from: usize) {
         if let Some(mut state) = self.state() {
             let from = from.min(state.calls.len());
-            let is_released = |(call, _): &mut (AdvisoryCall, bool)| {
-                matches!(
-                    call,
-                    AdvisoryCall::Take {
-                        in_transaction: true,
-                        ..
-                    }
-                )
-            };
+            let is_released = |(call, _): &mut (AdvisoryCall, bool)| ends_with_transaction(*call);
             state.calls.extract_if(from.., is_released).for_each(drop);
         }
     }
@@ -323,6 +322,9 @@ pub(crate) async fn call(
     let locks = &shared.advisory;
     locks.used.store(true, Ordering::Release);
     let _guard = locks.call_mutex.lock().await;
+    if !ends_with_transaction(call) {
+        shared.state().note_effect(format!("{call:?}"));
+    }
     {
         let mut state = locks.state.lock();
         if let Some(at) = state
@@ -340,9 +342,16 @@ pub(crate) async fn call(
             ));
         }
     }
+    if !ends_with_transaction(call) {
+        shared.check_not_replaying()?;
+    }
     let answer = locks.execute(shared, call).await?;
     locks.state.lock().calls.push((call, answer));
     Ok(answer)
+}
+
+fn ends_with_transaction(call: AdvisoryCall) -> bool {
+    matches!(call, AdvisoryCall::Take { in_transaction, .. } if in_transaction)
 }
 
 /// Releases locks and waits until the release is visible to other sessions.

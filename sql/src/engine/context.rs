@@ -1,7 +1,7 @@
 //! [`SharedSession`], the state that a session shares with its statements, and [`StatementContext`], through
 //! which a statement's SQL functions see the session, the transaction and the catalog.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -16,9 +16,12 @@ use super::advisory::{self, AdvisoryLocks};
 use super::cancel::{CancelHandle, Interrupts, wait_blocking};
 use super::channels::Channels;
 use super::cursor_keys::CursorKeys;
-use super::identity::{check_role_may_change, is_role_variable};
+use super::identity::is_role_variable;
 use super::lock_log::STATEMENT_LOG;
+use super::sequence_calls::{SequenceCall, SequenceCalls};
 use super::sequences::{Position, Sequences};
+use super::set_config::SettingsChanged;
+use super::state::{RetryFlags, SessionState};
 use super::table_lock::MarkedTables;
 use super::termination::Termination;
 use crate::catalog::CatalogCache;
@@ -68,7 +71,7 @@ pub(crate) struct SharedSession {
     pub(crate) login_role: Oid,
     pub(crate) user: String,
     pub(crate) pid: i32,
-    pub(crate) settings: Mutex<Settings>,
+    pub(super) state: Mutex<SessionState>,
     pub(crate) cancel: CancelHandle,
     pub(crate) advisory: AdvisoryLocks,
     /// Constraint checks deferred to the end of the transaction.
@@ -83,45 +86,15 @@ pub(crate) struct SharedSession {
     pub(crate) listed_statements: Mutex<BTreeMap<String, ListedStatement>>,
     pub(crate) channels: Channels,
     /// Notices queued for the client.
-    messages: Mutex<Vec<SideMessage>>,
-    sequences: Mutex<SessionSequenceValues>,
-    random: Mutex<SmallRng>,
-}
-
-/// Sequence values obtained by the session.
-#[derive(Default)]
-struct SessionSequenceValues {
-    /// The `currval` of each sequence.
-    by_sequence: BTreeMap<Oid, i64>,
-    /// The sequence that `lastval` reports.
-    last: Option<Oid>,
-    /// The results of `nextval` in this transaction, in order.
-    in_transaction: Vec<(Oid, i64)>,
-    /// Values to reuse in a replay: the session's rerun of the transaction's statements after a conflict.
-    replay_values: BTreeMap<Oid, VecDeque<i64>>,
+    pub(super) messages: Mutex<Vec<SideMessage>>,
+    /// Locked before `state`.
+    pub(super) sequence_calls: Mutex<SequenceCalls>,
+    pub(super) retry: RetryFlags,
 }
 
 /// The privileges of which one is needed for `nextval`, and for reading the state of a sequence.
 const DRAWING: Privileges = Privileges::USAGE.with(Privileges::UPDATE);
 const READING: Privileges = Privileges::USAGE.with(Privileges::SELECT);
-
-/// Maximum number of sequence values recorded for replay.
-const REPLAY_VALUES_MAX: usize = 10_000;
-
-impl SessionSequenceValues {
-    fn note(&mut self, sequence: Oid, value: i64) {
-        self.by_sequence.insert(sequence, value);
-        self.last = Some(sequence);
-        if self.in_transaction.len() < REPLAY_VALUES_MAX {
-            self.in_transaction.push((sequence, value));
-        }
-    }
-
-    /// The next recorded value to reuse during replay.
-    fn next_replay_value(&mut self, sequence: Oid) -> Option<i64> {
-        self.replay_values.get_mut(&sequence)?.pop_front()
-    }
-}
 
 impl SharedSession {
     pub(crate) fn new(engine: Arc<Engine>, database: Oid, pid: i32, settings: Settings) -> Self {
@@ -137,7 +110,7 @@ impl SharedSession {
             engine,
             user,
             pid,
-            settings: Mutex::new(settings),
+            state: Mutex::new(SessionState::new(settings)),
             cancel: CancelHandle::default(),
             advisory: AdvisoryLocks::default(),
             deferred: Arc::default(),
@@ -147,8 +120,8 @@ impl SharedSession {
             cursor_keys: CursorKeys::default(),
             listed_statements: Mutex::default(),
             messages: Mutex::default(),
-            sequences: Mutex::default(),
-            random: Mutex::new(SmallRng::from_os_rng()),
+            sequence_calls: Mutex::default(),
+            retry: RetryFlags::default(),
         }
     }
 
@@ -162,7 +135,7 @@ impl SharedSession {
 
     /// The current values of the session's settings.
     pub(crate) fn values(&self) -> Arc<SettingValues> {
-        Arc::clone(self.settings.lock().current())
+        Arc::clone(self.settings().current())
     }
 
     /// SET, or SET LOCAL if `local`; a `value` of `None` is RESET. `catalog` decides whether the session
@@ -183,19 +156,35 @@ impl SharedSession {
                 .rights(self.values().identity.current())
                 .is_superuser(),
         )?;
-        self.settings.lock().assign(name, value, local, false)?;
+        self.settings().assign(name, value, local, false)?;
         if name.eq_ignore_ascii_case("seed") {
             let seed: f64 = value.and_then(|v| v.trim().parse().ok()).unwrap_or(0.0);
-            *self.random.lock() = SmallRng::seed_from_u64(seed.to_bits());
+            self.state().seeded_random = Some(SmallRng::seed_from_u64(seed.to_bits()));
         }
         Ok(())
     }
 
     /// Queues a notice or warning for the client, subject to `client_min_messages`.
     pub(crate) fn notice(&self, notice: SqlError) {
+        if self.admit(&notice) {
+            self.messages.lock().push(SideMessage::Notice(notice));
+        }
+    }
+
+    /// The same for RAISE, which can show the client what a function has read.
+    pub(crate) fn raise(&self, notice: SqlError) {
+        if self.admit(&notice) {
+            self.state()
+                .note_effect((&notice.message, &notice.detail, &notice.hint));
+            self.messages.lock().push(SideMessage::Notice(notice));
+        }
+    }
+
+    /// Logs a notice of the level LOG. Returns whether the client receives the notice.
+    fn admit(&self, notice: &SqlError) -> bool {
         let values = self.values();
         let level = || values.value("client_min_messages").unwrap_or_default();
-        let wanted = match notice.severity {
+        match notice.severity {
             Severity::Info => true,
             Severity::Notice => values.notices,
             Severity::Debug => level().starts_with("debug"),
@@ -204,9 +193,6 @@ impl SharedSession {
                 values.notices && level() != "notice"
             }
             Severity::Warning | Severity::Error | Severity::Fatal => values.warnings,
-        };
-        if wanted {
-            self.messages.lock().push(SideMessage::Notice(notice));
         }
     }
 
@@ -220,7 +206,7 @@ impl SharedSession {
     /// Drains the queued notices and parameter reports.
     pub(crate) fn take_messages(&self) -> Vec<SideMessage> {
         let mut messages = std::mem::take(&mut *self.messages.lock());
-        let reports = self.settings.lock().take_reports();
+        let reports = self.settings().take_reports();
         messages.extend(
             reports
                 .into_iter()
@@ -231,13 +217,13 @@ impl SharedSession {
 
     /// Clears per-transaction state after a commit.
     pub(crate) fn end_transaction(&self) {
-        self.settings.lock().end_transaction();
+        self.settings().end_transaction();
         self.clear_transaction_state();
     }
 
     /// Restores the variables and clears per-transaction state after a rollback.
     pub(crate) fn end_rolled_back_transaction(&self, settings: &SavedSettings) {
-        self.settings.lock().restore(settings);
+        self.settings().restore(settings);
         self.clear_transaction_state();
     }
 
@@ -246,38 +232,7 @@ impl SharedSession {
         self.deferred.clear();
         self.written_tables.clear();
         self.marked_tables.clear();
-        let mut sequence_values = self.sequences.lock();
-        sequence_values.in_transaction.clear();
-        sequence_values.replay_values.clear();
-    }
-
-    /// Makes `nextval` repeat its results in a replay of the transaction. Returns the number of queued client
-    /// messages, for [`Self::end_retry`].
-    pub(crate) fn begin_retry(&self) -> usize {
-        let mut sequence_values = self.sequences.lock();
-        sequence_values.replay_values.clear();
-        for (sequence, value) in std::mem::take(&mut sequence_values.in_transaction) {
-            sequence_values
-                .replay_values
-                .entry(sequence)
-                .or_default()
-                .push_back(value);
-        }
-        self.message_count()
-    }
-
-    pub(crate) fn message_count(&self) -> usize {
-        self.messages.lock().len()
-    }
-
-    /// Discards the messages from a replay, which duplicate those of the first attempt.
-    pub(crate) fn end_retry(&self, messages: usize) {
-        self.messages.lock().truncate(messages);
-    }
-
-    /// Discards the session's sequence state (DISCARD).
-    pub(crate) fn forget_sequences(&self) {
-        *self.sequences.lock() = SessionSequenceValues::default();
+        self.clear_retry_state();
     }
 }
 
@@ -313,6 +268,7 @@ pub(crate) struct StatementContext {
     /// `None` where values are only converted, as the parameters and results of the extended protocol are.
     pub(crate) txn: Option<Txn>,
     pub(crate) functions: Option<Arc<dyn FunctionRunner>>,
+    pub(crate) settings_changed: SettingsChanged,
 }
 
 /// The id of the transaction that started at a timestamp. Ids ascend with timestamps.
@@ -358,7 +314,7 @@ impl StatementContext {
     }
 
     fn check_writable(&self, function: &str) -> Result<(), SqlError> {
-        if self.read_only {
+        if self.is_read_only() {
             return Err(SqlError::new(
                 SqlState::READ_ONLY_SQL_TRANSACTION,
                 format!("cannot execute {function}() in a read-only transaction"),
@@ -369,8 +325,8 @@ impl StatementContext {
 
     /// Value of a variable as SHOW prints it.
     pub(crate) fn show(&self, name: &str) -> Option<String> {
-        let mode = self.modes.show(name, self.read_only);
-        mode.or_else(|| self.shared.settings.lock().current().show(name))
+        let mode = self.modes.show(name, self.is_read_only());
+        mode.or_else(|| self.shared.settings().show(name))
     }
 }
 
@@ -388,15 +344,15 @@ impl EvalContext for StatementContext {
     }
 
     fn time_zone(&self) -> Zone {
-        self.values.time_zone
+        self.read_values(|values| values.time_zone)
     }
 
     fn date_style(&self) -> DateStyle {
-        self.values.date_style
+        self.read_values(|values| values.date_style)
     }
 
     fn interval_style(&self) -> IntervalStyle {
-        self.values.interval_style
+        self.read_values(|values| values.interval_style)
     }
 
     fn with_default_styles(&self) -> Option<Box<dyn EvalContext>> {
@@ -411,6 +367,7 @@ impl EvalContext for StatementContext {
     }
 
     fn prepared_statements(&self) -> Vec<ListedStatement> {
+        self.shared.prevent_replay();
         self.shared
             .listed_statements
             .lock()
@@ -420,11 +377,12 @@ impl EvalContext for StatementContext {
     }
 
     fn cursors(&self) -> Vec<ListedCursor> {
+        self.shared.prevent_replay();
         self.shared.cursor_keys.listed()
     }
 
     fn extra_float_digits(&self) -> crate::types::io::ExtraDigits {
-        crate::types::io::ExtraDigits(self.values.extra_float_digits)
+        crate::types::io::ExtraDigits(self.read_values(|values| values.extra_float_digits))
     }
 
     fn setting(&self, name: &str) -> Option<String> {
@@ -445,8 +403,7 @@ impl EvalContext for StatementContext {
         value: Option<&str>,
         local: bool,
     ) -> Result<String, SqlError> {
-        check_role_may_change(&self.values.identity, name)?;
-        self.shared.assign(name, value, local, &self.catalog)?;
+        self.set_config(name, value, local)?;
         Ok(self.show(name).unwrap_or_default())
     }
 
@@ -454,13 +411,11 @@ impl EvalContext for StatementContext {
         self.check_writable("nextval")?;
         let desc = self.sequence(sequence, DRAWING)?;
         let engine = &self.shared.engine;
-        let replayed = self.shared.sequences.lock().next_replay_value(sequence);
-        let value = match replayed {
-            Some(value) => value,
-            None => self.shared.sequences_of(&desc).next(&engine.db, &desc)?,
-        };
-        self.shared.sequences.lock().note(sequence, value);
-        Ok(value)
+        let position = self.shared.call_sequence(&desc, SequenceCall::Next, || {
+            let last = self.shared.sequences_of(&desc).next(&engine.db, &desc)?;
+            Ok(Position { last, called: true })
+        })?;
+        Ok(position.last)
     }
 
     fn sequence_current(&self, sequence: Option<Oid>) -> Result<i64, SqlError> {
@@ -470,60 +425,44 @@ impl EvalContext for StatementContext {
                 format!("{what} is not yet defined in this session"),
             )
         };
+        let value_of = |oid: Oid| self.shared.state().sequences().current.get(&oid).copied();
         let Some(oid) = sequence else {
-            let sequence_values = self.shared.sequences.lock();
-            let last = sequence_values
-                .last
-                .filter(|oid| self.catalog.sequences.contains_key(oid));
+            let last = self.shared.state().sequences().last;
+            let last = last.filter(|oid| self.catalog.sequences.contains_key(oid));
             last.map(|oid| self.sequence(oid, READING)).transpose()?;
             return last
-                .and_then(|oid| sequence_values.by_sequence.get(&oid).copied())
+                .and_then(value_of)
                 .ok_or_else(|| not_yet("lastval".to_owned()));
         };
         let desc = self.sequence(oid, READING)?;
-        let sequence_values = self.shared.sequences.lock();
-        sequence_values
-            .by_sequence
-            .get(&oid)
-            .copied()
-            .ok_or_else(|| not_yet(format!("currval of sequence \"{}\"", desc.name)))
+        value_of(oid).ok_or_else(|| not_yet(format!("currval of sequence \"{}\"", desc.name)))
     }
 
-    fn sequence_set(&self, sequence: Oid, value: i64, called: bool) -> Result<i64, SqlError> {
+    fn sequence_set(&self, sequence: Oid, last: i64, called: bool) -> Result<i64, SqlError> {
         self.check_writable("setval")?;
-        let desc = self.sequence(sequence, Privileges::UPDATE)?;
-        let engine = &self.shared.engine;
-        self.shared.sequences_of(&desc).set(
-            &engine.db,
-            &desc,
-            Position {
-                last: value,
-                called,
-            },
-        )?;
-        if desc.schema != TEMPORARY {
-            let storage = desc.storage;
-            wait_blocking(
-                self.shared
-                    .forget_sequence_on_peers(ForgetSequenceRequest { storage }),
-            );
-        }
-        if called {
-            self.shared
-                .sequences
-                .lock()
-                .by_sequence
-                .insert(sequence, value);
-        }
-        Ok(value)
+        let (shared, desc) = (&self.shared, self.sequence(sequence, Privileges::UPDATE)?);
+        let position = Position { last, called };
+        shared.call_sequence(&desc, SequenceCall::Set(position), || {
+            shared
+                .sequences_of(&desc)
+                .set(&shared.engine.db, &desc, position)?;
+            if desc.schema != TEMPORARY {
+                let storage = desc.storage;
+                wait_blocking(shared.forget_sequence_on_peers(ForgetSequenceRequest { storage }));
+            }
+            Ok(position)
+        })?;
+        Ok(last)
     }
 
     fn sequence_position(&self, sequence: Oid) -> Result<(i64, bool), SqlError> {
-        let (engine, desc) = (&self.shared.engine, self.sequence(sequence, READING)?);
-        let position = wait_blocking(
-            self.interrupts
-                .run(self.shared.sequences_of(&desc).position(&engine.db, &desc)),
-        )?;
+        let (shared, desc) = (&self.shared, self.sequence(sequence, READING)?);
+        let position = shared.call_sequence(&desc, SequenceCall::Read, || {
+            let reading = shared
+                .sequences_of(&desc)
+                .position(&shared.engine.db, &desc);
+            wait_blocking(self.interrupts.run(reading))
+        })?;
         Ok((position.last, position.called))
     }
 
@@ -536,11 +475,14 @@ impl EvalContext for StatementContext {
     }
 
     fn current_role(&self) -> Oid {
-        self.values.identity.current()
+        match self.values.identity.definer {
+            Some((owner, _)) => owner,
+            None => self.read_values(|values| values.identity.current()),
+        }
     }
 
     fn session_role(&self) -> Oid {
-        self.values.identity.session.0
+        self.read_values(|values| values.identity.session.0)
     }
 
     fn current_database(&self) -> &str {
@@ -569,6 +511,7 @@ impl EvalContext for StatementContext {
     }
 
     fn backends(&self) -> Result<Vec<Backend>, SqlError> {
+        self.shared.prevent_replay();
         let all = self.shared.backends(BackendsRequest::default());
         wait_blocking(self.interrupts.run(all.map(Ok)))
     }
@@ -591,6 +534,7 @@ impl EvalContext for StatementContext {
                 "permission denied for function pg_stat_statements_reset",
             ));
         }
+        self.shared.before_unrecorded_effect()?;
         let reset = self.shared.statistics(StatisticsRequest {
             reset: Some(filter),
         });
@@ -620,6 +564,7 @@ impl EvalContext for StatementContext {
                 }
             }
         }
+        self.shared.before_unrecorded_effect()?;
         let signalled = self.shared.signal(backend, signal, wait_max);
         let is_done = wait_blocking(self.interrupts.run(signalled.map(Ok)))?;
         // The session may have signalled itself.
@@ -651,6 +596,7 @@ impl EvalContext for StatementContext {
     }
 
     fn export_snapshot(&self) -> Result<String, SqlError> {
+        self.shared.prevent_replay();
         Ok(snapshot_name(self.txn()?.read_timestamp()))
     }
 
@@ -660,9 +606,14 @@ impl EvalContext for StatementContext {
 
     fn call_function(&self, args: &[Datum]) -> Result<Vec<Datum>, SqlError> {
         let functions = self.functions.as_ref();
-        functions
-            .ok_or_else(|| SqlError::unsupported("a user-defined function here"))?
-            .call(self, args)
+        let functions =
+            functions.ok_or_else(|| SqlError::unsupported("a user-defined function here"))?;
+        let before = self.shared.values();
+        let result = functions.call(self, args)?;
+        if !Arc::ptr_eq(&before, self.shared.settings().current()) {
+            self.settings_changed.set();
+        }
+        Ok(result)
     }
 
     fn is_changed_by_caller(&self, table: Oid) -> bool {
@@ -684,7 +635,10 @@ impl EvalContext for StatementContext {
     }
 
     fn random_u64(&self) -> u64 {
-        self.shared.random.lock().next_u64()
+        let seeded = &mut self.shared.state().seeded_random;
+        seeded
+            .as_mut()
+            .map_or_else(rand::random, SmallRng::next_u64)
     }
 
     fn check_cancelled(&self) -> Result<(), SqlError> {

@@ -75,7 +75,7 @@ impl SharedSession {
         local: bool,
         catalog: &CatalogSnapshot,
     ) -> Result<(), SqlError> {
-        let mut settings = self.settings.lock();
+        let mut settings = self.settings();
         check_role_may_change(&settings.current().identity, variable)?;
         let (start, session) = (
             settings.start_identity(),

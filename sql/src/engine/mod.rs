@@ -11,6 +11,8 @@
 //! * `advisory`, `temporary`: a session's advisory locks and temporary objects.
 //! * `channels`: a session's LISTEN and NOTIFY. `notifier`: carries notifications between nodes.
 //! * `identity`: the roles that a session assumes. `binding`: caches the bound form of a statement.
+//! * `state`: what a retry rewinds. `sequence_calls`: the results of sequences that it reuses.
+//! * `set_config`: variables that change within a statement.
 //! * `cursor_keys`: the rows that a session's cursors are on.
 //! * `table_lock`: keeps writers out of a table while a schema change reads its rows.
 //! * `sizes`: measures tables, indexes and databases. `SessionStart`: a session's startup parameters.
@@ -30,8 +32,11 @@ mod notifier;
 pub(crate) mod registry;
 mod removal;
 pub(crate) mod run;
+mod sequence_calls;
 pub(crate) mod sequences;
+pub(crate) mod set_config;
 mod sizes;
+pub(crate) mod state;
 pub(crate) mod statistics;
 pub(crate) mod table_lock;
 pub(crate) mod temporary;

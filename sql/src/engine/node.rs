@@ -1,6 +1,7 @@
 //! State shared by all sessions of a node: the store, the catalog cache, sequences and DataFusion's runtime.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use pontoon_kv::{Db, NodeId, Txn, TxnOptions};
 use tokio::sync::Notify;
@@ -64,6 +65,7 @@ pub struct Engine {
     pub(crate) catalogs: Catalogs,
     pub(crate) sessions: OpenSessions,
     pub(crate) statement_stats: StatementStatsTable,
+    pub(crate) replays: AtomicU64,
     pub(crate) oids: OidAllocator,
     pub(crate) sequences: Sequences,
     pub(crate) node_resources: Arc<exec::NodeResources>,
@@ -92,6 +94,7 @@ impl Engine {
             catalogs: Catalogs::default(),
             sessions: OpenSessions::default(),
             statement_stats: StatementStatsTable::default(),
+            replays: AtomicU64::new(0),
             oids: OidAllocator::default(),
             sequences: Sequences::default(),
             node_resources: Arc::new(node_resources),
@@ -116,6 +119,11 @@ impl Engine {
     /// Memory used by the column cache.
     pub fn column_cache_bytes(&self) -> u64 {
         self.node_resources.column_cache().memory() as u64
+    }
+
+    /// How many replays of transactions have succeeded.
+    pub fn replays(&self) -> u64 {
+        self.replays.load(Ordering::Relaxed)
     }
 
     /// The thread pool to which long-running statements move, so that they do not delay Raft or other

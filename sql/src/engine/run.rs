@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 use pontoon_kv::{Key, LockWait, Timestamp, Txn};
 
 use super::cancel::Interrupts;
+use super::set_config::SettingsChanged;
 use crate::bind::policy::PolicyScope;
 use crate::bind::tree::{BoundStatement, OutputColumn};
 use crate::bind::user_function::FunctionCalls;
@@ -88,6 +89,7 @@ impl Runner {
             read_only: self.read_only,
             txn: Some(self.txn.clone()),
             functions: self.functions.clone(),
+            settings_changed: SettingsChanged::default(),
         })
     }
 

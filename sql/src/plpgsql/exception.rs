@@ -162,7 +162,7 @@ impl Frame<'_> {
         self.env
             .runner
             .shared
-            .notice(error.with_context(self.context_at(self.place)));
+            .raise(error.with_context(self.context_at(self.place)));
         Ok(())
     }
 

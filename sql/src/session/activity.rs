@@ -142,7 +142,7 @@ impl Session {
                 .map(|prepared| &*prepared.parsed),
             _ => Some(parsed),
         };
-        self.last_rights.0 = self.shared.settings.lock().current().identity.current();
+        self.last_rights.0 = self.shared.settings().current().identity.current();
         self.statistics_key = counted.map(|parsed| (parsed.fingerprint, Arc::clone(&parsed.text)));
     }
 

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::FutureExt;
 use parking_lot::Mutex;
-use pontoon_kv::{ConflictReason, Txn};
+use pontoon_kv::Txn;
 use tokio::sync::{Semaphore, TryAcquireError};
 
 use super::nested::{FunctionSettings, NestedSession, collected};
@@ -19,15 +19,13 @@ use super::state::Session;
 use crate::bind::tree::BoundStatement;
 use crate::bind::user_function::FunctionCalls;
 use crate::catalog::desc::CatalogSnapshot;
-use crate::engine::context::{FunctionRunner, SharedSession, StatementContext};
+use crate::engine::context::{FunctionRunner, StatementContext};
 use crate::engine::run::{BoundExecutable, Runner};
 use crate::error::{SqlError, SqlState};
-use crate::exec::integrity::DeferredMark;
 use crate::exec::query::Materialised;
 use crate::exec::{self, Executable};
 use crate::plpgsql::{Routine, Routines};
 use crate::result::Outcome;
-use crate::settings::values::SavedSettings;
 use crate::threads::RUNNING_TASKS_MAX;
 use crate::types::user_function::CallSignature;
 use crate::types::{Datum, FunctionDesc, Oid};
@@ -64,7 +62,7 @@ pub(super) enum WriteAccess {
 #[derive(Clone, Default)]
 pub(super) struct Nesting {
     routines: Arc<Routines>,
-    depth: usize,
+    pub(super) depth: usize,
     pub(super) access: WriteAccess,
     /// One of them is a write.
     pub(super) is_in_write: bool,
@@ -117,8 +115,6 @@ impl Nesting {
 pub(super) struct CallEffects {
     pub(super) catalog: Arc<CatalogSnapshot>,
     pub(super) has_changed_catalog: bool,
-    /// A function has run a statement that a replay cannot repeat.
-    pub(super) prevents_replay: bool,
 }
 
 /// Runs the functions that a statement calls.
@@ -229,7 +225,6 @@ impl FunctionRunner for Caller {
             let effects = CallEffects {
                 catalog: Arc::clone(&cx.catalog),
                 has_changed_catalog: false,
-                prevents_replay: false,
             };
             let reader = self.reader.as_ref().unwrap_or(txn);
             return routine.call(
@@ -248,32 +243,6 @@ impl FunctionRunner for Caller {
 
     fn is_changed_by_caller(&self, table: Oid) -> bool {
         self.nesting.changed_tables.contains(&table)
-    }
-}
-
-/// The state of the session that functions change, and that a retry would otherwise keep.
-pub(super) struct StateBeforeCalls {
-    messages: usize,
-    channel_changes: usize,
-    deferred: DeferredMark,
-    settings: SavedSettings,
-}
-
-impl StateBeforeCalls {
-    pub(super) fn of(shared: &SharedSession) -> Box<Self> {
-        Box::new(Self {
-            messages: shared.message_count(),
-            channel_changes: shared.channels.change_count(),
-            deferred: shared.deferred.mark(),
-            settings: shared.settings.lock().save(),
-        })
-    }
-
-    pub(super) fn restore(&self, shared: &SharedSession) {
-        shared.end_retry(self.messages);
-        shared.channels.truncate_changes(self.channel_changes);
-        shared.deferred.roll_back_to(&self.deferred);
-        shared.settings.lock().restore(&self.settings);
     }
 }
 
@@ -307,17 +276,6 @@ impl Session {
         catalog: &Arc<CatalogSnapshot>,
         params: Arc<[Datum]>,
     ) -> Result<Outcome, SqlError> {
-        // A function runs with the session's current settings, so a replay needs those of the first run.
-        if self
-            .replayed_settings
-            .as_ref()
-            .is_some_and(|then| !then.is_same_as(&self.shared.values()))
-        {
-            return Err(pontoon_kv::Error::Conflict {
-                reason: ConflictReason::ConcurrentUpdate,
-            }
-            .into());
-        }
         let effects = (bound.calls == FunctionCalls::Volatile)
             .then(|| self.transaction().call_effects())
             .transpose()?;

@@ -260,7 +260,7 @@ impl Engine {
         {
             shared.assign(name, Some(value), false, catalog)?;
         }
-        shared.settings.lock().keep_as_start();
+        shared.settings().keep_as_start();
         Ok(shared)
     }
 

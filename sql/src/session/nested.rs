@@ -19,6 +19,7 @@ use crate::memory_limit;
 use crate::parse::Statement;
 use crate::plpgsql::{Environment, Host, StatementResult};
 use crate::result::Outcome;
+use crate::settings::modes::is_mode_variable;
 use crate::settings::values::{SavedSettings, SessionRoles, SettingValues};
 use crate::types::{Datum, FunctionDesc};
 
@@ -81,7 +82,7 @@ fn check_utility(statement: &Statement, nesting: &Nesting) -> Result<(), SqlErro
             ));
         }
         Statement::Ddl(change) => change.name(),
-        Statement::Set(set) if !set.name.starts_with("transaction_") => "SET",
+        Statement::Set(set) if !is_mode_variable(&set.name) => "SET",
         Statement::Reset(_) => "RESET",
         Statement::SetConstraints { .. } => "SET CONSTRAINTS",
         Statement::Do(_) => "DO",
@@ -99,6 +100,12 @@ fn check_utility(statement: &Statement, nesting: &Nesting) -> Result<(), SqlErro
         _ => return Err(SqlError::unsupported("this statement in a function")),
     };
     nesting.check_access(command)
+}
+
+/// Whether a replay rewinds all that a utility statement of a function does.
+fn is_repeatable(statement: &Statement) -> bool {
+    use Statement::{Do, Notify, Reset, Set, Show};
+    matches!(statement, Do(_) | Notify(..) | Reset(_) | Set(_) | Show(_))
 }
 
 impl NestedSession {
@@ -149,7 +156,9 @@ impl Host for NestedSession {
             session.run_with_retries(&work, values, false).boxed()
         } else {
             check_utility(statement, &session.caller.nesting)?;
-            session.transaction().prevents_replay |= !matches!(statement, Statement::Notify(..));
+            if !is_repeatable(statement) {
+                session.shared.before_unrecorded_effect()?;
+            }
             session.variables = Some(Arc::new(Variables {
                 constants: Some(values),
                 ..Variables::clone(&binding.variables)
@@ -197,6 +206,7 @@ pub(super) struct FunctionSettings<'a> {
     shared: &'a SharedSession,
     function: &'a FunctionDesc,
     before: (SavedSettings, Arc<SettingValues>),
+    was_made_read_only: bool,
     /// The values with which the body starts; `None` if no change that it makes may stay.
     entered: Option<Arc<SettingValues>>,
 }
@@ -213,7 +223,8 @@ impl<'a> FunctionSettings<'a> {
             cx.values.identity.current(),
         );
         // The statement acts for another role than the session's, as REFRESH MATERIALIZED VIEW does.
-        let is_restricted = cx.values.identity != values.identity;
+        let is_restricted = cx.values.identity.definer.is_some()
+            && cx.values.identity.definer != values.identity.definer;
         let role = function
             .is_security_definer
             .then_some(function.owner)
@@ -240,16 +251,17 @@ impl<'a> FunctionSettings<'a> {
                 "It has been dropped or redefined since the time that the transaction reads.",
             ));
         }
-        let saved = shared.settings.lock().save();
+        let saved = shared.settings().save();
         let mut own = Self {
             shared,
             function,
             before: (saved, Arc::clone(&values)),
+            was_made_read_only: shared.state().is_made_read_only,
             entered: None,
         };
         if let Some(role) = role {
             let definer = Some((role, cx.catalog.roles.name_of(role)));
-            shared.settings.lock().assume(
+            shared.settings().assume(
                 &SessionRoles {
                     definer,
                     ..values.identity.clone()
@@ -258,7 +270,7 @@ impl<'a> FunctionSettings<'a> {
             );
         }
         for (name, value) in &function.settings {
-            shared.assign(name, Some(value), true, &cx.catalog)?;
+            cx.assign(name, Some(value), true)?;
         }
         own.entered = (!is_restricted).then(|| shared.values());
         Ok(Some(own))
@@ -267,7 +279,11 @@ impl<'a> FunctionSettings<'a> {
 
 impl Drop for FunctionSettings<'_> {
     fn drop(&mut self) {
-        let (mut settings, (saved, values)) = (self.shared.settings.lock(), &self.before);
+        let names = || self.function.settings.iter().map(|(name, _)| name);
+        if names().any(|name| name == "transaction_read_only") {
+            self.shared.state().is_made_read_only = self.was_made_read_only;
+        }
+        let (mut settings, (saved, values)) = (self.shared.settings(), &self.before);
         if self
             .entered
             .as_ref()
@@ -278,7 +294,7 @@ impl Drop for FunctionSettings<'_> {
         if self.function.is_security_definer {
             settings.assume(&values.identity, true);
         }
-        for (name, _) in &self.function.settings {
+        for name in names() {
             // The variable has had this value, so it accepts it.
             let _ = settings.assign(name, values.value(name), true, false);
         }

@@ -6,8 +6,9 @@
 //! serializes later. If any result differs, the client receives the conflict.
 //!
 //! Results are stored as digests. Row order counts only under an outermost ORDER BY: there the same rows can
-//! come in another order if a sort key outside the result has changed. Sequence values from the first attempt
-//! are reused.
+//! come in another order if a sort key outside the result has changed.
+//!
+//! A replay starts in the [`SessionState`] of the first statement, and must pass through the same states.
 //!
 //! Invariant: a replay covers the whole transaction. It is refused if the log lacks a statement, such as a
 //! change of a permanent object or COPY FROM, or if the client has not read a result to its end.
@@ -15,6 +16,7 @@
 use std::fmt::{self, Write as _};
 use std::hash::{DefaultHasher, Hasher};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -24,10 +26,10 @@ use sqlparser::ast::{Query, SetExpr};
 use super::prepared::{Prepared, is_query_or_dml};
 use super::state::{Session, StatementToRun};
 use crate::bind::tree::OutputColumn;
+use crate::engine::state::SessionState;
 use crate::error::{SqlError, SqlState};
 use crate::parse;
 use crate::result::{Outcome, RowBatch, RowSource};
-use crate::settings::values::SettingValues;
 use crate::types::{Datum, arrow};
 
 /// Maximum statements and savepoints logged per transaction.
@@ -43,6 +45,10 @@ pub(crate) struct ReplayLog {
     steps: Vec<Step>,
     /// How many of the `steps` are statements.
     statements: u32,
+    /// How many of them are [`Step::Utilities`], which [`STEPS_MAX`] does not count.
+    utilities: usize,
+    /// The state before the utility statements that have run since the last logged statement.
+    before_utilities: Option<SessionState>,
 }
 
 enum Step {
@@ -51,14 +57,15 @@ enum Step {
     Savepoint(u64),
     /// NOTIFY, with its channel and payload.
     Notify(String, String),
+    /// The states before and after statements that use no table, such as SET and SHOW.
+    Utilities(Box<(SessionState, SessionState)>),
 }
 
 /// An executed query, write or change of a temporary object.
 struct ReplayStatement {
     what: ReplaySource,
     params: Arc<[Datum]>,
-    /// The variables at the time of execution.
-    settings: Arc<SettingValues>,
+    before: SessionState,
     /// Microseconds since 1970 at its start.
     time: i64,
     result_digest: Arc<ResultDigest>,
@@ -200,27 +207,67 @@ impl ReplayLog {
 
     /// Records NOTIFY.
     pub(super) fn add_notification(&mut self, channel: &str, payload: &str) {
-        if self.steps.len() < STEPS_MAX {
+        if self.len() < STEPS_MAX {
             self.statements += 1;
             self.steps
                 .push(Step::Notify(channel.to_owned(), payload.to_owned()));
         }
     }
 
-    /// Whether the log covers all `statements` of the transaction.
+    fn len(&self) -> usize {
+        self.steps.len() - self.utilities
+    }
+
+    fn logged_statements(&self) -> impl Iterator<Item = &ReplayStatement> {
+        self.steps.iter().filter_map(|step| match step {
+            Step::Statement(logged) => Some(logged),
+            _ => None,
+        })
+    }
+
+    fn end_utilities(&mut self, after: &SessionState) {
+        if let Some(before) = self.before_utilities.take() {
+            self.utilities += 1;
+            self.steps
+                .push(Step::Utilities(Box::new((before, after.clone()))));
+        }
+    }
+
+    /// Whether the log has all `statements` of the transaction, with their whole results.
     fn covers_all(&self, statements: u32) -> bool {
-        self.statements > 0 && self.statements == statements && self.steps.len() <= STEPS_MAX
+        self.statements > 0
+            && self.statements == statements
+            && self.len() <= STEPS_MAX
+            && self
+                .logged_statements()
+                .all(|logged| logged.result_digest.0.lock().ended)
     }
 }
 
 impl Session {
-    /// Logs an executed statement and hashes its result as it streams. `values` are the variables it ran
-    /// with.
+    /// Called before each statement. One that is not logged may read and change the session's state all the same.
+    pub(super) fn record_utility_for_replay(&mut self, statement: &parse::Statement) {
+        if let parse::Statement::Copy(_) = statement {
+            self.transaction().replay_log = None;
+        }
+        if !is_query_or_dml(statement)
+            && let Some(log) = self
+                .transaction
+                .as_mut()
+                .and_then(|tx| tx.replay_log.as_mut())
+            && log.logged_statements().next().is_some()
+        {
+            log.before_utilities
+                .get_or_insert_with(|| self.shared.state().clone());
+        }
+    }
+
+    /// Logs a statement that has started in the state `before`, and hashes its result as it streams.
     pub(super) fn record_for_replay(
         &mut self,
         work: &StatementToRun<'_>,
         params: Arc<[Datum]>,
-        values: &Arc<SettingValues>,
+        before: &SessionState,
         (outcome, may_write): (Outcome, bool),
     ) -> Outcome {
         // A query outside a block usually ends its transaction, so it is not logged.
@@ -232,7 +279,7 @@ impl Session {
         if let Some(tx) = self.transaction.as_mut().filter(|_| !is_loggable) {
             tx.replay_log = None;
         }
-        let Some(result_digest) = self.log_statement(prepared, params, values) else {
+        let Some(result_digest) = self.log_statement(prepared, params, before) else {
             return outcome;
         };
         result_digest.0.lock().is_ordered = has_order_by(work);
@@ -259,8 +306,8 @@ impl Session {
     }
 
     /// Logs a schema change for which [`crate::ddl::is_repeatable`] holds.
-    pub(super) fn record_change_for_replay(&mut self, values: &Arc<SettingValues>, tag: &str) {
-        if let Some(result_digest) = self.log_statement(None, Arc::from([]), values) {
+    pub(super) fn record_change_for_replay(&mut self, before: &SessionState, tag: &str) {
+        if let Some(result_digest) = self.log_statement(None, Arc::from([]), before) {
             *result_digest.0.lock() = Digest::of_tag(tag);
         }
     }
@@ -270,12 +317,13 @@ impl Session {
         &mut self,
         prepared: Option<&Arc<Prepared>>,
         params: Arc<[Datum]>,
-        values: &Arc<SettingValues>,
+        before: &SessionState,
     ) -> Option<Arc<ResultDigest>> {
         let log = &mut self.transaction.as_mut()?.replay_log;
-        log.take_if(|log| log.steps.len() >= STEPS_MAX);
+        log.take_if(|log| log.len() >= STEPS_MAX);
         let log = log.as_mut()?;
         let result_digest = Arc::new(ResultDigest::default());
+        log.end_utilities(before);
         log.statements += 1;
         log.steps.push(Step::Statement(ReplayStatement {
             what: match prepared {
@@ -283,11 +331,32 @@ impl Session {
                 None => ReplaySource::Text(Arc::clone(&self.text)),
             },
             params,
-            settings: Arc::clone(values),
+            before: before.clone(),
             time: self.statement_time,
             result_digest: Arc::clone(&result_digest),
         }));
         Some(result_digest)
+    }
+
+    fn may_replay(&self) -> bool {
+        let tx = self.transaction.as_ref();
+        let log = tx.and_then(|tx| {
+            tx.replay_log
+                .as_ref()
+                .filter(|log| log.covers_all(tx.statements))
+        });
+        log.is_some() && !self.shared.is_replay_prevented()
+    }
+
+    /// Implements `pontoon.force_replay`, at a point where a conflict can occur.
+    pub(super) async fn replay_if_forced(&mut self) -> Result<(), SqlError> {
+        let is_forced = self.shared.settings().current().forces_replay;
+        if !is_forced || !self.may_replay() {
+            return Ok(());
+        }
+        let message = "a forced replay differs from the first run";
+        self.replay(SqlError::new(SqlState::SERIALIZATION_FAILURE, message), 0)
+            .await
     }
 
     /// Replays the open transaction in a new KV transaction after a conflict.
@@ -301,24 +370,25 @@ impl Session {
         attempt: u32,
     ) -> BoxFuture<'_, Result<(), SqlError>> {
         async move {
-            let is_retryable = self.may_succeed_on_retry(&conflict);
-            let Some(tx) = self.transaction.as_mut().filter(|_| is_retryable) else {
+            let is_retryable = self.may_succeed_on_retry(&conflict) && self.may_replay();
+            let tx = self.transaction.as_mut().filter(|_| is_retryable);
+            let Some(mut log) = tx.and_then(|tx| tx.replay_log.take()) else {
                 return Err(conflict);
             };
-            let whole = |log: &ReplayLog| log.covers_all(tx.statements);
-            let Some(log) = tx.replay_log.take().filter(whole) else {
-                return Err(conflict);
-            };
+            log.end_utilities(&self.shared.state());
             let mut last_conflict = None;
             for attempt in attempt..REPLAYS_MAX {
                 self.prepare_retry(last_conflict.as_ref().unwrap_or(&conflict));
                 self.back_off(attempt).await?;
                 match self.repeat(&log).await {
                     Ok(true) => {
+                        self.shared.engine.replays.fetch_add(1, Ordering::Relaxed);
                         self.transaction().replay_log = Some(log);
                         return Ok(());
                     }
-                    Err(error) if is_conflict(&error) => last_conflict = Some(error),
+                    Err(error) if is_conflict(&error) && !self.shared.is_replay_prevented() => {
+                        last_conflict = Some(error)
+                    }
                     // The statement was cancelled or timed out.
                     Err(error) if self.interrupts().check().is_err() => return Err(error),
                     Ok(false) | Err(_) => return Err(conflict),
@@ -331,31 +401,33 @@ impl Session {
 
     /// Replays the log; returns whether all results match.
     async fn repeat(&mut self, log: &ReplayLog) -> Result<bool, SqlError> {
-        let (time, messages_before) = (self.statement_time, self.shared.begin_retry());
+        let first = log.logged_statements().next();
+        let start = first.map_or_else(|| self.shared.state().clone(), |first| first.before.clone());
+        let (time, running) = (self.statement_time, self.shared.begin_replay(&start));
         self.transaction().statements = 0;
         let mut same = Ok(true);
         for step in &log.steps {
             same = match step {
                 Step::Savepoint(number) => self.restore_savepoint(*number).await.map(|()| true),
                 Step::Notify(channel, payload) => self.notify(channel, payload).map(|()| true),
+                Step::Utilities(states) => {
+                    Ok(self.shared.state().repeat_utilities(&states.0, &states.1))
+                }
                 Step::Statement(logged) => self.repeat_one(logged).await,
             };
             if !matches!(same, Ok(true)) {
                 break;
             }
         }
-        self.replayed_settings = None;
         self.statement_time = time;
-        self.shared.end_retry(messages_before);
-        same
+        Ok(same? && running.finish())
     }
 
     async fn repeat_one(&mut self, logged: &ReplayStatement) -> Result<bool, SqlError> {
         let result_digest = logged.result_digest.0.lock().clone();
-        if !result_digest.ended {
+        if !self.shared.state().agrees_with(&logged.before) {
             return Ok(false);
         }
-        self.replayed_settings = Some(Arc::clone(&logged.settings));
         self.statement_time = logged.time;
         let params = Arc::clone(&logged.params);
         let outcome = match &logged.what {
@@ -365,7 +437,6 @@ impl Session {
             }
             ReplaySource::Text(text) => {
                 let parsed = parse::split(text)?;
-                // The text may be that of a COPY or DECLARE around the logged query; these are not replayed.
                 let [one] = parsed.as_slice() else {
                     return Ok(false);
                 };

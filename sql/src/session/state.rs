@@ -20,7 +20,7 @@ use datafusion::common::HashMap;
 use futures::FutureExt;
 use pontoon_kv::Timestamp;
 
-use super::calls::{Caller, Nesting, StateBeforeCalls};
+use super::calls::{Caller, Nesting};
 use super::cursor::Cursor;
 use super::extended::Portal;
 use super::prepared::Prepared;
@@ -38,6 +38,8 @@ use crate::engine::identity::with_usable_path;
 use crate::engine::lock_log::LockLog;
 use crate::engine::registry::Registration;
 use crate::engine::run::{BoundExecutable, BoundedRows, Runner};
+use crate::engine::set_config::SettingsChanged;
+use crate::engine::state::SessionState;
 use crate::engine::termination::Termination;
 use crate::error::{SqlError, SqlState};
 use crate::exec;
@@ -48,7 +50,6 @@ use crate::scheduling;
 use crate::session::prefetch::PipelinedStatement;
 use crate::session::replay::is_conflict;
 use crate::settings::modes::DeclaredModes;
-use crate::settings::values::SettingValues;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid};
 
@@ -111,8 +112,6 @@ pub struct Session {
     pub(crate) cursors: HashMap<String, Cursor>,
     /// The text of the latest statement that is not a prepared query or write. A replay parses it again.
     pub(super) text: Arc<str>,
-    /// The variables of the statement being replayed.
-    pub(super) replayed_settings: Option<Arc<SettingValues>>,
     /// An earlier statement of the transaction may still stream rows to the client.
     pub(super) has_open_readers: bool,
     /// The last statement's catalog, if it has user-defined types. Formatting their values needs it, and may
@@ -171,7 +170,6 @@ impl Session {
             portals: HashMap::new(),
             cursors: HashMap::new(),
             text: Arc::from(""),
-            replayed_settings: None,
             has_open_readers: false,
             result_catalog: None,
             statement_time: now_micros(),
@@ -281,7 +279,7 @@ impl Session {
 
     /// `client_encoding`, unless that needs no conversion.
     pub fn client_encoding(&self) -> Option<crate::types::encoding::Encoding> {
-        self.shared.settings.lock().current().client_encoding
+        self.shared.settings().current().client_encoding
     }
 
     /// The context for formatting results as text.
@@ -312,6 +310,7 @@ impl Session {
             read_only: false,
             txn: None,
             functions: None,
+            settings_changed: SettingsChanged::default(),
         })
     }
 
@@ -345,6 +344,7 @@ impl Session {
     pub(crate) fn begin_command(&mut self) {
         self.statement_time = now_micros();
         self.source_as_of = None;
+        self.shared.forget_unrepeated_calls();
         self.reset_cancel_and_deadline();
     }
 
@@ -375,8 +375,7 @@ impl Session {
         let interrupts = self.interrupts();
         let statement_time = self.statement_time;
         let shared = Arc::clone(&self.shared);
-        let values = self.replayed_settings.clone();
-        let values = values.unwrap_or_else(|| shared.values());
+        let (values, read_only) = (shared.values(), self.is_read_only());
         if values.logs_lock_waits {
             txn.observe_waits(LockLog::of(&shared));
         }
@@ -398,7 +397,7 @@ impl Session {
             transaction_time: tx.start_time,
             statement_time,
             modes: tx.modes,
-            read_only: tx.read_only,
+            read_only,
             source_as_of,
             functions: Some(caller),
             variables,
@@ -465,7 +464,7 @@ impl Session {
             tokio::task::yield_now().await;
             return Ok(());
         }
-        let random = self.output_context().random_u64() % 1_000;
+        let random = rand::random::<u64>() % 1_000;
         let longest = Duration::from_micros(500) * (1 << attempt.min(10));
         let pause = longest
             .min(PAUSE_MAX)
@@ -478,6 +477,21 @@ impl Session {
             .await
     }
 
+    /// A nested session only reruns a statement. A handler in its function may catch any other conflict.
+    fn may_retry_after(&self, error: &SqlError) -> bool {
+        exec::is_rerun(error) || (is_conflict(error) && self.caller.nesting.depth == 0)
+    }
+
+    /// Prepares another attempt of a statement that has failed, or returns its error.
+    async fn restart_or_replay(&mut self, error: SqlError, attempt: u32) -> Result<(), SqlError> {
+        if !self.may_restart(&error, attempt) {
+            return self.replay(error, attempt).await;
+        }
+        self.prepare_retry(&error);
+        self.back_off(attempt).await?;
+        self.restore_savepoints().await
+    }
+
     /// Binds and runs a query or a write, with a restart or replay after a conflict. `is_whole_txn` means
     /// that the statement is the whole transaction and the client has seen no results, so a write commits at
     /// once.
@@ -487,6 +501,7 @@ impl Session {
         params: Arc<[Datum]>,
         is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
+        self.replay_if_forced().await?;
         let mut attempt = 0;
         loop {
             match self
@@ -494,11 +509,7 @@ impl Session {
                 .await
             {
                 Ok(outcome) => return Ok(outcome),
-                Err(error) if self.may_restart(&error, attempt) => {
-                    self.prepare_retry(&error);
-                    self.back_off(attempt).await?;
-                }
-                Err(error) => self.replay(error, attempt).await?,
+                Err(error) => self.restart_or_replay(error, attempt).boxed().await?,
             }
             attempt += 1;
         }
@@ -511,18 +522,19 @@ impl Session {
         params: Arc<[Datum]>,
         is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
-        let advisory_calls = self.shared.advisory.call_count();
-        let notifications = self.shared.channels.sent_count();
+        let point = self.shared.retry_point();
         for _ in 0..ATTEMPTS_MAX {
-            match self
-                .try_bound(work, Arc::clone(&params), is_whole_txn)
-                .await
+            let result = self
+                .try_bound((work, &point.state), Arc::clone(&params), is_whole_txn)
+                .await;
+            if result
+                .as_ref()
+                .is_err_and(|error| self.may_retry_after(error))
             {
-                Err(error) if exec::is_rerun(&error) => {
-                    self.shared.advisory.replay_calls_from(advisory_calls);
-                    self.shared.channels.truncate_sent(notifications);
-                    self.interrupts().check()?;
-                }
+                self.shared.rewind(&point);
+            }
+            match result {
+                Err(error) if exec::is_rerun(&error) => self.interrupts().check()?,
                 other => return other,
             }
         }
@@ -530,10 +542,10 @@ impl Session {
         Err(pontoon_kv::Error::Conflict { reason }.into())
     }
 
-    /// One attempt to bind and run a query or a write.
+    /// One attempt to bind and run a query or a write, which starts in the state `before`.
     async fn try_bound(
         &mut self,
-        work: &StatementToRun<'_>,
+        (work, before): (&StatementToRun<'_>, &SessionState),
         params: Arc<[Datum]>,
         is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
@@ -567,14 +579,14 @@ impl Session {
         {
             runner.txn.narrow_catalog_dependencies(rows);
         }
-        let before =
-            (bound.calls != FunctionCalls::None).then(|| StateBeforeCalls::of(&self.shared));
         let outcome = self
-            .execute_bound((work, &bound), (&runner, &catalog), params, is_whole_txn)
+            .execute_bound(
+                (work, &bound, before),
+                (&runner, &catalog),
+                params,
+                is_whole_txn,
+            )
             .await;
-        if let Some(before) = before.filter(|_| outcome.as_ref().is_err_and(is_conflict)) {
-            before.restore(&self.shared);
-        }
         Ok(match outcome? {
             Outcome::Rows {
                 columns,
@@ -595,7 +607,7 @@ impl Session {
     /// Runs a bound statement, and then commits it or logs it for a replay.
     async fn execute_bound(
         &mut self,
-        (work, bound): (&StatementToRun<'_>, &BoundExecutable),
+        (work, bound, before): (&StatementToRun<'_>, &BoundExecutable, &SessionState),
         (runner, catalog): (&Runner, &Arc<CatalogSnapshot>),
         params: Arc<[Datum]>,
         is_whole_txn: bool,
@@ -619,11 +631,11 @@ impl Session {
         }
         let may_write =
             bound.statement.target_table().is_some() || bound.calls == FunctionCalls::Volatile;
-        if may_write && is_whole_txn {
+        if may_write && is_whole_txn && !runner.values.forces_replay {
             return self.commit_sole_statement().await.map(|()| outcome);
         }
         self.transaction().statements += 1;
-        Ok(self.record_for_replay(work, params, &runner.values, (outcome, may_write)))
+        Ok(self.record_for_replay(work, params, before, (outcome, may_write)))
     }
 
     /// Runs a schema change, with a restart or replay after a conflict.
@@ -632,23 +644,40 @@ impl Session {
         statement: &SchemaChange,
         is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
+        self.replay_if_forced().await?;
         let mut attempt = 0;
         loop {
             match self.try_ddl(statement, is_whole_txn).await {
                 Ok(tag) => return Ok(Outcome::Done(tag)),
-                Err(error) if self.may_restart(&error, attempt) => {
-                    self.prepare_retry(&error);
-                    self.back_off(attempt).await?;
-                }
-                Err(error) => self.replay(error, attempt).await?,
+                Err(error) => self.restart_or_replay(error, attempt).boxed().await?,
             }
             attempt += 1;
         }
     }
 
+    /// One attempt to run a schema change.
     pub(super) async fn try_ddl(
         &mut self,
         statement: &SchemaChange,
+        is_whole_txn: bool,
+    ) -> Result<String, SqlError> {
+        let point = Box::new(self.shared.retry_point());
+        let result = self
+            .execute_ddl(statement, &point.state, is_whole_txn)
+            .await;
+        if result
+            .as_ref()
+            .is_err_and(|error| self.may_retry_after(error))
+        {
+            self.shared.rewind(&point);
+        }
+        result
+    }
+
+    async fn execute_ddl(
+        &mut self,
+        statement: &SchemaChange,
+        before: &SessionState,
         is_whole_txn: bool,
     ) -> Result<String, SqlError> {
         let (txn, mut catalog) = self.begin_kv_statement().await?;
@@ -668,6 +697,9 @@ impl Session {
                 is_whole_txn,
             )))
             .await?;
+        if fills_materialized_view(statement) {
+            self.shared.state().restore_settings(before);
+        }
         let tx = self.transaction();
         tx.statements += 1;
         if let Some(catalog) = done.catalog {
@@ -677,7 +709,7 @@ impl Session {
         if is_whole_txn {
             self.commit_sole_statement().await?;
         } else if is_repeatable {
-            self.record_change_for_replay(&runner.values, &done.tag);
+            self.record_change_for_replay(before, &done.tag);
         }
         for notice in done.notices {
             self.shared.notice(notice);
@@ -739,6 +771,14 @@ impl Session {
         self.portals.clear();
         self.cursors
             .retain(|_, cursor| !cursor.is_declared_after(0));
+    }
+}
+
+/// Whether a statement runs the query of a materialized view, whose changes of variables end with it.
+fn fills_materialized_view(statement: &SchemaChange) -> bool {
+    match statement {
+        SchemaChange::CreateTableAs(create) => create.view_text.is_some(),
+        other => matches!(other, SchemaChange::Refresh(_)),
     }
 }
 

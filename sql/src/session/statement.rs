@@ -15,12 +15,12 @@ use crate::engine::identity::is_guarded_variable;
 use crate::engine::run::ReadyRows;
 use crate::error::{Severity, SqlError, SqlState};
 use crate::parse::statement::{
-    DiscardWhat, Execute, Name, Prepare, SchemaChange, Set, StatementClass, TransactionModes,
+    DiscardWhat, Execute, Name, Prepare, SchemaChange, Set, StatementClass,
 };
 use crate::parse::{Parsed, Statement, normal};
 use crate::result::{Outcome, RowsTag};
 use crate::scheduling;
-use crate::settings::modes::isolation_named;
+use crate::settings::modes::{is_mode_variable, transaction_mode};
 use crate::settings::table::VARIABLES;
 use crate::settings::variables;
 use crate::settings::variables::join_set_values;
@@ -52,6 +52,7 @@ impl Session {
         is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
         self.check_not_failed(statement)?;
+        self.record_utility_for_replay(statement);
         if statement.class() == StatementClass::Long {
             scheduling::move_to_pool().await;
         }
@@ -137,11 +138,7 @@ impl Session {
         is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
         let name = statement.name();
-        let is_read_only = match &self.transaction {
-            Some(t) => t.read_only,
-            None => self.shared.values().read_only,
-        };
-        if is_read_only {
+        if self.is_read_only() {
             return Err(read_only_error(name));
         }
         if let Some(command) = statement.refused_in_block() {
@@ -183,14 +180,11 @@ impl Session {
             None => None,
             Some(values) => join_set_values(name, values)?,
         };
-        match (name, value.as_deref()) {
-            (
-                "transaction_isolation" | "transaction_read_only" | "transaction_deferrable",
-                Some(value),
-            ) => {
+        match value.as_deref() {
+            Some(value) if is_mode_variable(name) => {
                 self.set_transaction(false, &transaction_mode(name, value)?)?;
             }
-            (_, value) => self.assign(name, value, set.local).await?,
+            value => self.assign(name, value, set.local).await?,
         }
         done("SET")
     }
@@ -225,7 +219,7 @@ impl Session {
         self.transaction();
         match name {
             Some(name) => self.assign(name, None, false).await?,
-            None => self.shared.settings.lock().reset_all(),
+            None => self.shared.settings().reset_all(),
         }
         done("RESET")
     }
@@ -255,10 +249,10 @@ impl Session {
     fn show_value(&mut self, name: &str) -> Result<String, SqlError> {
         let values = self.shared.values();
         let mode = match &self.transaction {
-            Some(tx) => tx.modes.show(name, tx.read_only),
+            Some(tx) => tx.modes.show(name, self.is_read_only()),
             None => values.modes.show(name, values.read_only),
         };
-        mode.or_else(|| values.show(name))
+        mode.or_else(|| self.shared.settings().show(name))
             .ok_or_else(|| variables::unrecognized(name))
     }
 
@@ -364,6 +358,10 @@ impl Session {
                 Some((PgType::new(*oid), crate::bind::Assignee::Parameter(number))),
                 "EXECUTE parameters",
             )?;
+            // A replay reuses the value, whatever the function would read then.
+            if crate::bind::user_function::calls_user_function(&expr) {
+                self.shared.prevent_replay();
+            }
             values.push(crate::eval::eval(
                 &expr,
                 &crate::eval::NoRow,
@@ -409,7 +407,7 @@ impl Session {
                 self.portals.clear();
                 self.cursors.clear();
                 self.clear_statements();
-                self.shared.settings.lock().discard_all();
+                self.shared.settings().discard_all();
                 self.shared.forget_sequences();
                 self.shared.advisory.unlock_all().boxed().await;
                 done("DISCARD ALL")
@@ -456,18 +454,4 @@ fn show_columns(name: &str) -> Arc<[OutputColumn]> {
     }
     let name = variables::find(name).map_or(name, |v| v.name);
     Arc::from([text_column(name)])
-}
-
-fn transaction_mode(name: &str, value: &str) -> Result<TransactionModes, SqlError> {
-    let Some(variable) = variables::find(name) else {
-        return Err(variables::unrecognized(name));
-    };
-    let value = variables::canonicalize(variable, value)?;
-    let mut modes = TransactionModes::default();
-    match name {
-        "transaction_read_only" => modes.read_only = Some(value == "on"),
-        "transaction_deferrable" => modes.deferrable = Some(value == "on"),
-        _ => modes.isolation = Some(isolation_named(&value)),
-    }
-    Ok(modes)
 }

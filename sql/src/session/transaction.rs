@@ -32,6 +32,7 @@ pub(crate) struct SavepointEntry {
     catalog: Option<Arc<CatalogSnapshot>>,
     has_changed_catalog: bool,
     read_only: bool,
+    is_made_read_only: bool,
     settings: SavedSettings,
     /// Number of transaction-level advisory locks acquired before the savepoint.
     advisory: usize,
@@ -70,8 +71,6 @@ pub(crate) struct Transaction {
     pub(crate) statements: u32,
     /// The replay log; `None` once replay is impossible.
     pub(super) replay_log: Option<ReplayLog>,
-    /// A function has run a statement that a replay cannot repeat.
-    pub(super) prevents_replay: bool,
     /// Number of savepoints ever set in it, including released ones.
     pub(super) savepoints_set: u64,
     savepoints: Vec<SavepointEntry>,
@@ -111,15 +110,12 @@ impl Transaction {
                 .clone()
                 .ok_or_else(|| SqlError::internal("a call outside a statement"))?,
             has_changed_catalog: self.has_changed_catalog,
-            prevents_replay: self.prevents_replay,
         })
     }
 
     pub(super) fn take_over(&mut self, effects: &CallEffects) {
         self.catalog = Some(Arc::clone(&effects.catalog));
         self.has_changed_catalog = effects.has_changed_catalog;
-        self.prevents_replay = effects.prevents_replay;
-        self.replay_log.take_if(|_| effects.prevents_replay);
     }
 
     /// Whether it has run a query, a write or a schema change, or holds a savepoint.
@@ -162,7 +158,7 @@ impl Session {
     pub(crate) fn transaction(&mut self) -> &mut Transaction {
         let shared = &self.shared;
         self.transaction.get_or_insert_with(|| {
-            let settings = shared.settings.lock();
+            let settings = shared.settings();
             let values = settings.current();
             Transaction {
                 txn: None,
@@ -179,7 +175,6 @@ impl Session {
                 start_time: now_micros(),
                 statements: 0,
                 replay_log: (!values.read_only).then(ReplayLog::default),
-                prevents_replay: false,
                 savepoints_set: 0,
                 savepoints: Vec::new(),
                 settings: settings.save(),
@@ -190,6 +185,14 @@ impl Session {
     /// Whether a block is open.
     pub(crate) fn in_block(&self) -> bool {
         self.transaction.as_ref().is_some_and(|t| t.block)
+    }
+
+    /// Whether the open transaction, or else the next one, is read-only.
+    pub(super) fn is_read_only(&self) -> bool {
+        match &self.transaction {
+            Some(tx) => tx.read_only || self.shared.state().is_made_read_only,
+            None => self.shared.values().read_only,
+        }
     }
 
     /// Begins the KV transaction, or a new statement in it. Returns it with its catalog snapshot.
@@ -258,7 +261,7 @@ impl Session {
         let catalog = shared.temporary.merge(catalog, &txn).await?;
         let catalog = shared.with_present(catalog, &txn).await?;
         tx.catalog = Some(Arc::clone(&catalog));
-        let role = shared.settings.lock().current().identity.current();
+        let role = shared.settings().current().identity.current();
         self.last_rights = (
             role,
             (!catalog.rights(role).is_superuser()).then(|| Arc::clone(&catalog)),
@@ -290,6 +293,10 @@ impl Session {
 
     /// Commits and closes the open transaction. On a conflict, replays it if the results stay the same.
     pub(crate) async fn commit_work(&mut self) -> Result<(), SqlError> {
+        if let Err(error) = self.replay_if_forced().await {
+            self.rollback_work().await;
+            return Err(error);
+        }
         let mut attempt = 0;
         loop {
             let txn = self.transaction.as_ref().and_then(|tx| tx.txn.clone());
@@ -323,7 +330,11 @@ impl Session {
             && let Err(error) = self.commit_once(&txn).await
         {
             self.transaction().roll_back();
-            self.release_advisory().await;
+            // The restart must not repeat the calls on session-level locks.
+            self.shared.advisory.forget_transaction_calls_from(0);
+            advisory::unlock(self.shared.advisory.truncate_holds(0))
+                .boxed()
+                .await;
             return Err(error);
         }
         self.close_committed().await;
@@ -416,8 +427,9 @@ impl Session {
     }
 
     fn apply_modes(&mut self, modes: &TransactionModes) -> Result<(), SqlError> {
+        let is_read_only = self.is_read_only();
         let tx = self.transaction();
-        let begun = tx.has_begun();
+        let (begun, before) = (tx.has_begun(), tx.modes);
         if let Some(isolation) = modes.isolation {
             let new = DeclaredModes {
                 isolation,
@@ -431,6 +443,8 @@ impl Session {
             tx.modes = new;
         }
         tx.modes.is_deferrable = modes.deferrable.unwrap_or(tx.modes.is_deferrable);
+        // The earlier statements would see the new modes.
+        tx.replay_log.take_if(|_| begun && tx.modes != before);
         match modes.read_only {
             Some(true) => (tx.read_only, tx.replay_log) = (true, None),
             Some(false) if tx.as_of.is_some() => {
@@ -439,7 +453,7 @@ impl Session {
                     "a transaction AS OF SYSTEM TIME cannot be READ WRITE",
                 ));
             }
-            Some(false) if tx.read_only && begun => {
+            Some(false) if is_read_only && begun => {
                 return Err(before_any_query(
                     "transaction read-write mode must be set before any query",
                 ));
@@ -521,7 +535,7 @@ impl Session {
         };
         let modes = TransactionModes {
             isolation: Some(tx.modes.isolation),
-            read_only: Some(tx.read_only),
+            read_only: Some(self.is_read_only()),
             deferrable: Some(tx.modes.is_deferrable),
         };
         let as_of = tx.as_of.filter(|_| !tx.is_as_of_imported);
@@ -562,10 +576,7 @@ impl Session {
                 ),
             ] {
                 if value.is_some() {
-                    self.shared
-                        .settings
-                        .lock()
-                        .assign(name, value, false, false)?;
+                    self.shared.settings().assign(name, value, false, false)?;
                 }
             }
             return Ok(());
@@ -589,7 +600,8 @@ impl Session {
         if !self.shares_snapshot() {
             txn.narrow_catalog_dependencies(&[]);
         }
-        let settings = self.shared.settings.lock().save();
+        let settings = self.shared.settings().save();
+        let is_made_read_only = self.shared.state().is_made_read_only;
         let advisory = self.shared.advisory.transaction_hold_count();
         let deferred = self.shared.deferred.mark();
         let channels = &self.shared.channels;
@@ -606,6 +618,7 @@ impl Session {
             catalog: tx.catalog.clone(),
             has_changed_catalog: tx.has_changed_catalog,
             read_only: tx.read_only,
+            is_made_read_only,
             settings,
             advisory,
             deferred,
@@ -615,9 +628,20 @@ impl Session {
         Ok(())
     }
 
+    /// Recreates the savepoints that precede a restarted statement.
+    pub(super) async fn restore_savepoints(&mut self) -> Result<(), SqlError> {
+        let savepoints = self.transaction.iter().flat_map(|tx| &tx.savepoints);
+        let numbers = Vec::from_iter(savepoints.map(|entry| entry.number));
+        for number in numbers {
+            self.restore_savepoint(number).await?;
+        }
+        Ok(())
+    }
+
     /// Recreates a savepoint during replay, unless it has been released.
     pub(super) async fn restore_savepoint(&mut self, number: u64) -> Result<(), SqlError> {
         let (txn, catalog) = self.begin_kv_statement().await?;
+        txn.narrow_catalog_dependencies(&[]);
         let (deferred, notifications) = (
             self.shared.deferred.mark(),
             self.shared.channels.sent_count(),
@@ -654,10 +678,11 @@ impl Session {
         if let (Some(point), Some(txn)) = (point, &tx.txn) {
             txn.release(point)?;
         }
-        if let Some(entry) = tx.savepoints.get(position) {
+        let released = tx.savepoints.drain(position..).next();
+        if let Some(entry) = released {
             tx.read_only = entry.read_only;
+            self.shared.state().is_made_read_only = entry.is_made_read_only;
         }
-        tx.savepoints.truncate(position);
         Ok(())
     }
 
@@ -685,7 +710,8 @@ impl Session {
             tx.catalog.clone_from(&entry.catalog);
             tx.has_changed_catalog = entry.has_changed_catalog;
             tx.read_only = entry.read_only;
-            shared.settings.lock().restore(&entry.settings);
+            shared.state().is_made_read_only = entry.is_made_read_only;
+            shared.settings().restore(&entry.settings);
             shared.deferred.roll_back_to(&entry.deferred);
             shared.channels.truncate_sent(entry.notifications);
             shared.channels.truncate_changes(entry.channel_changes);

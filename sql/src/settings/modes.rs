@@ -2,7 +2,9 @@
 
 use pontoon_kv::IsolationLevel;
 
-use crate::parse::statement::Isolation;
+use super::variables;
+use crate::error::SqlError;
+use crate::parse::statement::{Isolation, TransactionModes};
 
 const ISOLATION_NAMES: [(Isolation, &str); 4] = [
     (Isolation::ReadUncommitted, "read uncommitted"),
@@ -27,8 +29,28 @@ pub(crate) fn on_or_off(value: bool) -> &'static str {
     if value { "on" } else { "off" }
 }
 
+/// Whether a variable stands for a mode of the open transaction.
+pub(crate) fn is_mode_variable(name: &str) -> bool {
+    DeclaredModes::default().show(name, false).is_some()
+}
+
+/// The mode that a value of such a variable sets.
+pub(crate) fn transaction_mode(name: &str, value: &str) -> Result<TransactionModes, SqlError> {
+    let Some(variable) = variables::find(name) else {
+        return Err(variables::unrecognized(name));
+    };
+    let value = variables::canonicalize(variable, value)?;
+    let mut modes = TransactionModes::default();
+    match variable.name {
+        "transaction_read_only" => modes.read_only = Some(value == "on"),
+        "transaction_deferrable" => modes.deferrable = Some(value == "on"),
+        _ => modes.isolation = Some(isolation_named(&value)),
+    }
+    Ok(modes)
+}
+
 /// The isolation level and DEFERRABLE.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct DeclaredModes {
     pub(crate) isolation: Isolation,
     /// Only shown: a read-only transaction never has a serialization failure, which is what it asks for.

@@ -169,6 +169,7 @@ pub static VARIABLES: &[Variable] = &[
     row("pontoon.broadcast_max", int(0, 32768), "kB", "8192", Changeable::User, false, "Query Tuning / Planner Method Configuration", "Sets the maximum size of a join side that is broadcast; above it both sides are shuffled."),
     row("pontoon.distribute", Kind::Bool, "", "on", Changeable::User, false, "Query Tuning / Planner Method Configuration", "Runs fragments of large queries on the leaders of their ranges."),
     row("pontoon.fast_path", Kind::Bool, "", "on", Changeable::User, false, "Query Tuning / Planner Method Configuration", "Skips the planner for INSERT ... VALUES, and for statements that find their rows by a whole unique key."),
+    row("pontoon.force_replay", Kind::Bool, "", "off", Changeable::User, false, "Developer Options", "Replays the transaction before each statement and before its commit, as after a conflict. For tests."),
     row("port", int(1, 65535), "", "5432", Changeable::Restart, false, "Connections and Authentication / Connection Settings", "Sets the TCP port the server listens on."),
     row("quote_all_identifiers", Kind::Bool, "", "off", Changeable::User, false, "Version and Platform Compatibility / Previous PostgreSQL Versions", "When generating SQL fragments, quote all identifiers."),
     row("random_page_cost", Kind::Real { min: 0.0, max: f64::MAX }, "", "4", Changeable::User, false, "Query Tuning / Planner Cost Constants", "Sets the planner's estimate of the cost of a nonsequentially fetched disk page."),

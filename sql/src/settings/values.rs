@@ -5,8 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use super::modes::{DeclaredModes, isolation_named};
 use super::variables::{self, Changeable, Variable};
 use super::zone;
@@ -60,9 +58,6 @@ impl SessionRoles {
 pub(crate) struct SettingValues {
     /// Canonical values that are not the defaults, by PostgreSQL's spelling of the name.
     changed: BTreeMap<String, String>,
-    /// The custom variables (undefined names with a dot) that the session has ever set. All layers share them:
-    /// after a rollback or a reset such a variable is empty, not unknown.
-    custom_names: Arc<Mutex<BTreeSet<String>>>,
     /// The source of the variables `session_authorization`, `role` and `is_superuser`.
     pub(crate) identity: SessionRoles,
     /// `TimeZone`.
@@ -105,6 +100,8 @@ pub(crate) struct SettingValues {
     pub(crate) distribute: bool,
     /// `pontoon.fast_path`: statements that access rows by key bypass the general planner.
     pub(crate) fast_path: bool,
+    /// `pontoon.force_replay`.
+    pub(crate) forces_replay: bool,
     /// Whether `client_min_messages` admits notices.
     pub(crate) notices: bool,
     /// Whether `client_min_messages` admits warnings.
@@ -124,7 +121,6 @@ impl Default for SettingValues {
     fn default() -> Self {
         let mut values = Self {
             changed: BTreeMap::new(),
-            custom_names: Arc::default(),
             identity: SessionRoles::default(),
             time_zone: Zone::Fixed(0),
             client_encoding: None,
@@ -146,6 +142,7 @@ impl Default for SettingValues {
             broadcast_max_bytes: 0,
             distribute: true,
             fast_path: true,
+            forces_replay: false,
             notices: true,
             warnings: true,
         };
@@ -165,11 +162,10 @@ impl SettingValues {
                     .get(variable.name)
                     .map_or(variable.default, String::as_str),
             ),
-            None => {
-                let name = name.to_ascii_lowercase();
-                let value = self.changed.get(&name).map(String::as_str);
-                value.or_else(|| self.custom_names.lock().contains(&name).then_some(""))
-            }
+            None => self
+                .changed
+                .get(&name.to_ascii_lowercase())
+                .map(String::as_str),
         }
     }
 
@@ -214,8 +210,9 @@ impl SettingValues {
         }
     }
 
-    pub(crate) fn is_same_as(&self, other: &Self) -> bool {
-        self.changed == other.changed && self.identity == other.identity
+    fn is_same_as(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other)
+            || (self.changed == other.changed && self.identity == other.identity)
     }
 
     /// Sets the parsed copy of `search_path`.
@@ -273,6 +270,7 @@ impl SettingValues {
             }
             "pontoon.distribute" => self.distribute = canonical == "on",
             "pontoon.fast_path" => self.fast_path = canonical == "on",
+            "pontoon.force_replay" => self.forces_replay = canonical == "on",
             "client_min_messages" => {
                 self.notices = !matches!(canonical, "warning" | "error");
                 self.warnings = canonical != "error";
@@ -290,7 +288,7 @@ pub(crate) struct SavedSettings {
 }
 
 /// The variables of a session.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Settings {
     /// The values that RESET restores.
     start: Arc<SettingValues>,
@@ -298,6 +296,9 @@ pub(crate) struct Settings {
     session: Arc<SettingValues>,
     /// The values in effect now. SET LOCAL changes only this layer.
     current: Arc<SettingValues>,
+    /// The custom variables (undefined names with a dot) that the session has ever set. After a rollback or a reset
+    /// such a variable is empty, not unknown.
+    custom_names: Arc<BTreeSet<String>>,
     /// Changed variables that are yet to be reported to the client in ParameterStatus messages.
     reports: Vec<&'static str>,
 }
@@ -310,6 +311,7 @@ impl Settings {
             start: Arc::clone(&values),
             session: Arc::clone(&values),
             current: values,
+            custom_names: Arc::default(),
             reports: Vec::new(),
         };
         for (name, value) in start {
@@ -343,6 +345,21 @@ impl Settings {
     /// The values in effect now.
     pub(crate) fn current(&self) -> &Arc<SettingValues> {
         &self.current
+    }
+
+    /// The current value as SHOW prints it.
+    pub(crate) fn show(&self, name: &str) -> Option<String> {
+        let was_set = || self.custom_names.contains(&name.to_ascii_lowercase());
+        self.current
+            .show(name)
+            .or_else(|| was_set().then(String::new))
+    }
+
+    /// Whether all variables have the same values, now and after a commit.
+    pub(crate) fn is_same_as(&self, other: &Self) -> bool {
+        self.current.is_same_as(&other.current)
+            && self.session.is_same_as(&other.session)
+            && self.custom_names == other.custom_names
     }
 
     /// SET, SET LOCAL and RESET (no value). `starting`: the connection is being made.
@@ -418,7 +435,9 @@ impl Settings {
         if !folded.contains('.') || !folded.split('.').all(is_identifier) {
             return Err(variables::unrecognized(name));
         }
-        self.start.custom_names.lock().insert(folded.clone());
+        if !self.custom_names.contains(&folded) {
+            Arc::make_mut(&mut self.custom_names).insert(folded.clone());
+        }
         let value = value
             .or_else(|| self.start.value(&folded))
             .unwrap_or_default();

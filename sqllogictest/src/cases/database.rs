@@ -41,9 +41,13 @@ pub(super) struct Session {
 
 impl Session {
     /// Connects to the server.
-    pub(super) fn open(address: &Address, engine: Engine) -> Result<Self, WireError> {
+    pub(super) fn open(
+        address: &Address,
+        engine: Engine,
+        settings: &[(&str, &str)],
+    ) -> Result<Self, WireError> {
         Ok(Self {
-            client: Client::connect(address)?,
+            client: Client::connect_with(address, settings)?,
             engine,
         })
     }

@@ -86,7 +86,7 @@ fn rewritten(
         return Ok(record.to_string());
     }
     if !sessions.contains_key(connection) {
-        let session = Session::open(&target.address(), target.engine())?;
+        let session = Session::open(&target.address(), target.engine(), target.settings())?;
         sessions.insert(connection.clone(), session);
     }
     let Some(session) = sessions.get_mut(connection) else {

@@ -50,9 +50,9 @@ fn run_file(path: &Path, target: &mut Target, result: &mut FileResult) {
         }
     };
     let engine = target.engine();
-    let address = target.address();
+    let (address, settings) = (target.address(), target.settings());
     let mut runner = Runner::new(|| {
-        let opened = Session::open(&address, engine);
+        let opened = Session::open(&address, engine, settings);
         async { opened }
     });
     runner.add_label(engine.label());
