@@ -12,7 +12,7 @@ use crate::error::Error;
 use crate::keys::{Span, after};
 use crate::routing::ScannedRows;
 use crate::timestamp::Timestamp;
-use crate::txn::api::{KvBatch, ScanOptions};
+use crate::txn::api::{IsolationLevel, KvBatch, ScanOptions};
 use crate::txn::buffer::WriteView;
 use crate::txn::private::private_index;
 use crate::txn::transaction::Txn;
@@ -42,6 +42,15 @@ pub struct Scan {
     done: bool,
     /// The span holds rows that only this session sees, such as those of a temporary table.
     is_private: bool,
+}
+
+impl Txn {
+    /// At READ COMMITTED, returns to the read timestamp of an earlier statement, for the later scans of its cursor.
+    pub fn resume_statement(&self, read: Timestamp) {
+        if self.inner.options.isolation == IsolationLevel::ReadCommitted {
+            self.inner.state.lock().read = read;
+        }
+    }
 }
 
 impl Scan {
