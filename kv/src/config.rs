@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use pontoon_raft::Timing;
 
+use crate::cluster::ClusterVersion;
 use crate::keys::{self, Span};
 use crate::placement::PlacementConfig;
 use crate::range::Descriptor;
@@ -46,6 +47,8 @@ pub struct DbConfig {
     /// Called before a replica allocates its Raft group. The server uses it to pause transparent huge pages,
     /// which would make the group's large, mostly untouched queues resident.
     pub before_raft_group_alloc: fn(),
+    /// The cluster version of a store in memory. A data directory replaces it by its own.
+    pub cluster_version: ClusterVersion,
 }
 
 impl DbConfig {
@@ -112,6 +115,7 @@ impl Default for DbConfig {
             placement: PlacementConfig::default(),
             disk_reserve_bytes: None,
             before_raft_group_alloc: || {},
+            cluster_version: ClusterVersion::LATEST,
         }
     }
 }

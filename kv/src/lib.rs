@@ -57,6 +57,7 @@ pub mod store;
 pub mod timestamp;
 pub mod txn;
 
+pub use cluster::{ClusterVersion, Feature};
 pub use concurrency::{LockStrength, LockWait};
 pub use config::DbConfig;
 pub use db::{DataStats, Db};

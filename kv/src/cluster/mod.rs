@@ -32,6 +32,7 @@ mod message;
 mod peers;
 mod row;
 mod rule;
+mod version;
 mod view_cache;
 mod watch;
 
@@ -45,6 +46,7 @@ pub use peers::{PeerError, Peers, Recipient};
 pub use row::{NodeRow, NodeState, NodeStatus, RangeLocation, Report, Roles, Usage, View};
 pub(crate) use row::{decode_row, encode_row};
 pub use rule::{Constraint, ParseConstraintError, RETENTION_MIN_MS, Rule, Rules};
+pub use version::{ClusterVersion, Feature};
 pub use view_cache::ViewCache;
 pub(crate) use watch::NOTIFICATION_RETENTION_MS;
 pub use watch::{Metadata, Topic, WatchEvent, WatchRequest, WatchResponse, WatchedKind};

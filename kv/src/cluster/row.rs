@@ -73,7 +73,7 @@ pub struct NodeRow {
     pub locality: Vec<(String, String)>,
     /// Its roles.
     pub roles: Roles,
-    /// Its software version.
+    /// Its release, with the [`Self::supported_version`].
     pub version: String,
     /// Its lifecycle state.
     pub state: NodeState,

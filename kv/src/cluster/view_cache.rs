@@ -3,11 +3,13 @@
 //! Range 1, the system range, stores the cluster metadata; the node that leads it is the coordinator.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use bytes::Bytes;
 use parking_lot::RwLock;
 use pontoon_raft::{LogPosition, NodeAndStore, NodeId, Peer};
 
+use crate::cluster::ClusterVersion;
 use crate::cluster::row::{NodeState, NodeStatus, View, decode_row, encode_row};
 use crate::error::Error;
 
@@ -18,9 +20,20 @@ pub struct ViewCache {
     addresses: RwLock<BTreeMap<NodeId, String>>,
     /// The addresses through which the node is configured to join the cluster; their node ids are unknown.
     seeds: RwLock<Vec<String>>,
+    cluster_version: AtomicU32,
 }
 
 impl ViewCache {
+    /// The highest cluster version that this node has learned of.
+    pub fn cluster_version(&self) -> ClusterVersion {
+        ClusterVersion(self.cluster_version.load(Ordering::Acquire)).max(ClusterVersion::IMPLICIT)
+    }
+
+    /// Records that the cluster has reached a version.
+    pub fn learn_cluster_version(&self, version: ClusterVersion) {
+        self.cluster_version.fetch_max(version.0, Ordering::AcqRel);
+    }
+
     /// Installs a view if it is newer. Returns whether state that must be persisted has changed:
     /// the node rows, which include addresses, or the members of range 1.
     pub fn learn(&self, view: View) -> bool {

@@ -7,13 +7,13 @@ use std::sync::atomic::Ordering;
 use pontoon_raft::{NodeAndStore, NodeId, StoreId};
 
 use crate::cluster::{
-    CallAnswer, Denial, JoinRequest, Joined, NodeRow, NodeState, NodeStatus, TokenHash, View,
-    decode_row, encode_row,
+    CallAnswer, ClusterVersion, Denial, JoinRequest, Joined, NodeRow, NodeState, NodeStatus,
+    TokenHash, View, decode_row, encode_row,
 };
 use crate::coordinator::Coordinator;
 use crate::coordinator::token::use_token;
 use crate::error::{Error, shutting_down};
-use crate::keys::{self, Span};
+use crate::keys;
 use crate::range::Refusal;
 use crate::txn::{ScanOptions, Txn, TxnOptions};
 
@@ -25,7 +25,7 @@ impl Coordinator {
     pub(super) async fn node_rows(&self) -> Result<Vec<NodeRow>, Error> {
         let txn = self.txn_context.internal_txn(TxnOptions::default()).await?;
         let txn = txn.ok_or_else(shutting_down)?;
-        rows(&txn, keys::node_span()).await
+        read_node_rows(&txn).await
     }
 
     /// Writes rows of nodes.
@@ -71,7 +71,9 @@ impl Coordinator {
                 txn.rollback();
                 return Ok(CallAnswer::Denied(Denial::Token));
             }
-            let known = rows(&txn, keys::node_span()).await?;
+            let version = read_cluster_version(&txn).await?;
+            version.admit(candidate.row.supported_version())?;
+            let known = read_node_rows(&txn).await?;
             let row = match find_joined_node(&candidate, &known) {
                 Ok(Some(row)) => row,
                 Ok(None) => {
@@ -198,9 +200,15 @@ fn find_joined_node(candidate: &JoinRequest, known: &[NodeRow]) -> Result<Option
     }
 }
 
-/// Reads and decodes the node rows in `span`.
-async fn rows(txn: &Txn, span: Span) -> Result<Vec<NodeRow>, Error> {
-    let mut scan = txn.scan(span, ScanOptions::default());
+/// Reads the replicated cluster version.
+pub(crate) async fn read_cluster_version(txn: &Txn) -> Result<ClusterVersion, Error> {
+    let stored = txn.get(&keys::setting_key(ClusterVersion::SETTING)).await?;
+    ClusterVersion::decode(stored.as_deref())
+}
+
+/// Reads and decodes the node rows.
+pub(crate) async fn read_node_rows(txn: &Txn) -> Result<Vec<NodeRow>, Error> {
+    let mut scan = txn.scan(keys::node_span(), ScanOptions::default());
     let mut found = Vec::new();
     while let Some(batch) = scan.next_batch().await? {
         for n in 0..batch.len() {

@@ -19,6 +19,7 @@ mod state;
 mod token;
 
 pub(crate) use heartbeat::send_heartbeats;
+pub(crate) use join::{read_cluster_version, read_node_rows};
 pub(crate) use reports::TermState;
 pub(crate) use rounds::coordinate;
 pub use state::Coordinator;

@@ -17,6 +17,7 @@
 //! * `discard`: erases all versions of a span at once, to free disk space.
 //! * `migrate`: brings a store of an earlier data format up to date.
 //! * `ranges`: explicit splits and merges.
+//! * `upgrade`: raises the cluster version.
 //! * `watch`: the client that follows changes of the cluster metadata.
 //! * `dispatch`: passes each request from another node to its component.
 //! * `DataStats`: the metrics of a node's key-value layer.
@@ -29,6 +30,7 @@ mod node;
 mod open;
 mod parts;
 mod ranges;
+mod upgrade;
 mod watch;
 
 pub use handle::Db;

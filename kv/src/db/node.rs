@@ -6,13 +6,14 @@ use parking_lot::Mutex;
 use pontoon_raft::NodeId;
 use tokio::task::JoinHandle;
 
+use crate::cluster::ClusterVersion;
 use crate::coordinator::{self, Coordinator};
-use crate::db::NodeParts;
+use crate::db::{NodeParts, upgrade};
 use crate::error::Error;
 use crate::metadata::{self, MetadataService};
 use crate::range::SYSTEM_RANGE;
 use crate::routing::{OracleService, Router};
-use crate::shell::Runtime;
+use crate::shell::{DataDirectory, Runtime};
 use crate::storage::{Engine, RowCache};
 use crate::store::Store;
 use crate::txn::{self, TxnContext};
@@ -30,6 +31,8 @@ pub struct Node {
     pub txn_context: Arc<TxnContext>,
     /// Requests to ranges and nodes.
     pub router: Arc<Router>,
+    /// The data directory, until the node has reached its latest cluster version.
+    pub(super) pending_upgrade: tokio::sync::Mutex<Option<Arc<DataDirectory>>>,
     /// Dropped last: it holds the lock on the data directory, which also contains the log.
     pub(crate) engine: Arc<dyn Engine>,
 }
@@ -53,6 +56,9 @@ impl Node {
     /// Opens the ranges of a node and starts its tasks, on the runtime of the caller.
     pub async fn start(mut parts: NodeParts) -> Result<Arc<Self>, Error> {
         parts.engine = Arc::new(RowCache::over(parts.engine));
+        parts
+            .view_cache
+            .learn_cluster_version(parts.config.cluster_version);
         let runtime = Runtime::current()?;
         let (replica_events, events) = tokio::sync::mpsc::unbounded_channel();
         let opener = parts.open_storage(&runtime, replica_events).await?;
@@ -69,6 +75,7 @@ impl Node {
             txn_context: Arc::clone(&store.txn_context),
             store,
             router,
+            pending_upgrade: tokio::sync::Mutex::default(),
             engine: parts.engine,
         });
         let handler: Weak<Self> = Arc::downgrade(&node);
@@ -92,6 +99,28 @@ impl Node {
             node.tasks.lock().extend(tasks);
         }
         Ok(node)
+    }
+
+    /// Starts the task that raises the cluster version, unless that is the latest. A new cluster has the
+    /// latest version on return, before another node can join it.
+    pub(super) async fn start_upgrade(
+        self: &Arc<Self>,
+        directory: Arc<DataDirectory>,
+        is_new_cluster: bool,
+    ) -> Result<(), Error> {
+        if self.router.view_cache.cluster_version() >= ClusterVersion::LATEST {
+            return Ok(());
+        }
+        *self.pending_upgrade.lock().await = Some(directory);
+        if is_new_cluster {
+            Box::pin(self.try_upgrade()).await?;
+        }
+        let task = self
+            .router
+            .runtime
+            .spawn(upgrade::run(Arc::downgrade(self)));
+        self.tasks.lock().push(task);
+        Ok(())
     }
 
     /// The node id.

@@ -31,7 +31,8 @@ use pontoon_raft::{
 };
 
 use crate::cluster::{
-    JoinClient, JoinRequest, Joined, NodeRow, NotJoined, Peers, ViewCache, decode_row, encode_row,
+    ClusterVersion, JoinClient, JoinRequest, Joined, NodeRow, NotJoined, Peers, ViewCache,
+    decode_row, encode_row,
 };
 use crate::config::DbConfig;
 use crate::db::migrate;
@@ -233,6 +234,8 @@ fn open_store(path: &Path, mut config: DbConfig) -> Result<OpenDirectory, Error>
     )?);
     migrate::move_intents(&*engine)?;
     let identity = Identity::of(&*engine)?;
+    let version = engine.get(Space::Meta, meta::CLUSTER_VERSION)?;
+    config.cluster_version = ClusterVersion::decode(version.as_deref())?;
     Ok(OpenDirectory {
         directory,
         engine,
@@ -397,6 +400,15 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay between join attempts.
 const JOIN_RETRY_DELAY: Duration = Duration::from_secs(1);
 
+/// The error after a library has panicked on damaged data. Its message is already on standard error.
+fn panicked() -> Error {
+    Error::Storage {
+        message: "reading the store ended unexpectedly; its files may be damaged: check the disk, \
+                  then restore the directory or replace the store"
+            .into(),
+    }
+}
+
 /// Opens the store in a directory, as a cluster node or, without `cluster_options`, standalone.
 pub(super) async fn open(
     path: &Path,
@@ -406,12 +418,6 @@ pub(super) async fn open(
     let runtime = Runtime::current()?;
     let path = path.to_path_buf();
     let opened = runtime.blocking(move || open_store(&path, config)).await;
-    // If a library panics on damaged data, its message is already on standard error.
-    let panicked = || Error::Storage {
-        message: "reading the store ended unexpectedly; its files may be damaged: check the disk, \
-                  then restore the directory or replace the store"
-            .into(),
-    };
     let OpenDirectory {
         directory,
         engine,
@@ -420,19 +426,14 @@ pub(super) async fn open(
         config,
         identity,
     } = opened.ok_or_else(panicked)??;
+    let is_new = identity.is_none();
     let identity = establish_identity(&runtime, &*engine, identity, &mut cluster_options).await?;
     let node_store = identity.node_store;
     let log = {
         let engine = Arc::clone(&engine);
         let log_directory = Arc::clone(&directory);
-        let opened = move || {
-            open_log(
-                &log_directory,
-                &*engine,
-                node_store,
-                config.log_segment_bytes,
-            )
-        };
+        let segment_bytes = config.log_segment_bytes;
+        let opened = move || open_log(&log_directory, &*engine, node_store, segment_bytes);
         runtime.blocking(opened).await.ok_or_else(panicked)??
     };
     let me = Peer {
@@ -456,7 +457,7 @@ pub(super) async fn open(
             NodeRow::default(),
         ),
     };
-    Node::start(NodeParts {
+    let parts = NodeParts {
         config,
         engine,
         log,
@@ -480,8 +481,11 @@ pub(super) async fn open(
         peers,
         scratch,
         disk: Some((volume, reserve)),
-    })
-    .await
+    };
+    let node = Node::start(parts).await?;
+    let is_new_cluster = is_new && identity.creates_cluster;
+    node.start_upgrade(directory, is_new_cluster).await?;
+    Ok(node)
 }
 
 /// Returns the store's identity: the stored one, or a new one from bootstrapping or joining a cluster.

@@ -9,6 +9,7 @@
 //! s                     identity of the store
 //! n                     cached cluster view: the nodes, and the members of the system range (range 1)
 //! o                     the node's entry in the node list (addresses, locality, roles) at its last start
+//! v                     the cluster version, as last learned
 //! x                     never has a value
 //! r ‖ range id (8) ‖ a  applied position and membership of the replica
 //! r ‖ range id (8) ‖ d  descriptor of the range as applied
@@ -120,6 +121,9 @@ pub const VIEW_CACHE: &[u8] = b"n";
 
 /// A copy of this node's row in the cluster's node list, from its last start. Directories of format 1 may lack it.
 pub const OWN_ROW: &[u8] = b"o";
+
+/// The cluster version that this node has last learned.
+pub const CLUSTER_VERSION: &[u8] = b"v";
 
 /// The *kind*, or last byte, of the per-range key that holds the applied position.
 pub const APPLIED: u8 = b'a';

@@ -63,7 +63,6 @@ pub use encode::{
 pub(crate) use length::fits_with_intent_key;
 pub use length::{ENGINE_KEY_BYTES_MAX, TooLong, check_key_length, is_within_limit};
 pub use packer::Packer;
-pub(crate) use space::is_watched;
 pub use space::{
     AUTHORITY, CATALOG, CATALOG_VERSION, COUNTER, END, INDEX_PREFIX_LEN, JOBS, JOIN_TOKEN,
     LOCATION, NODE, NOTIFICATION, PINNED_SPLIT, PLACEMENT_RULE, PROBE, SEQUENCE_POSITION,
@@ -75,6 +74,7 @@ pub use space::{
     session_lock_span, setting_key, setting_span, sql_state_prefix, system_span, table_prefix,
     table_span, used_token_key, used_token_span, user_span,
 };
+pub(crate) use space::{is_watched, upgrade_mark_key};
 pub(crate) use span::after;
 pub use span::{Key, Span, Value};
 

@@ -24,6 +24,8 @@ pub const PINNED_SPLIT: u8 = 0x0a;
 pub const PLACEMENT_RULE: u8 = 0x0b;
 /// Notifications that SQL transactions send at their commit.
 pub const NOTIFICATION: u8 = 0x0c;
+/// Upgrade marks: the cluster version for which each node has marked its data directory.
+const UPGRADE_MARK: u8 = 0x0d;
 /// Catalog rows.
 pub const CATALOG: u8 = 0x10;
 /// The SQL layer's pending background work: markers of dropped tables and indexes whose rows are
@@ -151,6 +153,11 @@ pub fn next_node_key() -> Vec<u8> {
 /// A node.
 pub fn node_key(node: u64) -> Vec<u8> {
     with_id(NODE, node)
+}
+
+/// The upgrade mark of a node.
+pub(crate) fn upgrade_mark_key(node: u64) -> Vec<u8> {
+    with_id(UPGRADE_MARK, node)
 }
 
 /// The row that a node writes to check that writes succeed.

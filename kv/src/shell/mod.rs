@@ -220,8 +220,10 @@ pub(crate) fn abort(message: &str) -> ! {
     std::process::abort()
 }
 
-/// The format of a data directory that this version reads and writes.
-const FORMAT: &str = "pontoon 2";
+/// The format of a data directory that may hold the forms of the latest cluster version.
+const FORMAT: &str = "pontoon 3";
+/// The format of a directory whose cluster still admits the previous release.
+const FORMAT_2: &str = "pontoon 2";
 /// The format before it, which opening the store migrates.
 const FORMAT_1: &str = "pontoon 1";
 
@@ -250,9 +252,9 @@ impl DataDirectory {
         let lock = lock(path)?;
         let version = path.join("VERSION");
         match fs::read_to_string(&version) {
-            Ok(found) if found.trim() == FORMAT => {}
+            Ok(found) if [FORMAT, FORMAT_2].contains(&found.trim()) => {}
             // Marked before the first change, so that an older release never opens a migrated store.
-            Ok(found) if found.trim() == FORMAT_1 => write_durably(path, &version, FORMAT)?,
+            Ok(found) if found.trim() == FORMAT_1 => write_durably(path, &version, FORMAT_2)?,
             Ok(found) => {
                 let message = format!(
                     "data directory {} was written by another version: its format is \"{}\", \
@@ -272,6 +274,17 @@ impl DataDirectory {
             path: path.to_path_buf(),
             _lock: lock,
         })
+    }
+
+    /// Makes earlier releases refuse the directory. Blocks on the disk.
+    pub(crate) fn mark_latest_format(&self) -> Result<(), Error> {
+        let version = self.join("VERSION");
+        if !fs::read_to_string(&version).is_ok_and(|found| found.trim() == FORMAT) {
+            return write_durably(&self.path, &version, FORMAT);
+        }
+        // An earlier attempt may have ended between its rename and its sync.
+        let synced = File::open(&self.path).and_then(|directory| directory.sync_all());
+        synced.map_err(|error| cannot("sync", &self.path, &error))
     }
 
     /// A directory within it.

@@ -37,6 +37,7 @@ mod catalog_dependencies;
 mod commit;
 mod context;
 mod deadlock;
+mod feature;
 mod large;
 mod lock;
 mod long_wait;

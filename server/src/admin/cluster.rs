@@ -2,9 +2,9 @@
 
 use std::fmt::Write;
 
-use pontoon_kv::cluster::{NodeState, NodeStatus, RangeReport, View};
+use pontoon_kv::cluster::{ClusterVersion, NodeState, NodeStatus, RangeReport, View};
 use pontoon_kv::db::Node;
-use pontoon_kv::{StoredBytes, keys};
+use pontoon_kv::{Key, StoredBytes, keys};
 use pontoon_sql::pg_catalog::NamedSpan;
 
 use super::ranges::shortened;
@@ -16,13 +16,46 @@ use crate::rpc::{ClassStats, Network};
 /// This node's view of the cluster, and the ranges that it leads.
 pub(crate) fn page(monitor: &Monitor) -> String {
     let (node, diagnosis) = (monitor.db().node(), monitor.diagnosis());
+    let mut leads = node.store.report().leads;
+    for range in &mut leads {
+        let span = &mut range.descriptor.span;
+        omit_values(&mut span.start);
+        omit_values(&mut span.end);
+    }
     format!(
-        "{}\n{}\nRanges that {} leads\n\n{}",
+        "{}\n{}\n{}\nRanges that {} leads\n\n{}",
         diagnosis.lines(),
         nodes(&diagnosis.view),
+        version(monitor.db().cluster_version(), &diagnosis.view),
         node.id(),
-        ranges(&node.store.report().leads, &[])
+        ranges(&leads, &[])
     )
+}
+
+/// Cuts a key after the ids of its table and index, or else after its kind: the admin pages need no login.
+fn omit_values(key: &mut Key) {
+    key.truncate(match key.first() {
+        Some(&keys::TABLE) => keys::INDEX_PREFIX_LEN,
+        _ => 1,
+    });
+}
+
+/// The cluster version as a line, with the nodes that hold it back.
+pub(crate) fn version(version: ClusterVersion, view: &View) -> String {
+    let latest = ClusterVersion::LATEST;
+    let members = view
+        .nodes
+        .iter()
+        .filter(|status| status.row.state != NodeState::Gone);
+    let awaited: Vec<_> = members
+        .filter(|status| !status.alive || status.row.supported_version() < latest)
+        .map(|status| status.row.node_store.node.to_string())
+        .collect();
+    if version >= latest || awaited.is_empty() {
+        return format!("cluster version {version}\n");
+    }
+    let awaited = awaited.join(", ");
+    format!("cluster version {version}; version {latest} waits for {awaited} to run this release\n")
 }
 
 /// Why under-replicated ranges cannot get another replica, one line each: the first few, then the total
@@ -257,6 +290,12 @@ type CounterReader = fn(&ClassStats) -> u64;
 pub(crate) fn metrics(monitor: &Monitor, network: Option<&Network>, to: &mut String) {
     let node = monitor.db().node();
     let figures = range_metrics(node).into_iter().chain(file_metrics(node));
+    let figures = figures.chain([(
+        "cluster_version",
+        "gauge",
+        "The cluster version as this node knows it.",
+        u64::from(monitor.db().cluster_version().0),
+    )]);
     for (name, kind, help, value) in figures.chain(health_metrics(&monitor.diagnosis())) {
         let _ = write!(
             to,

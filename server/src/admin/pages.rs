@@ -161,6 +161,7 @@ fn status_page(sources: &PageSources) -> String {
     let sql_address = sql_address.map_or_else(|| "none".to_owned(), |sql| sql.to_string());
     let rows = [
         ("Version", crate::VERSION.to_owned()),
+        ("Cluster version", db.cluster_version().to_string()),
         ("SQL address", sql_address),
         ("Roles", db.node().router.roles().to_string()),
         ("Data directory", sources.data_dir.clone()),

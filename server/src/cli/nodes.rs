@@ -7,7 +7,10 @@
 
 use std::time::Duration;
 
-use pontoon_kv::cluster::{Call, CallAnswer, NodeState, NodeStatus};
+use pontoon_kv::Timestamp;
+use pontoon_kv::cluster::{
+    Call, CallAnswer, ClusterVersion, NodeState, NodeStatus, Overview, Topic, WatchRequest,
+};
 use pontoon_raft::NodeId;
 
 use super::args::{NodeAction, NodeCommand};
@@ -15,6 +18,9 @@ use super::contact::{Contact, POLL_INTERVAL, block_on, parse_node_id, print_flus
 use crate::admin::cluster;
 use crate::certs::JoinToken;
 use crate::node::Failure;
+
+/// Timeout for reading the cluster version.
+const VERSION_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Runs the command and prints its result.
 pub(super) fn run(command: &NodeCommand) -> Result<(), Failure> {
@@ -70,6 +76,7 @@ impl Contact {
             }
             overview => overview?,
         };
+        let version = self.cluster_version(&overview).await;
         let mut view = overview.view;
         if let Some(diagnosis) = self.diagnosis().await {
             print_flushed(&format!("{}\n", diagnosis.lines()));
@@ -87,11 +94,30 @@ impl Contact {
             .map(|range| range.descriptor.span.clone());
         let (names, _naming_error) = self.names(spans.collect()).await;
         print_flushed(&format!("\n{}", cluster::ranges(&overview.ranges, &names)));
+        if let Some(version) = version {
+            print_flushed(&format!("\n{}", cluster::version(version, &view)));
+        }
         print_flushed(&cluster::non_data_nodes_with_replicas(&view));
         if !overview.stuck.is_empty() {
             print_flushed(&format!("\n{}", cluster::stuck(&overview.stuck)));
         }
         Ok(())
+    }
+
+    /// The replicated cluster version; `None` if the coordinator does not answer in time.
+    async fn cluster_version(&self, overview: &Overview) -> Option<ClusterVersion> {
+        let call = Call::Watch(WatchRequest {
+            topics: vec![Topic::Settings],
+            since: Timestamp::ZERO,
+            wait_ms: 0,
+        });
+        let answer = tokio::time::timeout(VERSION_TIME_MAX, self.call_coordinator(overview, call));
+        let Ok(Ok(Some(CallAnswer::Watched(settings)))) = answer.await else {
+            return None;
+        };
+        let mut settings = settings.events.iter();
+        let stored = settings.find(|setting| setting.id() == ClusterVersion::SETTING);
+        ClusterVersion::decode(stored.and_then(|setting| setting.value.as_deref())).ok()
     }
 
     /// Cancels a decommission, or a drain (the transfer of a node's leaderships to other nodes).

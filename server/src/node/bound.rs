@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use pontoon_kv::cluster::NodeRow;
+use pontoon_kv::cluster::{ClusterVersion, NodeRow};
 use tokio::net::TcpListener;
 
 use super::Failure;
@@ -59,7 +59,7 @@ impl BoundNode {
                 admin: address(&admin)?.to_string(),
                 locality: config.locality.clone().unwrap_or_default(),
                 roles: config.roles,
-                version: VERSION.to_owned(),
+                version: ClusterVersion::LATEST.announced_by(VERSION),
                 ..NodeRow::default()
             };
             peers = Some(Peers::new(&config, data_dir, rpc, row)?);

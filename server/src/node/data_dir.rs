@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use super::Failure;
 
-/// The contents of `FORMAT`. Bump it when older versions cannot read the data.
+/// The contents of `FORMAT`. The store has a format of its own, which follows the cluster version.
 const FORMAT: &str = "pontoon data format 2\n";
 /// The format before it, which the store migrates when it opens.
 const FORMAT_1: &str = "pontoon data format 1\n";

@@ -283,7 +283,11 @@ async fn open_engine(db: &Db, config: &NodeConfig) -> Result<Arc<Engine>, SqlErr
     let memory_max = config.memory_bytes;
     allocator::limit(memory_max.unwrap_or_else(|| memory::default_limit(&engine_config)));
     loop {
-        match Engine::open(db.clone(), engine_config.clone()).await {
+        let opened = match db.refresh_cluster_version().await {
+            Ok(()) => Engine::open(db.clone(), engine_config.clone()).await,
+            Err(error) => Err(error.into()),
+        };
+        match opened {
             Err(error) if error.state == SqlState::CANNOT_CONNECT_NOW => {
                 tracing::warn!(
                     "waiting for a majority of the cluster; clients are refused until then"

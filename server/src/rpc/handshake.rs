@@ -1,12 +1,14 @@
 //! The stream handshake: the caller's identity, and the server's checks of it.
 //!
-//! A node rejects streams of another protocol version and streams meant for another node (an address may have
-//! passed to a node of another cluster, or to a replacement with an empty store). In a secure cluster, the
-//! claimed identity must match the caller's certificate.
+//! A node rejects streams of another protocol, streams of which one end does not support the cluster version,
+//! and streams meant for another node (an address may have passed to a node of another cluster, or to a
+//! replacement with an empty store). In a secure cluster, the claimed identity must match the caller's
+//! certificate.
 
+use std::str::FromStr;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use pontoon_kv::cluster::ViewCache;
+use pontoon_kv::cluster::{ClusterVersion, ViewCache};
 use pontoon_raft::NodeId;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
@@ -16,11 +18,16 @@ use super::permanent_failure::PermanentFailure;
 use super::socket::PeerAuthentication;
 use crate::certs::Credentials;
 
-/// The version of the protocol between nodes. Nodes talk to each other only when theirs are the same.
-pub(super) const PROTOCOL: u32 = 6;
+/// The version of the protocol between nodes. It implies that both ends check the cluster version.
+pub(super) const PROTOCOL: u32 = 7;
+/// The same messages without that check. A caller names it only at [`ClusterVersion::IMPLICIT`], so that
+/// releases without a cluster version refuse its streams afterwards.
+const PROTOCOL_UNVERSIONED: u32 = 6;
 
 const PROTOCOL_KEY: &str = "pontoon-protocol";
 const CLUSTER_KEY: &str = "pontoon-cluster";
+const CLUSTER_VERSION_KEY: &str = "pontoon-cluster-version";
+const SUPPORTED_VERSION_KEY: &str = "pontoon-supported-version";
 const FROM_KEY: &str = "pontoon-from";
 const TO_KEY: &str = "pontoon-to";
 const CLASS_KEY: &str = "pontoon-class";
@@ -84,6 +91,10 @@ impl Identity {
 pub(super) struct Hello {
     /// Its version of the protocol between nodes.
     pub(super) protocol: u32,
+    /// The cluster version as the caller knows it.
+    pub(super) cluster_version: ClusterVersion,
+    /// The latest cluster version that its release supports.
+    pub(super) supported_version: ClusterVersion,
     /// Its cluster, 0 if it has none yet.
     pub(super) cluster: u64,
     /// Its node id, 0 if it has none yet.
@@ -101,7 +112,9 @@ impl Hello {
     /// This node's handshake for a stream to `to`.
     pub(super) fn new(identity: &Identity, to: NodeId, class: Class) -> Self {
         Self {
-            protocol: PROTOCOL,
+            protocol: PROTOCOL_UNVERSIONED,
+            cluster_version: ClusterVersion::IMPLICIT,
+            supported_version: ClusterVersion::LATEST,
             cluster: identity.cluster(),
             from: identity.node(),
             to,
@@ -110,9 +123,19 @@ impl Hello {
         }
     }
 
+    /// The handshake of a node that knows its cluster to be at `version`.
+    pub(super) fn at_version(mut self, version: ClusterVersion) -> Self {
+        if version > ClusterVersion::IMPLICIT {
+            (self.protocol, self.cluster_version) = (PROTOCOL, version);
+        }
+        self
+    }
+
     /// Writes it into the metadata of a stream.
     pub(super) fn write(&self, metadata: &mut MetadataMap) {
         metadata.insert(PROTOCOL_KEY, self.protocol.into());
+        metadata.insert(CLUSTER_VERSION_KEY, self.cluster_version.0.into());
+        metadata.insert(SUPPORTED_VERSION_KEY, self.supported_version.0.into());
         metadata.insert(CLUSTER_KEY, self.cluster.into());
         metadata.insert(FROM_KEY, self.from.0.into());
         metadata.insert(TO_KEY, self.to.0.into());
@@ -134,8 +157,8 @@ impl Hello {
     /// A status that describes the problem.
     pub(super) fn read(metadata: &MetadataMap) -> Result<Self, Status> {
         // Checked first: the other fields depend on the version.
-        let protocol = number(metadata, PROTOCOL_KEY)?;
-        if protocol != u64::from(PROTOCOL) {
+        let protocol: u32 = number(metadata, PROTOCOL_KEY)?;
+        if ![PROTOCOL_UNVERSIONED, PROTOCOL].contains(&protocol) {
             return Err(
                 PermanentFailure::Mismatch.mark(Status::failed_precondition(format!(
                     "this node speaks protocol {PROTOCOL}, the caller {protocol}: \
@@ -144,13 +167,36 @@ impl Hello {
             );
         }
         let class = text(metadata, CLASS_KEY)?;
+        let version = |key: &str| match metadata.contains_key(key) {
+            true => number(metadata, key).map(ClusterVersion),
+            false => Ok(ClusterVersion::IMPLICIT),
+        };
         Ok(Self {
-            protocol: PROTOCOL,
+            protocol,
+            cluster_version: version(CLUSTER_VERSION_KEY)?,
+            supported_version: version(SUPPORTED_VERSION_KEY)?,
             cluster: number(metadata, CLUSTER_KEY)?,
             from: NodeId(number(metadata, FROM_KEY)?),
             to: NodeId(number(metadata, TO_KEY)?),
             class: Class::from_name(class).ok_or_else(|| missing(CLASS_KEY))?,
             rpc: text(metadata, RPC_KEY).unwrap_or_default().to_owned(),
+        })
+    }
+
+    /// Checks that each end supports the cluster version that the other knows.
+    ///
+    /// # Errors
+    /// A status that names both versions.
+    pub(super) fn check_versions(&self, view_cache: &ViewCache) -> Result<(), Status> {
+        let caller = view_cache.cluster_version().admit(self.supported_version);
+        let both = caller.and(self.cluster_version.admit(ClusterVersion::LATEST));
+        both.map_err(|error| {
+            // A removed node ends when it learns of its removal.
+            let failure = match view_cache.is_gone(self.from) {
+                true => PermanentFailure::Removed,
+                false => PermanentFailure::Mismatch,
+            };
+            failure.mark(Status::failed_precondition(error.to_string()))
         })
     }
 
@@ -252,7 +298,7 @@ fn text<'a>(metadata: &'a MetadataMap, key: &str) -> Result<&'a str, Status> {
     value.ok_or_else(|| missing(key))
 }
 
-fn number(metadata: &MetadataMap, key: &str) -> Result<u64, Status> {
+fn number<T: FromStr>(metadata: &MetadataMap, key: &str) -> Result<T, Status> {
     text(metadata, key)?.parse().map_err(|_| missing(key))
 }
 

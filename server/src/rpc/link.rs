@@ -322,7 +322,9 @@ impl Link {
         let credentials = self.context.identity.credentials();
         let mut channel = socket::connect(&address, node, credentials).await?;
         let mut metadata = MetadataMap::new();
-        Hello::new(&self.context.identity, node, self.class).write(&mut metadata);
+        Hello::new(&self.context.identity, node, self.class)
+            .at_version(self.context.view_cache.cluster_version())
+            .write(&mut metadata);
         let request = codec::request(metadata, exchange.frames());
         let opening = async {
             let ready = poll_fn(|cx| channel.poll_ready(cx)).await;

@@ -170,6 +170,7 @@ impl NodeService {
         let proof = caller.map_or(PeerAuthentication::Plain, |caller| caller.proof);
         let access_level = handshake::authorize(&hello, proof, identity, view_cache)?;
         hello.check(identity)?;
+        hello.check_versions(view_cache)?;
         Ok((hello, access_level))
     }
 
@@ -278,6 +279,11 @@ impl AcceptedStream {
                     return Some(status);
                 }
             };
+            // The version may have risen since the handshake.
+            let view_cache = self.rpc_listener.network.view_cache();
+            if let Err(status) = self.hello.check_versions(view_cache) {
+                return Some(status);
+            }
             loop {
                 let before = frame.len();
                 let (id, rpc_request) = match message::decode::<RpcRequest>(&mut frame) {

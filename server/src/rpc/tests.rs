@@ -517,6 +517,20 @@ async fn a_wrong_cluster_node_or_protocol_is_refused_with_a_reason() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_release_below_the_cluster_version_is_refused_at_either_end() {
+    use pontoon_kv::ClusterVersion;
+    let peer = TestNode::peer();
+    peer.view_cache.learn_cluster_version(ClusterVersion(3));
+    let mut older = Hello::new(&Identity::new(CLUSTER, ME), NodeId(0), Class::Data);
+    let newer = older.clone().at_version(ClusterVersion(99));
+    older.supported_version = ClusterVersion::IMPLICIT;
+    for (hello, named) in [(older, "only version 2"), (newer, "at version 99")] {
+        let status = raw(&peer.address, hello, vec![]).await.unwrap_err();
+        assert!(status.message().contains(named), "{status}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_node_connects_and_learns_its_id() {
     let peer = TestNode::peer();
     let view_cache = Arc::new(ViewCache::default());

@@ -1,0 +1,89 @@
+//! [`ClusterVersion`]: the stored forms and messages that every node of a cluster understands, and the
+//! [`Feature`]s that depend on them. `db::upgrade` raises it.
+
+use std::fmt;
+
+use crate::cluster::NodeRow;
+use crate::error::Error;
+
+/// In [`NodeRow::version`], separates the release from the latest cluster version that it supports. Earlier
+/// releases store and relay that text unchanged, which they cannot do with a new field.
+const RELEASE_SUFFIX: &str = "+cluster.";
+
+/// A generation of stored forms and messages. A cluster's version only rises.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct ClusterVersion(pub u32);
+
+impl ClusterVersion {
+    /// The version of a cluster that stores none, and of a node that announces none.
+    pub const IMPLICIT: Self = Self(2);
+    /// The latest version that this release supports.
+    pub const LATEST: Self = Self(3);
+    /// The name of the cluster setting that holds the version, in decimal digits.
+    pub const SETTING: &str = "cluster_version";
+
+    /// Whether the feature may be used at this version.
+    pub fn supports(self, feature: Feature) -> bool {
+        self >= match feature {
+            Feature::ObjectLocks | Feature::BoundDefinitions => Self(3),
+        }
+    }
+
+    /// Decodes a stored version, which may be absent.
+    ///
+    /// # Errors
+    /// [`Error::Storage`] when it is damaged.
+    pub fn decode(stored: Option<&[u8]>) -> Result<Self, Error> {
+        let Some(stored) = stored else {
+            return Ok(Self::IMPLICIT);
+        };
+        let number = String::from_utf8_lossy(stored).parse();
+        number.map(Self).map_err(|_| Error::Storage {
+            message: "the cluster version is damaged in the store".into(),
+        })
+    }
+
+    /// The [`NodeRow::version`] of a release whose latest version is this one.
+    pub fn announced_by(self, release: &str) -> String {
+        format!("{release}{RELEASE_SUFFIX}{self}")
+    }
+
+    /// Checks that a node whose latest version is `supported` can take part in a cluster of this version.
+    ///
+    /// # Errors
+    /// [`Error::NotAdmitted`], which names both versions.
+    pub fn admit(self, supported: Self) -> Result<(), Error> {
+        if supported >= self {
+            return Ok(());
+        }
+        let message = format!(
+            "the cluster is at version {self}, and refuses a release that supports only version \
+             {supported}: use the release of the other nodes"
+        );
+        Err(Error::NotAdmitted { message })
+    }
+}
+
+impl fmt::Display for ClusterVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// A stored form, message or protocol that nodes of an earlier release would misread or ignore.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Feature {
+    /// Schema changes lock the objects that they change, and writers wait for those locks.
+    ObjectLocks,
+    /// Stored definitions refer to objects by identity and hold constants as values.
+    BoundDefinitions,
+}
+
+impl NodeRow {
+    /// The latest cluster version that the node's release supports.
+    pub fn supported_version(&self) -> ClusterVersion {
+        let announced = self.version.rsplit_once(RELEASE_SUFFIX);
+        let number = announced.and_then(|(_, number)| number.parse().ok());
+        number.map_or(ClusterVersion::IMPLICIT, ClusterVersion)
+    }
+}
