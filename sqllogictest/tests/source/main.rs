@@ -7,6 +7,7 @@
 mod formats;
 mod golden;
 mod layers;
+mod tables;
 
 use std::fs;
 use std::path::{Path, PathBuf};

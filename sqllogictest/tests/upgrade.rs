@@ -1,0 +1,308 @@
+//! Upgrades clusters of the previous release, whose executable `PONTOON_OLD_BIN` names, node by node.
+//! Without that variable the tests are skipped.
+
+#![cfg(test)]
+
+use std::collections::BTreeSet;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+use std::{env, fs};
+
+use pontoon_sqllogictest::server::{NodeHost, PontoonNode, ServerControlError, pontoon_binary};
+use pontoon_sqllogictest::wire::{Address, Client, WireError};
+
+const WAIT_MAX: Duration = Duration::from_secs(180);
+const PAUSE: Duration = Duration::from_millis(50);
+
+fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+    let since = Instant::now();
+    while !holds() {
+        assert!(since.elapsed() < WAIT_MAX, "timeout: {what}");
+        thread::sleep(PAUSE);
+    }
+}
+
+fn ask(address: &Address, sql: &str) -> Result<String, WireError> {
+    Ok(Client::connect(address)?.scalar(sql)?.unwrap_or_default())
+}
+
+/// Nodes that each run the executable to which a link beside their directory points.
+struct MixedCluster {
+    nodes: Vec<PontoonNode>,
+    old: PathBuf,
+    folder: tempfile::TempDir,
+}
+
+impl MixedCluster {
+    fn start_old() -> Option<Self> {
+        let Some(old) = env::var_os("PONTOON_OLD_BIN") else {
+            println!("skipped: PONTOON_OLD_BIN is not set");
+            return None;
+        };
+        let mut cluster = Self {
+            nodes: Vec::new(),
+            old: old.into(),
+            folder: tempfile::tempdir().unwrap(),
+        };
+        cluster.add_old(&[]).unwrap();
+        Some(cluster)
+    }
+
+    fn add_old(&mut self, flags: &[&str]) -> Result<(), ServerControlError> {
+        let data = self
+            .folder
+            .path()
+            .join(format!("n{}", self.nodes.len() + 1));
+        let link = data.with_extension("bin");
+        symlink(&self.old, &link).unwrap();
+        // The wrapper replaces the executable under test, which is its first argument.
+        let wrapper = [
+            "sh",
+            "-c",
+            r#"shift; exec "$0" "$@""#,
+            link.to_str().unwrap(),
+        ];
+        let host = NodeHost {
+            wrapper: wrapper.map(str::to_owned).to_vec(),
+            ..NodeHost::local()
+        };
+        let first = self.nodes.first().map(PontoonNode::rpc_address);
+        let mut flags = [&["--insecure"], flags].concat();
+        flags.extend(first.iter().flat_map(|first| ["--join", first.as_str()]));
+        self.nodes.push(PontoonNode::start_at(host, &data, &flags)?);
+        Ok(())
+    }
+
+    /// Stops a node, and chooses the executable of its next start.
+    fn replace(&mut self, node: usize, executable: &Path) -> &mut PontoonNode {
+        let node = &mut self.nodes[node];
+        if node.is_alive() {
+            node.terminate().unwrap();
+            node.wait_for_exit().unwrap();
+        }
+        let link = node.data_dir().with_extension("bin");
+        fs::remove_file(&link).unwrap();
+        symlink(executable, link).unwrap();
+        node
+    }
+
+    fn upgrade(&mut self, node: usize) {
+        self.replace(node, &pontoon_binary()).start_again().unwrap();
+    }
+
+    fn downgrade(&mut self, node: usize) -> &mut PontoonNode {
+        self.replace(node, &self.old.clone())
+    }
+
+    fn is_at_version(&self, node: usize, version: u32) -> bool {
+        let page = self.nodes[node].admin_page("/metrics").unwrap();
+        page.contains(&format!("\npontoon_cluster_version {version}\n"))
+    }
+
+    /// The output of `pontoon node ...` at the first node.
+    fn command(&self, arguments: &[&str]) -> String {
+        let mut command = Command::new(pontoon_binary());
+        command.arg("node").args(arguments);
+        command.args(["--insecure", "--host", &self.nodes[0].rpc_address()]);
+        String::from_utf8(command.output().unwrap().stdout).unwrap()
+    }
+
+    fn wait_for_status(&self, line: &str) {
+        wait_until(line, || self.command(&["status"]).contains(line));
+    }
+}
+
+/// Writers and schema changes on all nodes, with the numbers of those that were acknowledged.
+#[derive(Default)]
+struct Load {
+    stops: AtomicBool,
+    next: AtomicU64,
+    rows: Mutex<BTreeSet<u64>>,
+    changes: Mutex<BTreeSet<u64>>,
+}
+
+impl Load {
+    fn start(self: &Arc<Self>, nodes: &[PontoonNode]) -> Vec<JoinHandle<()>> {
+        let addresses: Vec<_> = nodes.iter().map(PontoonNode::address).collect();
+        let schema = "CREATE TABLE events (n bigint PRIMARY KEY, id bigserial); CREATE INDEX ON events ((-n))";
+        ask(&addresses[0], schema).unwrap();
+        let spawn = |work: fn(&Self, &Address, u64)| {
+            let (load, addresses) = (Arc::clone(self), addresses.clone());
+            thread::spawn(move || {
+                for address in addresses.iter().cycle() {
+                    if load.stops.load(Ordering::Relaxed) {
+                        return;
+                    }
+                    work(&load, address, load.next.fetch_add(1, Ordering::Relaxed));
+                    thread::sleep(PAUSE);
+                }
+            })
+        };
+        let mut threads: Vec<_> = (0..3).map(|_| spawn(Self::write)).collect();
+        threads.push(spawn(Self::change_schema));
+        threads
+    }
+
+    fn write(&self, address: &Address, n: u64) {
+        if ask(address, &format!("INSERT INTO events (n) VALUES ({n})")).is_ok() {
+            self.rows.lock().unwrap().insert(n);
+        }
+    }
+
+    fn change_schema(&self, address: &Address, n: u64) {
+        let sql = format!(
+            "ALTER TABLE events ADD c{n} int DEFAULT {n}; \
+             CREATE TABLE t{n} (a int DEFAULT {n} CHECK (a > -1), b int GENERATED ALWAYS AS (a * 2) STORED); \
+             ALTER TABLE t{n} RENAME a TO z; INSERT INTO t{n} DEFAULT VALUES; \
+             CREATE VIEW v{n} AS SELECT b - z AS n FROM t{n}"
+        );
+        if ask(address, &sql).is_ok() {
+            self.changes.lock().unwrap().insert(n);
+        }
+        thread::sleep(10 * PAUSE);
+    }
+
+    fn counts(&self) -> (usize, usize) {
+        let rows = self.rows.lock().unwrap().len();
+        (rows, self.changes.lock().unwrap().len())
+    }
+
+    /// Waits for more acknowledgements, and checks that every node has all of them.
+    fn check(&self, nodes: &[PontoonNode]) {
+        let before = self.counts();
+        wait_until("the load proceeds", || {
+            let (rows, changes) = self.counts();
+            rows >= before.0 + 100 && changes >= before.1 + 3
+        });
+        let rows = self.rows.lock().unwrap().clone();
+        let changes = self.changes.lock().unwrap().clone();
+        for node in nodes {
+            let mut client = Client::connect(&node.address()).unwrap();
+            let mut value = |sql: &str| client.scalar(sql).expect(sql).unwrap();
+            let stored = value("SELECT string_agg(n::text, ' ') FROM events");
+            let stored = stored.split(' ').map(|n| n.parse().unwrap()).collect();
+            assert_eq!(&rows - &stored, BTreeSet::new(), "lost rows");
+            let sound = "SELECT count(*) = count(DISTINCT id) \
+                         AND count(*) = (SELECT count(*) FROM events WHERE -n BETWEEN -1000000 AND 0) FROM events";
+            assert_eq!(value(sound), "t");
+            for n in &changes {
+                let sql = format!("SELECT n FROM v{n} WHERE n = (SELECT c{n} FROM events LIMIT 1)");
+                assert_eq!(value(&sql), n.to_string());
+            }
+        }
+    }
+}
+
+fn assert_refused(started: Result<(), ServerControlError>, versions: [&str; 2]) {
+    let Err(ServerControlError::Ended { output, .. }) = started else {
+        panic!("the old release was not refused: {started:?}");
+    };
+    assert!(
+        versions.iter().all(|version| output.contains(version)),
+        "{output}"
+    );
+}
+
+#[test]
+fn three_nodes_are_upgraded_under_load_and_then_refuse_the_old_release() {
+    let Some(mut cluster) = MixedCluster::start_old() else {
+        return;
+    };
+    cluster.add_old(&[]).unwrap();
+    cluster.add_old(&[]).unwrap();
+    let replicated = "SELECT count(*) >= 2 AND bool_and(cardinality(replicas) = 3 AND settled) \
+                      AND (SELECT bool_and(is_voter) FROM pontoon_internal.replicas) FROM pontoon_internal.ranges";
+    wait_until("three replicas", || {
+        ask(&cluster.nodes[0].address(), replicated).is_ok_and(|is| is == "t")
+    });
+    let load = Arc::new(Load::default());
+    let threads = load.start(&cluster.nodes);
+    load.check(&cluster.nodes);
+
+    cluster.upgrade(1);
+    load.check(&cluster.nodes);
+    cluster.downgrade(1).start_again().unwrap();
+    for node in [0, 1] {
+        cluster.upgrade(node);
+        load.check(&cluster.nodes);
+        assert!(cluster.is_at_version(node, 2));
+    }
+    cluster.wait_for_status("cluster version 2; version 3 waits for n3 ");
+    cluster.nodes[2].kill9().unwrap();
+    cluster.upgrade(2);
+    wait_until("version 3", || {
+        (0..3).all(|node| cluster.is_at_version(node, 3))
+    });
+    cluster.wait_for_status("cluster version 3\n");
+    load.check(&cluster.nodes);
+
+    assert_refused(cluster.add_old(&[]), ["version 3", "version 2"]);
+    assert_refused(
+        cluster.downgrade(1).start_again(),
+        ["pontoon 3", "pontoon 2"],
+    );
+    cluster.upgrade(1);
+    load.check(&cluster.nodes);
+    load.stops.store(true, Ordering::Relaxed);
+    for thread in threads {
+        thread.join().unwrap();
+    }
+    println!("acknowledged rows and schema changes: {:?}", load.counts());
+}
+
+#[test]
+fn a_dead_node_holds_the_version_back_until_it_is_removed() {
+    let Some(mut cluster) = MixedCluster::start_old() else {
+        return;
+    };
+    cluster.add_old(&["--role", "query"]).unwrap();
+    cluster.nodes[1].kill9().unwrap();
+    cluster.upgrade(0);
+    cluster.wait_for_status("cluster version 2; version 3 waits for n2 ");
+    cluster.command(&["decommission", "n2"]);
+    cluster.wait_for_status("cluster version 3\n");
+    assert_refused(cluster.nodes[1].start_again(), ["n2", "was removed"]);
+}
+
+#[test]
+fn the_old_release_cannot_connect_from_an_earlier_copy_of_its_directory() {
+    let Some(mut cluster) = MixedCluster::start_old() else {
+        return;
+    };
+    cluster.add_old(&["--role", "query"]).unwrap();
+    cluster.nodes[1].kill9().unwrap();
+    let data = cluster.nodes[1].data_dir().to_owned();
+    let copy = data.with_extension("copy");
+    let copied = Command::new("cp").arg("-a").args([&data, &copy]).status();
+    assert!(copied.unwrap().success());
+    cluster.upgrade(0);
+    cluster.upgrade(1);
+    wait_until("version 3", || cluster.is_at_version(0, 3));
+
+    let stale = cluster.downgrade(1);
+    fs::remove_dir_all(&data).unwrap();
+    fs::rename(copy, data).unwrap();
+    stale.spawn_again().unwrap();
+    let refusals = [
+        "at version 3, and refuses a release that supports only version 2",
+        "protocol 6, the caller 7",
+    ];
+    for (node, refusal) in cluster.nodes.iter().zip(refusals) {
+        wait_until(refusal, || node.whole_log().contains(refusal));
+    }
+    assert!(ask(&cluster.nodes[1].address(), "SELECT 1").is_err());
+}
+
+#[test]
+fn a_single_node_has_the_new_version_before_its_first_statement() {
+    let Some(mut cluster) = MixedCluster::start_old() else {
+        return;
+    };
+    cluster.upgrade(0);
+    assert!(cluster.is_at_version(0, 3));
+}
