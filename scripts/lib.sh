@@ -2,7 +2,7 @@
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/pontoon
-export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$cache/target}
+export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$root/target}
 export PONTOON_CORPUS=${PONTOON_CORPUS:-$root/../shared/corpus}
 pgbin=${PGBINDIR:-/usr/lib/postgresql/15/bin}
 
@@ -58,10 +58,6 @@ need_drivers() {
 
 # Network fault tests need network namespaces, which only root can create.
 need_namespaces() {
-  if [ "$(id -u)" != 0 ]; then
-    say "network fault tests: skipped, only root can create network namespaces"
-    return 0
-  fi
   { command -v ip && command -v mkfs.ext4 && command -v fsfreeze; } >/dev/null ||
     need_packages iproute2 e2fsprogs mount util-linux
 }

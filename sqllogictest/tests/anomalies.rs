@@ -8,7 +8,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::Duration;
 
-use pontoon_sqllogictest::server::{Engine, Server};
+use pontoon_sqllogictest::server::{Engine, Server, skips_without_postgres};
 use pontoon_sqllogictest::wire::{Client, WireError};
 
 /// A statement that has not finished within this time counts as blocked by another session.
@@ -310,6 +310,9 @@ fn run_script(server: &Server, level: &str, script: &Script) -> (bool, Vec<Optio
 
 #[test]
 fn anomalies_that_postgresql_prevents_are_prevented() {
+    if skips_without_postgres() {
+        return;
+    }
     let [postgres, pontoon] =
         [Engine::Postgres, Engine::Pontoon].map(|engine| Server::start(engine).unwrap());
     let mut wrong = Vec::new();

@@ -6,7 +6,7 @@
 
 use std::process::Command;
 
-use pontoon_sqllogictest::server::{Engine, Server, postgres_program};
+use pontoon_sqllogictest::server::{Engine, Server, postgres_program, skips_without_postgres};
 
 const SHOP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/dumps/shop.sql");
 /// Pontoon keeps the text of a view and PostgreSQL its tree, so views are compared by their rows.
@@ -77,6 +77,9 @@ fn transfer(format: &str, (source, from): (&Server, &str), (target, to): (&Serve
 
 #[test]
 fn pg_dump_round_trips_with_postgresql_in_plain_custom_and_directory_format() {
+    if skips_without_postgres() {
+        return;
+    }
     let (postgres, pontoon) = (with_shop(Engine::Postgres), with_shop(Engine::Pontoon));
     let original = contents(&postgres, "shop");
     for format in ["plain", "custom", "directory"] {
@@ -93,6 +96,9 @@ fn pg_dump_round_trips_with_postgresql_in_plain_custom_and_directory_format() {
 
 #[test]
 fn a_data_only_restore_with_disabled_triggers_loads_all_rows() {
+    if skips_without_postgres() {
+        return;
+    }
     let pontoon = with_shop(Engine::Pontoon);
     // The row in `log` violates a NOT VALID check, and `--disable-triggers` does not disable checks.
     program("psql", &pontoon, "shop", &["-c", "DELETE FROM log"]);
@@ -118,6 +124,9 @@ fn a_data_only_restore_with_disabled_triggers_loads_all_rows() {
 
 #[test]
 fn pg_dumpall_round_trips_with_postgresql() {
+    if skips_without_postgres() {
+        return;
+    }
     let mut source = with_shop(Engine::Postgres);
     let setting = "ALTER DATABASE shop SET lock_timeout = '7s'";
     program("psql", &source, "postgres", &["-c", setting]);

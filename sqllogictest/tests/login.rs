@@ -10,7 +10,9 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use pontoon_sqllogictest::server::{PontoonNode, pontoon_binary, postgres_program};
+use pontoon_sqllogictest::server::{
+    PontoonNode, pontoon_binary, postgres_program, skips_without_postgres,
+};
 use pontoon_sqllogictest::wire::{
     Address, Client, FrameReader, ServerError, message, startup_message,
 };
@@ -64,6 +66,9 @@ fn set_rules(node: &PontoonNode, rules: &str) {
 
 #[test]
 fn a_password_admits_its_role_only_while_that_is_valid() {
+    if skips_without_postgres() {
+        return;
+    }
     let node = PontoonNode::start_fresh().unwrap();
     let port = node.address().port;
     run(
@@ -173,6 +178,9 @@ fn overheard(address: &Address, options: &str) -> [String; 2] {
 
 #[test]
 fn a_replayed_or_malformed_exchange_is_refused() {
+    if skips_without_postgres() {
+        return;
+    }
     let node = PontoonNode::start_fresh().unwrap();
     let address = node.address();
     run(&node, "CREATE USER ann PASSWORD 'secret'");
@@ -253,6 +261,9 @@ fn certify(folder: &Path, file: &str, name: &str, is_signed: bool) -> String {
 
 #[test]
 fn host_rules_demand_certificates_and_a_flag_overrides_them() {
+    if skips_without_postgres() {
+        return;
+    }
     let folder = tempfile::tempdir().unwrap();
     certify(folder.path(), "ca", "authority", false);
     let signed = certify(folder.path(), "ann", "ann", true);
@@ -374,6 +385,9 @@ impl Drop for ExposedNode {
 
 #[test]
 fn another_machine_needs_tls_and_the_first_password() {
+    if skips_without_postgres() {
+        return;
+    }
     if !Command::new("unshare")
         .args(["-n", "true"])
         .status()

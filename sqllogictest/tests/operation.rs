@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use pontoon_sqllogictest::server::PontoonNode;
+use pontoon_sqllogictest::server::{PontoonNode, skips_without_postgres};
 use pontoon_sqllogictest::wire::{Client, ServerError, WireError};
 
 /// The timeout for an expected event.
@@ -29,6 +29,9 @@ fn is_closed(client: &mut Client) -> bool {
 
 #[test]
 fn a_client_connects_over_tls() {
+    if skips_without_postgres() {
+        return;
+    }
     let folder = tempfile::tempdir().unwrap();
     let (cert, key) = (
         folder.path().join("cert.pem"),
@@ -87,6 +90,9 @@ fn a_client_connects_over_tls() {
 
 #[test]
 fn a_node_without_a_certificate_declines_tls() {
+    if skips_without_postgres() {
+        return;
+    }
     let node = PontoonNode::start_fresh().unwrap();
     let target = format!(
         "host=127.0.0.1 port={} user=postgres sslmode=require",

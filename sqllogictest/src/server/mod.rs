@@ -13,4 +13,4 @@ mod postgres;
 pub use disk::SmallDisk;
 pub use engine::{Engine, Server, ServerControlError};
 pub use pontoon::{NodeHost, PontoonNode, pontoon_binary};
-pub use postgres::{PostgresCluster, postgres_program};
+pub use postgres::{PostgresCluster, postgres_program, skips_without_postgres};

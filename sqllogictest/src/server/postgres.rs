@@ -130,6 +130,22 @@ pub fn postgres_program(name: &str) -> PathBuf {
         .join(name)
 }
 
+/// Whether PostgreSQL is not installed, so that a test that needs it must return. Reports the skip past the
+/// test harness's capture of output.
+pub fn skips_without_postgres() -> bool {
+    use std::io::Write;
+    let program = postgres_program("initdb");
+    let is_missing = !program.exists();
+    if is_missing {
+        let _ = writeln!(
+            std::io::stderr(),
+            "skipped: there is no {}",
+            program.display()
+        );
+    }
+    is_missing
+}
+
 fn runs_as_root() -> bool {
     let uid = Command::new("id").arg("-u").output();
     uid.is_ok_and(|output| output.stdout.starts_with(b"0\n"))

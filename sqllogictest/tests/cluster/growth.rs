@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use pontoon_sqllogictest::server::{PontoonNode, postgres_program};
+use pontoon_sqllogictest::server::{PontoonNode, postgres_program, skips_without_postgres};
 use pontoon_sqllogictest::wire::Client;
 
 use super::{Cluster, retry, run_within};
@@ -180,6 +180,9 @@ fn wait_for_balance(cluster: &Cluster, via: usize, among: &[u64], empty: &[u64],
 
 #[test]
 fn cluster_rebalances_when_nodes_are_added_removed_and_replaced() {
+    if skips_without_postgres() {
+        return;
+    }
     let rows = std::env::var("PONTOON_GROWTH_ROWS").ok();
     let rows: u64 = rows.and_then(|rows| rows.parse().ok()).unwrap_or(20_000);
     let mut cluster = Cluster::start(3);

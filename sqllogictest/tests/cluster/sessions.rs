@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use pontoon_sqllogictest::server::{Engine, PontoonNode, Server};
+use pontoon_sqllogictest::server::{Engine, PontoonNode, Server, skips_without_postgres};
 use pontoon_sqllogictest::wire::{Address, Client};
 
 use super::{Cluster, wait_for};
@@ -128,6 +128,9 @@ fn sessions_are_monitored_and_terminated_from_another_node() {
 
 #[test]
 fn sessions_are_monitored_and_terminated_on_postgres() {
+    if skips_without_postgres() {
+        return;
+    }
     let server = Server::start(Engine::Postgres).unwrap();
     monitor_and_terminate(&server.address(), &server.address());
 }

@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use pontoon_sqllogictest::server::{Engine, PontoonNode, Server};
+use pontoon_sqllogictest::server::{Engine, PontoonNode, Server, skips_without_postgres};
 use pontoon_sqllogictest::wire::{Client, bind_body};
 
 use super::{Cluster, wait_for};
@@ -103,6 +103,9 @@ fn pg_stat_statements_aggregates_all_nodes() {
 
 #[test]
 fn pg_stat_statements_checks_hold_on_postgres() {
+    if skips_without_postgres() {
+        return;
+    }
     let server = Server::start(Engine::Postgres).unwrap();
     count_statements([(); 2].map(|()| Client::connect(&server.address()).unwrap()));
 }
@@ -207,6 +210,9 @@ fn check_sizes(client: &mut Client) {
 
 #[test]
 fn size_function_checks_hold_on_postgres() {
+    if skips_without_postgres() {
+        return;
+    }
     let server = Server::start(Engine::Postgres).unwrap();
     check_sizes(&mut server.session().unwrap());
 }
