@@ -6,6 +6,8 @@
 
 #[path = "cluster/advisory.rs"]
 mod advisory;
+#[path = "cluster/any_node.rs"]
+mod any_node;
 #[path = "cluster/batches.rs"]
 mod batches;
 #[path = "cluster/clock.rs"]

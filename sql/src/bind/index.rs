@@ -1,13 +1,15 @@
 //! Binds the key expressions and the predicate of an index, and matches them with a statement's expressions.
 //!
 //! Invariant: an index's expressions give the same value for a row in every session and at any time. A write
-//! computes the entry of the old row again in order to remove it.
+//! computes the entry of the old row again in order to remove it. They are therefore bound and evaluated with
+//! [`FixedSettings`].
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
 use super::context::BindContext;
+use super::immutable::depends_on_session;
 use super::stored::{bind_stored_expression, table_columns};
 use super::tree::{CastKind, ColId, Expr};
 use super::walk::every_node_mut;
@@ -15,6 +17,7 @@ use crate::catalog::desc::{IndexColumn, IndexDesc, TableDesc};
 use crate::catalog::index::IndexSql;
 use crate::error::SqlError;
 use crate::parse::depth::with_stack;
+use crate::types::fixed_settings::FixedSettings;
 use crate::types::registry::{Function, Volatility};
 use crate::types::{Oid, RangeType, Representation};
 
@@ -60,11 +63,19 @@ impl BoundIndex {
     }
 
     /// The partial, expression and inverted indexes of a table. A plan is correct without an index that does not
-    /// bind; writes report the error.
+    /// bind; writes report the error. An index that depends on settings is left out: the session may compute
+    /// other values than its entries have.
     pub(super) fn bind_non_simple(cx: &BindContext<'_>, table: &TableDesc) -> Vec<Arc<Self>> {
         let computed = table.indexes.iter().filter(|index| !index.is_simple());
         computed
             .flat_map(|index| Self::of(cx, table, index))
+            .filter(|bound| {
+                !bound
+                    .keys
+                    .iter()
+                    .chain(&bound.predicate)
+                    .any(depends_on_session)
+            })
             .collect()
     }
 
@@ -82,6 +93,7 @@ fn bind_sql(cx: &BindContext<'_>, table: &TableDesc, sql: &IndexSql) -> Result<E
     let cx = BindContext {
         search_path: &[],
         params: &[],
+        eval: &FixedSettings(cx.eval),
         ..*cx
     };
     bind_stored_expression(&cx, &sql.text, &table_columns(&table.columns)).map(normalized)

@@ -51,6 +51,7 @@ mod from;
 mod from_function;
 mod from_record;
 mod group;
+pub(crate) mod immutable;
 pub(crate) mod implication;
 pub(crate) mod index;
 mod inlining;

@@ -153,7 +153,7 @@ fn bind_unfolded(
         }
         StoredKind::Generated(column, ty) => {
             let bound = column_value(column, ty, "column generation expressions")?;
-            if !immutable(&bound) {
+            if !super::immutable::is_declared_immutable(&bound) {
                 return Err(SqlError::new(
                     SqlState::INVALID_OBJECT_DEFINITION,
                     "generation expression is not immutable",
@@ -203,29 +203,4 @@ pub(crate) fn table_columns(columns: &[ColumnDesc]) -> Vec<Column> {
 pub(crate) fn position_columns(table: &TableDesc) -> Vec<(usize, Column)> {
     let columns = table_columns(&table.columns).into_iter();
     columns.map(|c| (c.id.0 as usize, c)).collect()
-}
-
-fn immutable(e: &Expr) -> bool {
-    use crate::types::registry::Volatility;
-    let own = match e {
-        Expr::Call { function, .. } => function.volatility == Volatility::Immutable,
-        Expr::Cast {
-            kind: super::tree::CastKind::Function(f),
-            ..
-        } => f.volatility == Volatility::Immutable,
-        Expr::Cast {
-            kind: super::tree::CastKind::Collate(_),
-            ..
-        } => true,
-        // A cast from or to an enum is not immutable, because its labels can be renamed.
-        Expr::Cast { arg, ty, .. } => ty
-            .oid
-            .underlying_user_type()
-            .or(arg.ty().oid.underlying_user_type())
-            .is_none(),
-        _ => true,
-    };
-    let mut all = own;
-    e.for_each_child(&mut |c| all &= immutable(c));
-    all
 }

@@ -63,6 +63,7 @@ pub mod encoding;
 pub(crate) mod enumeration;
 pub mod errors;
 pub(crate) mod extension;
+pub(crate) mod fixed_settings;
 pub(crate) mod format_type;
 mod functions;
 pub(crate) mod geometry;

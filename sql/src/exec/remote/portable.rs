@@ -2,6 +2,7 @@
 //!
 //! Only those go into plan fragments. The others stay on the *gateway*, the node of the session.
 
+use crate::bind::immutable::reads_session;
 use crate::bind::tree::{CastKind, Expr};
 use crate::bind::walk::children_mut;
 use crate::types::Datum;
@@ -11,7 +12,7 @@ use crate::types::registry::{Function, FunctionBody, Volatility};
 const DEPTH_MAX: usize = 64;
 
 /// Substitutes parameter values into expressions. Returns false if one must be evaluated on the gateway: it
-/// is not immutable, is nested too deeply, or has a subquery, a row constructor or a field selection.
+/// reads the session, is nested too deeply, or has a subquery, a row constructor or a field selection.
 pub(super) fn make_portable<'a>(
     exprs: impl IntoIterator<Item = &'a mut Expr>,
     params: &[Datum],
@@ -57,6 +58,7 @@ fn visit(expr: &mut Expr, params: &[Datum], depth: usize) -> bool {
 
 fn is_immutable_scalar(function: &Function) -> bool {
     function.volatility == Volatility::Immutable
+        && !reads_session(function)
         && matches!(function.body, FunctionBody::Scalar { .. })
 }
 

@@ -8,6 +8,7 @@ use crate::eval::{eval, holds};
 use crate::exec::context::ExecContext;
 use crate::table::key::IndexedRow;
 use crate::types::Datum;
+use crate::types::fixed_settings::FixedSettings;
 
 /// The key values of `row` in `index`; `None` if a partial index has no entry for the row.
 pub(crate) fn indexed_row<'a>(
@@ -20,7 +21,7 @@ pub(crate) fn indexed_row<'a>(
         return Ok(Some(IndexedRow::of_columns(index, row)));
     }
     let bound = BoundIndex::of(&cx.for_stored_expressions(), table, index)?;
-    let (input, context) = (ByPosition(row), cx.eval.as_ref());
+    let (input, context) = (ByPosition(row), &FixedSettings(cx.eval.as_ref()));
     // First the predicate: a key expression may fail for the rows that it excludes.
     if let Some(predicate) = &bound.predicate
         && !holds(predicate, &input, context, &[])?
