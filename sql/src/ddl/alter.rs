@@ -1,5 +1,4 @@
-//! ALTER TABLE, and its forms for views, indexes and sequences. The actions apply in sequence, except that
-//! ADD FOREIGN KEY, VALIDATE CONSTRAINT and ALTER CONSTRAINT come last.
+//! ALTER TABLE, and its forms for views, indexes and sequences. [`super::alter_passes`] orders the actions.
 
 use std::sync::Arc;
 
@@ -9,11 +8,12 @@ use super::alter_column::cast_for_rewrite;
 use super::constraint::{PRIMARY_INDEX_ID, contains_nulls};
 use super::execute::Ddl;
 use super::expression::is_volatile;
+use super::rewrite::ColumnSource;
 use crate::catalog::desc::{ColumnDesc, Relation, TableDesc};
 use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
 use crate::eval;
-use crate::parse::statement::{AlterAction, AlterTable, ColumnDef, ConstraintKind, ObjectKind};
+use crate::parse::statement::{AlterAction, AlterTable, ColumnDef, ObjectKind};
 use crate::parse::tuning::Tune;
 use crate::types::catalog_text;
 
@@ -102,31 +102,12 @@ impl Ddl {
         {
             self.check_nothing_deferred(table, tag)?;
         }
-        let oid = relation.oid();
-        // A foreign key may refer to a key that a later action adds.
-        let mut actions: Vec<_> = alter.actions.iter().collect();
-        actions.sort_by_key(|action| match action {
-            AlterAction::AddConstraint(new) => matches!(new.kind, ConstraintKind::ForeignKey(_)),
-            AlterAction::ValidateConstraint(_) | AlterAction::AlterConstraint(..) => true,
-            _ => false,
-        });
-        for action in actions {
-            let Some(relation) = self.catalog().relation(oid) else {
-                break;
-            };
-            if let Relation::Table(table) = &relation {
+        if let Relation::Table(table) = &relation {
+            for action in &alter.actions {
                 super::typed_table::check_typed_table(table, action)?;
             }
-            match (relation, action) {
-                (relation, AlterAction::Relink(action)) => {
-                    Box::pin(self.relink(&relation, action)).await?
-                }
-                (Relation::Table(table), _) if table.is_in_tree() => {
-                    Box::pin(self.alter_in_tree(table, action, alter.only)).await?;
-                }
-                (relation, _) => self.alter_one(relation, action).await?,
-            }
         }
+        Box::pin(self.alter_in_passes(relation.oid(), &alter.actions, alter.only)).await?;
         Ok(tag)
     }
 
@@ -229,7 +210,7 @@ impl Ddl {
         }
     }
 
-    /// ADD COLUMN.
+    /// ADD COLUMN, without the constraints, which belong to later passes.
     async fn add_column(
         &mut self,
         table: &Arc<TableDesc>,
@@ -270,12 +251,7 @@ impl Ddl {
             }
         }
         self.add_sequences(&mut new, new_sequences).await?;
-        self.fill_column(table, new, place, needs_rewrite).await?;
-        for constraint in &def.constraints {
-            let now = self.table_now(table.oid)?;
-            self.add_constraint(&now, constraint).await?;
-        }
-        Ok(())
+        self.fill_column(table, new, place, needs_rewrite).await
     }
 
     /// Replaces `table` with `new`, which has a new column at `place`. Without a rewrite, existing rows have
@@ -287,14 +263,15 @@ impl Ddl {
         place: usize,
         needs_rewrite: bool,
     ) -> Result<(), SqlError> {
-        if needs_rewrite {
-            let source = self.column_source(&new, place)?;
-            return self.rewrite(table, new, &[(place, source)]).await;
-        }
-        if let Some(column) = new
-            .columns
-            .get(place)
-            .filter(|c| c.not_null && c.missing.is_none())
+        let source = self.column_source(&new, place)?;
+        let changes = self.column_changes()?;
+        changes.fill(table.oid, place, source);
+        changes.rewritten.extend(needs_rewrite.then_some(table.oid));
+        if !changes.rewritten.contains(&table.oid)
+            && let Some(column) = new
+                .columns
+                .get(place)
+                .filter(|c| c.not_null && c.missing.is_none())
         {
             self.check_no_rows(table, &column.name).await?;
         }
@@ -332,17 +309,17 @@ impl Ddl {
     }
 
     /// The expression that fills a new column in existing rows.
-    fn column_source(&self, table: &TableDesc, position: usize) -> Result<String, SqlError> {
+    fn column_source(&self, table: &TableDesc, position: usize) -> Result<ColumnSource, SqlError> {
         let column = table
             .columns
             .get(position)
             .ok_or_else(|| SqlError::internal("column position out of range"))?;
-        let text = match &column.generated {
-            Some(text) => text.clone(),
-            None => super::expression::default_text(self.catalog(), column)?
-                .unwrap_or_else(|| "NULL".to_owned()),
-        };
-        Ok(cast_for_rewrite(&text, column.ty))
+        if let Some(text) = &column.generated {
+            return Ok(ColumnSource::Generated(cast_for_rewrite(text, column.ty)));
+        }
+        let default = super::expression::default_text(self.catalog(), column)?;
+        let text = default.as_deref().unwrap_or("NULL");
+        Ok(ColumnSource::OldRow(cast_for_rewrite(text, column.ty)))
     }
 
     /// DROP COLUMN.
@@ -402,7 +379,7 @@ impl Ddl {
         if drops_primary || table.storage_key.contains(&position) {
             new.storage_key = vec![new.columns.len()];
             new.columns.push(super::create_table::row_id_column());
-            return self.rewrite(table, new, &[]).await;
+            return self.rewrite(new).await;
         }
         self.change.put_table(new)?;
         for index in dropped_indexes {

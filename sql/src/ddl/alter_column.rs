@@ -8,6 +8,7 @@ use super::alter::column;
 use super::create_table::{WantedSequence, check_column_type};
 use super::execute::Ddl;
 use super::expression::serial_default;
+use super::rewrite::ColumnSource;
 use crate::bind::resolve_with_domain;
 use crate::catalog::desc::{ColumnDesc, Identity, IndexDesc, TableDesc};
 use crate::catalog::named_relations::for_search_path;
@@ -80,6 +81,24 @@ fn using_on_generated(column: &str) -> SqlError {
     let message = "cannot specify USING when altering type of generated column";
     SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, message)
         .with_detail(format!("Column \"{column}\" is a generated column."))
+}
+
+/// Fails if an earlier action of the statement has changed the type of a column.
+fn check_not_retyped(
+    original: &TableDesc,
+    position: usize,
+    now: &ColumnDesc,
+) -> Result<(), SqlError> {
+    if original
+        .columns
+        .get(position)
+        .map(ColumnDesc::declared_type)
+        == Some(now.declared_type())
+    {
+        return Ok(());
+    }
+    let message = format!("cannot alter type of column \"{}\" twice", now.name);
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
 }
 
 impl Ddl {
@@ -206,6 +225,8 @@ impl Ddl {
         let Some(old) = table.columns.get(position) else {
             return Err(SqlError::internal("column position out of range"));
         };
+        let original = self.column_changes()?.original(table.oid)?;
+        check_not_retyped(&original, position, old)?;
         if let Some(sequence) = old.identity.and(old.sequence) {
             check_identity_type(domain.map_or(ty, PgType::new))?;
             let options = SequenceOptions {
@@ -227,17 +248,7 @@ impl Ddl {
         }
         self.check_no_view_of_column(table, old)?;
         self.check_default_cast(old, ty)?;
-        let (from, source) = match using {
-            Some(_) if old.generated.is_some() => return Err(using_on_generated(&old.name)),
-            Some(expr) => {
-                let (bound, text) = self.bind_transform(expr, &name.value, ty, table)?;
-                (bound.ty().oid, text)
-            }
-            None => (old.ty.oid, names::always_quoted(&name.value)),
-        };
-        if !is_assignable(from, ty.oid) {
-            return Err(no_assignment_cast(ty, &name.value, using.is_some(), self));
-        }
+        let source = self.conversion(&original, old, ty, using)?;
         let is_in_index_sql = |index: &Arc<IndexDesc>| {
             index.is_partial_or_has_expressions() && index.depends_on(position)
         };
@@ -250,20 +261,36 @@ impl Ddl {
             (column.ty, column.domain) = (ty, domain);
             (column.tuning.storage, column.tuning.compression) = (None, None);
         }
-        if reorders {
+        if reorders || !in_place && (using.is_some() || !is_lossless(old.ty.oid, ty.oid)) {
             self.check_not_generated_from(table, position)?;
         }
-        self.rebind_checks(&new)?;
-        self.rebind_indexes(table, &mut new, position)?;
-        if in_place {
-            return self.change.put_table(new).map(drop);
+        let changes = self.column_changes()?;
+        changes.fill(table.oid, position, source);
+        changes.retyped.insert((table.oid, position));
+        changes.rewritten.extend((!in_place).then_some(table.oid));
+        self.change.put_table(new).map(drop)
+    }
+
+    /// The values of the column `old` as its new type `ty`, over the columns of the `original` table.
+    fn conversion(
+        &mut self,
+        original: &TableDesc,
+        old: &ColumnDesc,
+        ty: PgType,
+        using: Option<&Expr>,
+    ) -> Result<ColumnSource, SqlError> {
+        let (from, source) = match using {
+            Some(_) if old.generated.is_some() => return Err(using_on_generated(&old.name)),
+            Some(expr) => {
+                let (bound, text) = self.bind_transform(expr, &old.name, ty, original)?;
+                (bound.ty().oid, text)
+            }
+            None => (old.ty.oid, names::always_quoted(&old.name)),
+        };
+        if !is_assignable(from, ty.oid) {
+            return Err(no_assignment_cast(ty, &old.name, using.is_some(), self));
         }
-        if using.is_some() || !is_lossless(old.ty.oid, ty.oid) {
-            self.check_not_generated_from(table, position)?;
-        }
-        let cast = cast_for_rewrite(&source, ty);
-        self.rewrite(table, new, &[(position, cast)]).await?;
-        self.recheck_foreign_keys(table.oid, position).await
+        Ok(ColumnSource::OldRow(cast_for_rewrite(&source, ty)))
     }
 
     /// Fails if rewriting the column at `position` would leave a generated column stale.
@@ -287,7 +314,7 @@ impl Ddl {
     }
 
     /// Fails if a CHECK constraint does not bind with the table's new column types.
-    fn rebind_checks(&mut self, table: &TableDesc) -> Result<(), SqlError> {
+    pub(super) fn rebind_checks(&mut self, table: &TableDesc) -> Result<(), SqlError> {
         for check in &table.checks {
             let expr = crate::parse::expression(&check.expr)?;
             self.bind_check(&expr, &table.name, &table.columns)?;

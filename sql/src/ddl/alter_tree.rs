@@ -3,6 +3,9 @@
 //!
 //! An action on an existing column is repeated for each descendant. Columns, constraints and indexes that an
 //! action adds or removes are found by comparing the table's descriptors before and after it.
+//!
+//! As in PostgreSQL, the role must own each descendant whose columns or checks change. The indexes and foreign
+//! keys of a partition follow those of its parent under any owner.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,6 +17,7 @@ use super::execute::Ddl;
 use super::inherit::{as_inherited, mismatch, wrong_type};
 use super::partition_bound::invalid_table;
 use crate::catalog::desc::{ColumnDesc, Relation, TableDesc};
+use crate::catalog::securable::Securable;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{AlterAction, ConstraintKind};
 use crate::parse::tuning::{Tune, TuneColumn};
@@ -154,6 +158,12 @@ impl Ddl {
         Ok(std::iter::once(&table).chain(below).cloned().collect())
     }
 
+    /// Fails unless the role owns a table that a change of its parent or its type reaches.
+    pub(super) fn check_owns_reached(&self, table: &Arc<TableDesc>) -> Result<(), SqlError> {
+        self.rights()
+            .check_owner(&Securable::Relation(Arc::clone(table)))
+    }
+
     /// Runs one action of ALTER TABLE on a table of an inheritance tree.
     pub(super) async fn alter_in_tree(
         &mut self,
@@ -171,9 +181,14 @@ impl Ddl {
         let mut targets = vec![Arc::clone(&table)];
         if is_repeated(action, &table) && !only {
             targets = self.with_descendants(table.oid)?;
+            if !matches!(action, AlterAction::EnableTriggers(..)) {
+                targets
+                    .iter()
+                    .skip(1)
+                    .try_for_each(|child| self.check_owns_reached(child))?;
+            }
             self.check_single_source(&targets, action)?;
         }
-        // Descendants first: a foreign key to the table is checked against their rows.
         for target in targets.iter().rev() {
             if target.oid != table.oid {
                 self.check_nothing_deferred(target, "ALTER TABLE")?;
@@ -338,7 +353,10 @@ impl Ddl {
                     if table
                         .live_columns()
                         .any(|(_, own)| own.name == column.name && own.not_null) => {}
-                Some(_) if !only => self.set_not_null(&table, &name).await?,
+                Some(_) if !only => {
+                    self.check_owns_reached(&table)?;
+                    self.set_not_null(&table, &name).await?;
+                }
                 Some(_) if now.is_partitioned() => {
                     let detail = format!(
                         "Column \"{}\" of relation \"{}\" is not already NOT NULL.",
@@ -361,6 +379,7 @@ impl Ddl {
         {
             let (table, name) = (self.table_now(child)?, Ident::new(&column.name));
             self.check_nothing_deferred(&table, "ALTER TABLE")?;
+            self.check_owns_reached(&table)?;
             self.drop_column(&table, &name, false, cascade).await?;
         }
         Ok(())
@@ -372,6 +391,7 @@ impl Ddl {
         table: &Arc<TableDesc>,
         column: &ColumnDesc,
     ) -> Result<(), SqlError> {
+        self.check_owns_reached(table)?;
         let (name, child) = (&column.name, &table.name);
         if let Some((_, own)) = table.live_columns().find(|(_, own)| own.name == *name) {
             if own.declared_type() != column.declared_type() {
@@ -413,6 +433,9 @@ impl Ddl {
             .filter(|check| now.passes_on_check(&check.name))
         {
             let old = before.checks.iter().find(|old| old.oid == check.oid);
+            if old.is_none_or(|old| old.name != check.name) {
+                self.check_owns_reached(&stored)?;
+            }
             let own = old.and_then(|old| table.checks.iter_mut().find(|own| own.name == old.name));
             let needs_validation = match own {
                 None => self.inherit_check(&mut table, check).await?,
@@ -428,6 +451,9 @@ impl Ddl {
             }
         }
         let (_, orphans) = self.orphans(&table);
+        if !only && !orphans.is_empty() {
+            self.check_owns_reached(&stored)?;
+        }
         table
             .checks
             .retain(|check| only || !orphans.contains(&check.oid));

@@ -9,9 +9,12 @@ use std::sync::Arc;
 use sqlparser::ast::Ident;
 
 use super::alter::column;
+use super::alter_passes::Pass;
 use super::change::creation_target;
 use super::create_table::{check_column_type, next_attnum};
 use super::execute::Ddl;
+use super::rewrite::ColumnSources;
+use super::typed_table::table_action;
 use crate::bind::resolve_with_domain;
 use crate::catalog::desc::{ColumnDesc, IndexDesc, Relation, RelationKind, TableDesc};
 use crate::catalog::temporary::TEMPORARY;
@@ -95,10 +98,12 @@ impl Ddl {
             AlterType::Owner(role) => self.change_owner(whole.into(), role),
             AlterType::Attributes(actions) => {
                 let mut new = TableDesc::clone(&relation);
-                for (action, cascade) in actions {
+                let mut ordered = Vec::from_iter(actions.iter().map(|(action, _)| action));
+                ordered.sort_by_cached_key(|action| Pass::of(&table_action(action)));
+                for action in ordered {
                     self.alter_attribute(&mut new, action)?;
-                    self.alter_typed_tables(&new, action, *cascade).await?;
                 }
+                self.alter_typed_tables(&new, actions).await?;
                 self.change.put_table(new).map(drop)
             }
         }
@@ -325,8 +330,14 @@ impl Ddl {
         if old.is_unpopulated {
             return self.change.put_table(new).map(drop);
         }
-        self.rewrite_with(&old, new, &[], Some(&|value| reshaped(value, change)))
-            .await
+        let (before, sources) = (self.change.snapshot_so_far(), ColumnSources::new());
+        self.rewrite_from(
+            &before,
+            new,
+            &sources,
+            Some(&|value| reshaped(value, change)),
+        )
+        .await
     }
 }
 

@@ -604,7 +604,7 @@ impl Ddl {
         }
         new.storage_key = vec![new.columns.len()];
         new.columns.push(row_id_column());
-        self.rewrite(table, new, &[]).await
+        self.rewrite(new).await
     }
 }
 

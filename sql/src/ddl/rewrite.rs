@@ -1,25 +1,100 @@
 //! Table rewrite: copies all rows to a new storage id (key prefix) within the transaction.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::constraint::{contains_nulls, violated_check};
 use super::execute::Ddl;
-use crate::catalog::desc::TableDesc;
+use crate::bind::bind_stored_expression;
+use crate::bind::stored::table_columns;
+use crate::bind::tree::{ColId, Expr};
+use crate::catalog::desc::{CatalogSnapshot, TableDesc};
 use crate::catalog::names;
 use crate::catalog::temporary::storage_id;
 use crate::engine::run::rows_of;
 use crate::error::{SqlError, SqlState};
-use crate::exec;
+use crate::eval::{Row, eval};
+use crate::exec::{self, ExecContext};
 use crate::types::{Datum, PgType, typmod};
+
+/// The expression that gives a column its values in a rewrite.
+pub(super) enum ColumnSource {
+    /// Over the old row.
+    OldRow(String),
+    /// Over the other columns of the new row.
+    Generated(String),
+}
+
+/// By position in the new table. The other columns are copied.
+pub(super) type ColumnSources = BTreeMap<usize, ColumnSource>;
+
+/// The values of the live columns of a table, whose positions are `positions`.
+struct LiveRow<'a> {
+    positions: &'a [usize],
+    values: &'a [Datum],
+}
+
+impl Row for LiveRow<'_> {
+    fn column(&self, id: ColId) -> Option<Datum> {
+        let at = self.positions.binary_search(&(id.0 as usize)).ok()?;
+        self.values.get(at).cloned()
+    }
+}
+
+/// What the rows of a rewrite's query still lack: the typmods of changed columns, and generated values.
+struct RowCompletion {
+    /// The positions of the live columns.
+    positions: Vec<usize>,
+    /// The place in a row, type and generation expression of each changed column; generated ones last.
+    changed: Vec<(usize, PgType, Option<Expr>)>,
+}
+
+impl RowCompletion {
+    fn new(table: &TableDesc, sources: &ColumnSources, cx: &ExecContext) -> Result<Self, SqlError> {
+        let (columns, mut changed) = (table_columns(&table.columns), Vec::new());
+        for (at, (position, column)) in table.live_columns().enumerate() {
+            let generated = match sources.get(&position) {
+                None => continue,
+                Some(ColumnSource::OldRow(_)) => None,
+                Some(ColumnSource::Generated(text)) => Some(bind_stored_expression(
+                    &cx.for_stored_expressions(),
+                    text,
+                    &columns,
+                )?),
+            };
+            changed.push((at, column.ty, generated));
+        }
+        changed.sort_by_key(|(.., generated)| generated.is_some());
+        let positions = table.live_columns().map(|(position, _)| position).collect();
+        Ok(Self { positions, changed })
+    }
+
+    fn apply(&self, values: &mut [Datum], cx: &ExecContext) -> Result<(), SqlError> {
+        for (at, ty, generated) in &self.changed {
+            let row = LiveRow {
+                positions: &self.positions,
+                values,
+            };
+            let generated = generated
+                .as_ref()
+                .map(|expr| eval(expr, &row, &*cx.eval, &[]));
+            if let Some(value) = values.get_mut(*at) {
+                let new = generated.unwrap_or_else(|| Ok(std::mem::take(value)))?;
+                *value = typmod::apply(new, *ty, false)?;
+            }
+        }
+        Ok(())
+    }
+}
 
 /// `table` without the constraints that copied rows need not satisfy: the domains of the columns that are not
 /// `changed`, NOT VALID checks, and its partition bound.
-pub(super) fn for_copied_rows(table: &TableDesc, changed: &[(usize, String)]) -> Arc<TableDesc> {
+pub(super) fn for_copied_rows(table: &TableDesc, changed: &[usize]) -> Arc<TableDesc> {
     let mut table = table.clone();
     table.checks.retain(|check| !check.not_valid);
     table.inheritance.bound = None;
     for (position, column) in table.columns.iter_mut().enumerate() {
-        if changed.iter().all(|(other, _)| *other != position) {
+        if !changed.contains(&position) {
             column.domain = None;
         }
     }
@@ -27,46 +102,56 @@ pub(super) fn for_copied_rows(table: &TableDesc, changed: &[(usize, String)]) ->
 }
 
 /// Rewords the error of an insert into `table` for a row that the table already had.
-fn as_stored_row(table: &TableDesc, error: SqlError) -> SqlError {
+fn as_stored_row(table: &TableDesc, mut error: SqlError) -> SqlError {
     // A domain's violation names no table.
     match (error.state, &error.table, &error.column, &error.constraint) {
         (SqlState::NOT_NULL_VIOLATION, Some(_), Some(column), _) => contains_nulls(table, column),
         (SqlState::CHECK_VIOLATION, Some(_), _, Some(check)) => violated_check(table, check),
+        (SqlState::UNIQUE_VIOLATION, Some(_), _, Some(index)) => {
+            let message = format!("could not create unique index \"{index}\"");
+            let key = error
+                .detail
+                .as_ref()
+                .and_then(|text| text.strip_suffix("already exists."));
+            error.0.detail = key.map(|key| format!("{key}is duplicated."));
+            error.0.message = message.into();
+            error
+        }
         _ => error,
     }
 }
 
 impl Ddl {
-    /// Replaces `old` with `new` and copies the rows. `changed` maps positions in `new` to expressions over
-    /// the old columns; other columns are copied from `old` by name.
-    pub(crate) async fn rewrite(
-        &mut self,
-        old: &Arc<TableDesc>,
-        new: TableDesc,
-        changed: &[(usize, String)],
-    ) -> Result<(), SqlError> {
-        self.rewrite_with(old, new, changed, None).await
+    /// Writes `new`, a table with another storage key, and copies its rows. ALTER TABLE copies them once all of
+    /// its columns have changed.
+    pub(super) async fn rewrite(&mut self, new: TableDesc) -> Result<(), SqlError> {
+        if let Some(changes) = &mut self.column_changes {
+            changes.rewritten.insert(new.oid);
+            return self.change.put_table(new).map(drop);
+        }
+        let before = self.change.snapshot_so_far();
+        self.rewrite_from(&before, new, &ColumnSources::new(), None)
+            .await
     }
 
-    /// [`Self::rewrite`] that also passes every value through `convert`.
-    pub(super) async fn rewrite_with(
+    /// Writes `new` with a copy of its rows, which `before` describes. Every value passes through `convert`.
+    pub(super) async fn rewrite_from(
         &mut self,
-        old: &Arc<TableDesc>,
+        before: &Arc<CatalogSnapshot>,
         mut new: TableDesc,
-        changed: &[(usize, String)],
+        sources: &ColumnSources,
         convert: Option<&(dyn Fn(&Datum) -> Datum + Sync)>,
     ) -> Result<(), SqlError> {
-        self.lock_out_writers(old.oid).await?;
-        let before = self.change.snapshot_so_far();
+        self.lock_out_writers(new.oid).await?;
         let exprs: Vec<String> = new
             .live_columns()
-            .map(
-                |(position, column)| match changed.iter().find(|(p, _)| *p == position) {
-                    Some((_, expr)) => format!("({expr})"),
-                    None => names::always_quoted(&column.name),
-                },
-            )
+            .map(|(position, column)| match sources.get(&position) {
+                Some(ColumnSource::OldRow(expr)) => format!("({expr})"),
+                Some(ColumnSource::Generated(_)) => "NULL".to_owned(),
+                None => names::always_quoted(&column.name),
+            })
             .collect();
+        let old_storage = new.storage;
         new.storage = storage_id(new.schema, self.new_oid().await?);
         for column in &mut new.columns {
             // Every new row stores all columns, so none needs the value for rows older than ADD COLUMN.
@@ -75,23 +160,18 @@ impl Ddl {
         let sql = format!(
             "SELECT {} FROM ONLY {}",
             exprs.join(", "),
-            names::quote_qualified(&old.schema_name, &old.name)
+            names::quote_qualified(&new.schema_name, &new.name)
         );
-        let (mut source, columns) = self.runner.stream(&before, &sql).await?;
-        let new = for_copied_rows(&*self.change.put_table(new)?, changed);
+        let (mut source, columns) = self.runner.stream(before, &sql).await?;
+        let changed = Vec::from_iter(sources.keys().copied());
+        let new = for_copied_rows(&*self.change.put_table(new)?, &changed);
         let after = self.change.snapshot_so_far();
         let context = self.runner.context(&after, Arc::from([]));
-        let live = new.live_columns().enumerate();
-        let changed_types: Vec<(usize, PgType)> = live
-            .filter(|(_, (position, _))| changed.iter().any(|(p, _)| p == position))
-            .map(|(at, (_, column))| (at, column.ty))
-            .collect();
+        let completion = RowCompletion::new(&new, sources, &context)?;
         while let Some(batch) = source.next().await? {
             let mut rows = rows_of(batch, &columns);
-            for (at, ty) in &changed_types {
-                for value in rows.iter_mut().filter_map(|row| row.get_mut(*at)) {
-                    *value = typmod::apply(std::mem::take(value), *ty, false)?;
-                }
+            for row in &mut rows {
+                completion.apply(row, &context)?;
             }
             if let Some(convert) = convert {
                 rows.iter_mut()
@@ -109,6 +189,6 @@ impl Ddl {
         {
             exec::backfill_index(&new, index, &context).await?;
         }
-        self.change.drop_storage(old.storage)
+        self.change.drop_storage(old_storage)
     }
 }

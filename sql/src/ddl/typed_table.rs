@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::execute::Ddl;
 use super::inherit::wrong_type;
 use crate::bind::type_named;
-use crate::catalog::desc::{ColumnDesc, Relation, TableDesc};
+use crate::catalog::desc::{ColumnDesc, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::parse::inheritance::Relink;
 use crate::parse::statement::{AlterAction, ColumnDef, Name};
@@ -59,7 +59,7 @@ fn check_same_columns(table: &TableDesc, composite: &TableDesc) -> Result<(), Sq
 }
 
 /// The action of ALTER TABLE that follows a change of the table's type.
-fn table_action(action: &AlterAttribute) -> AlterAction {
+pub(super) fn table_action(action: &AlterAttribute) -> AlterAction {
     match action.clone() {
         AlterAttribute::Add(def) => AlterAction::AddColumn {
             if_not_exists: false,
@@ -149,17 +149,16 @@ impl Ddl {
         check_same_columns(table, composite).ok().and(table.of_type)
     }
 
-    /// Repeats a change of an attribute of `composite` in its typed tables, or fails without `cascade`.
+    /// Repeats changes of the attributes of `composite` in its typed tables. Fails unless each has CASCADE.
     pub(super) async fn alter_typed_tables(
         &mut self,
         composite: &TableDesc,
-        action: &AlterAttribute,
-        cascade: bool,
+        actions: &[(AlterAttribute, bool)],
     ) -> Result<(), SqlError> {
         let ty = composite.oid.row_type();
         let users = ty.into_iter().flat_map(|ty| self.catalog().users_of(ty));
         let typed = Vec::from_iter(users.filter(|user| user.of_type == ty).map(|user| user.oid));
-        if !typed.is_empty() && !cascade {
+        if !typed.is_empty() && actions.iter().any(|(_, cascade)| !cascade) {
             let message = format!(
                 "cannot alter type \"{}\" because it is the type of a typed table",
                 composite.name
@@ -169,14 +168,12 @@ impl Ddl {
                     .with_hint("Use ALTER ... CASCADE to alter the typed tables too."),
             );
         }
-        let action = table_action(action);
+        let actions = Vec::from_iter(actions.iter().map(|(action, _)| table_action(action)));
         for oid in typed {
             let table = self.table_now(oid)?;
             self.check_nothing_deferred(&table, "ALTER TABLE")?;
-            match table.is_in_tree() {
-                true => Box::pin(self.alter_in_tree(table, &action, false)).await?,
-                false => Box::pin(self.alter_one(Relation::Table(table), &action)).await?,
-            }
+            self.check_owns_reached(&table)?;
+            Box::pin(self.alter_in_passes(oid, &actions, false)).await?;
         }
         Ok(())
     }
