@@ -65,6 +65,25 @@ fn set_rules(node: &PontoonNode, rules: &str) {
 }
 
 #[test]
+fn a_password_is_prepared_as_libpq_does() {
+    let node = PontoonNode::start_fresh().unwrap();
+    run(&node, "CREATE USER ann");
+    for password in [
+        "mᵢx",
+        "aℵ",
+        "a\u{340}",
+        "\u{fb1d}",
+        "\u{5d0}ſ",
+        "a\u{2003}b",
+        "\u{ad}",
+    ] {
+        run(&node, &format!("ALTER USER ann PASSWORD '{password}'"));
+        let options = format!("user=ann password='{password}'");
+        assert_eq!(log_in(node.address().port, &options), "ann", "{password}");
+    }
+}
+
+#[test]
 fn a_password_admits_its_role_only_while_that_is_valid() {
     if skips_without_postgres() {
         return;

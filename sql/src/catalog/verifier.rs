@@ -10,6 +10,8 @@ use std::num::NonZeroU32;
 
 use base64::prelude::{BASE64_STANDARD as BASE64, Engine};
 use ring::{digest, hmac, pbkdf2};
+use stringprep::tables;
+use unicode_normalization::UnicodeNormalization;
 
 /// The rounds of PBKDF2 for a new password, as in PostgreSQL.
 const ITERATIONS: NonZeroU32 = NonZeroU32::MIN.saturating_add(4_095);
@@ -40,6 +42,32 @@ fn hash(key: &ScramKey) -> ScramKey {
     hash.as_ref().try_into().unwrap_or_default()
 }
 
+/// The tables of the characters that SASLprep prohibits, and that a string can have after its mapping.
+const PROHIBITED: [fn(char) -> bool; 9] = [
+    tables::ascii_control_character,
+    tables::non_ascii_control_character,
+    tables::private_use,
+    tables::non_character_code_point,
+    tables::inappropriate_for_plain_text,
+    tables::inappropriate_for_canonical_representation,
+    tables::change_display_properties_or_deprecated,
+    tables::tagging_character,
+    tables::unassigned_code_point,
+];
+
+/// SASLprep (RFC 4013) as libpq applies it: the tests precede the normalization. `None` if one fails.
+fn saslprep(password: &str) -> Option<String> {
+    let mut text = password.replace(tables::non_ascii_space_character, " ");
+    text.retain(|c| !tables::commonly_mapped_to_nothing(c));
+    let is_right_to_left = tables::bidi_r_or_al;
+    let has_one_direction = !text.contains(is_right_to_left)
+        || (text.starts_with(is_right_to_left)
+            && text.ends_with(is_right_to_left)
+            && !text.contains(tables::bidi_l));
+    let is_prohibited = text.is_empty() || PROHIBITED.iter().any(|table| text.contains(*table));
+    (has_one_direction && !is_prohibited).then(|| text.nfkc().collect())
+}
+
 impl Verifier {
     /// The verifier of a password, with a random salt.
     pub(crate) fn of_password(password: &str) -> Self {
@@ -48,9 +76,7 @@ impl Verifier {
 
     fn salted(password: &str, salt: &[u8]) -> Self {
         // Like libpq, uses a password that SASLprep prohibits as it is.
-        let prepared = stringprep::saslprep(password)
-            .ok()
-            .filter(|text| !text.is_empty());
+        let prepared = saslprep(password);
         let password = prepared.as_deref().unwrap_or(password).as_bytes();
         let mut salted = ScramKey::default();
         pbkdf2::derive(
