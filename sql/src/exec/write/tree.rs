@@ -94,6 +94,8 @@ pub(super) async fn insert_batch(
     cx: &ExecContext,
 ) -> Result<(), SqlError> {
     let (tree, mut numbered) = (cx.tree(&insert.table)?, Vec::new());
+    // All changes are computed first, so that the subqueries of DO UPDATE see none of them.
+    let mut decided = Vec::new();
     for (partition, (numbers, rows)) in grouped(&tree, sources, cx)? {
         let own = insert_into(
             tree.members.get(partition).ok_or_else(no_member)?,
@@ -101,6 +103,9 @@ pub(super) async fn insert_batch(
             cx,
         )?;
         let changes = changes_of(&own, rows, cx).await?;
+        decided.push((own, numbers, changes));
+    }
+    for (own, numbers, changes) in decided {
         batches.apply(&own.table, &changes).await?;
         let written = numbers
             .into_iter()
