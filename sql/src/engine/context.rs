@@ -16,7 +16,7 @@ use super::advisory::{self, AdvisoryLocks};
 use super::cancel::{CancelHandle, Interrupts, wait_blocking};
 use super::channels::Channels;
 use super::cursor_keys::CursorKeys;
-use super::identity::is_role_variable;
+use super::identity::{acting_as, is_role_variable};
 use super::lock_log::STATEMENT_LOG;
 use super::sequence_calls::{SequenceCall, SequenceCalls};
 use super::sequences::{Position, Sequences};
@@ -24,6 +24,8 @@ use super::set_config::SettingsChanged;
 use super::state::{RetryFlags, SessionState};
 use super::table_lock::MarkedTables;
 use super::termination::Termination;
+use crate::bind::tree::Expr;
+use crate::bind::{BindContext, Binder};
 use crate::catalog::CatalogCache;
 use crate::catalog::desc::{CatalogSnapshot, Relation, SequenceDesc};
 use crate::catalog::rights::{Rights, denied, denied_for};
@@ -33,6 +35,7 @@ use crate::catalog::type_scope::TypeScope;
 use crate::engine::node::Engine;
 use crate::engine::temporary::TemporaryObjects;
 use crate::error::{Severity, SqlError, SqlState};
+use crate::eval::{NoRow, eval};
 use crate::exec::integrity::Deferred;
 use crate::exec::remote::{BackendsRequest, ForgetSequenceRequest, StatisticsRequest};
 use crate::exec::write::table_lock::WrittenTables;
@@ -55,7 +58,7 @@ use crate::types::encoding::Encoding;
 use crate::types::registry::{CatalogLookup, EvalContext};
 use crate::types::statistics::{StatementFilter, StatementStatistics};
 use crate::types::stored::StoredObject;
-use crate::types::{Datum, Oid};
+use crate::types::{Datum, Oid, PgType};
 
 /// State that a session shares with its statements.
 pub(crate) struct SharedSession {
@@ -364,6 +367,31 @@ impl EvalContext for StatementContext {
         let values = Arc::make_mut(&mut own.values);
         (values.date_style, values.interval_style) = defaults;
         Some(Box::new(own))
+    }
+
+    fn acting_as(&self, role: Oid) -> Option<Arc<dyn EvalContext>> {
+        if role == self.current_role() {
+            return None;
+        }
+        let values = acting_as(&self.values, role, &self.catalog);
+        Some(Arc::new(Self {
+            values,
+            ..self.clone()
+        }))
+    }
+
+    fn check_domains(&self, values: &[Datum], ty: Oid) -> Result<(), SqlError> {
+        let cx = BindContext {
+            catalog: &self.catalog,
+            search_path: &[],
+            params: &[],
+            eval: self,
+            virtual_table: |_, _| None,
+        };
+        let test = Binder::new(&cx).cast_to_domain(Expr::Param(0, PgType::new(ty)), ty)?;
+        values
+            .chunks(1)
+            .try_for_each(|value| eval(&test, &NoRow, self, value).map(drop))
     }
 
     fn prepared_statements(&self) -> Vec<ListedStatement> {

@@ -148,14 +148,23 @@ impl SharedSession {
 impl Runner {
     /// The runner of work that a statement does in the name of another role.
     pub(crate) fn as_role(&self, role: Oid, catalog: &CatalogSnapshot) -> Self {
-        let mut values = SettingValues::clone(&self.values);
-        values.set_identity(&SessionRoles {
-            definer: Some((role, catalog.roles.name_of(role))),
-            ..self.values.identity.clone()
-        });
         Self {
-            values: with_usable_path(Arc::new(values), catalog),
+            values: acting_as(&self.values, role, catalog),
             ..self.clone()
         }
     }
+}
+
+/// The values for work in the name of another role.
+pub(super) fn acting_as(
+    values: &SettingValues,
+    role: Oid,
+    catalog: &CatalogSnapshot,
+) -> Arc<SettingValues> {
+    let mut own = values.clone();
+    own.set_identity(&SessionRoles {
+        definer: Some((role, catalog.roles.name_of(role))),
+        ..values.identity.clone()
+    });
+    with_usable_path(Arc::new(own), catalog)
 }

@@ -91,6 +91,14 @@ pub trait EvalContext: Send + Sync {
     fn with_default_styles(&self) -> Option<Box<dyn EvalContext>> {
         None
     }
+    /// This context with another current role; `None` if it has that one.
+    fn acting_as(&self, _role: Oid) -> Option<std::sync::Arc<dyn EvalContext>> {
+        None
+    }
+    /// Tests values against the domains within their type.
+    fn check_domains(&self, _values: &[Datum], _ty: Oid) -> Result<(), SqlError> {
+        Err(SqlError::unsupported("a domain here"))
+    }
     /// The session's prepared statements that have a name.
     fn prepared_statements(&self) -> Vec<super::backend::ListedStatement> {
         Vec::new()

@@ -10,7 +10,7 @@ use crate::bind::stored::position_columns;
 use crate::bind::tree::Expr;
 use crate::error::SqlError;
 use crate::eval::eval;
-use crate::exec::context::BoundCheck;
+use crate::exec::context::{BoundCheck, ExecContext};
 use crate::exec::write::{ByPosition, RowChange, check_row};
 use crate::parse::statement::ReferentialAction;
 use crate::types::Datum;
@@ -21,6 +21,8 @@ pub(super) struct ChildChange {
     /// expression, `$1` is the n-th value of the new key of the parent (referenced row).
     set: Vec<(usize, Expr)>,
     checks: Arc<[BoundCheck]>,
+    /// The expressions run as the child table's owner; `None` if that is the current role.
+    as_owner: Option<ExecContext>,
     /// The action changes unique columns. All children are then written in one batch, because one may take a
     /// key that another frees.
     pub(super) changes_unique_keys: bool,
@@ -52,7 +54,9 @@ impl ChildChange {
             set.extend(binder.generated_values(table, &position_columns(table))?);
         }
         let mut unique = table.indexes.iter().filter(|index| index.is_unique());
+        let as_owner = set.first().and_then(|_| cx.eval.acting_as(table.owner));
         Ok(Self {
+            as_owner: as_owner.map(|eval| ExecContext { eval, ..cx.clone() }),
             changes_unique_keys: unique
                 .any(|index| set.iter().any(|(position, _)| index.depends_on(*position))),
             checks: cx.node_resources.checks(table, cx)?,
@@ -69,15 +73,16 @@ impl ChildChange {
         parent: &Event,
     ) -> Result<RowChange, SqlError> {
         let mut new = (!self.set.is_empty()).then(|| old.clone());
+        let cx = self.as_owner.as_ref().unwrap_or(link.cx);
         if let Some(row) = &mut new {
             for (n, (position, expr)) in self.set.iter().enumerate() {
                 let params = parent.related_key.get(n..).unwrap_or_default();
-                let value = eval(expr, &ByPosition(row), link.cx.eval.as_ref(), params)?;
+                let value = eval(expr, &ByPosition(row), cx.eval.as_ref(), params)?;
                 if let Some(place) = row.get_mut(*position) {
                     *place = value;
                 }
             }
-            check_row(link.child, &self.checks, row, link.cx)?;
+            check_row(link.child, &self.checks, row, cx)?;
         }
         Ok(RowChange {
             old: Some(old),

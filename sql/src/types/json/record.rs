@@ -61,9 +61,13 @@ pub(super) fn populate(
     } else {
         COMPOSITE_READER
     };
-    rows_of(cx, args.datum(1), called, |object| {
+    let rows = rows_of(cx, args.datum(1), called, |object| {
         Ok(vec![populated(object, base, ty, cx)?])
-    })
+    })?;
+    if composite::has_domain(ty, cx.types()) {
+        cx.check_domains(&rows.concat(), ty)?;
+    }
+    Ok(rows)
 }
 
 /// [`populate`] for the functions that return one row.
