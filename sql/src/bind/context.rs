@@ -75,6 +75,7 @@ pub struct Binder<'a> {
     pub(crate) steps: InterruptCounter,
     /// The statement has an unfolded call of a long-running function (`Function::is_long`).
     pub(crate) has_long_call: Cell<bool>,
+    pub(crate) inlining: super::inlining::InliningState,
     /// How many views are being expanded.
     pub(crate) view_depth: usize,
     /// Limits the growth of the bound tree through repeated operands (as in BETWEEN) and expanded views.
@@ -172,6 +173,7 @@ impl<'a> Binder<'a> {
             view_layout: None,
             steps: InterruptCounter::default(),
             has_long_call: Cell::new(false),
+            inlining: super::inlining::InliningState::default(),
             view_depth: 0,
             size: super::size::TreeSize::default(),
             records: HashMap::new(),

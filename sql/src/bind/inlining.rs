@@ -4,6 +4,7 @@
 //! policies and snapshot of the calling statement, and the planner sees into it. SQL that is only analyzed, such
 //! as the query of a new view, does not depend on the bodies and inlines none.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use sqlparser::ast::{Ident, Query};
@@ -12,6 +13,7 @@ use super::coerce::{Context, is_polymorphic};
 use super::context::Binder;
 use super::from::VIEW_DEPTH_MAX;
 use super::tree::{CastKind, Expr, Rel, SubqueryKind};
+use super::user_function::FunctionCalls;
 use super::walk::{any_expr, is_volatile, is_volatile_rel};
 use crate::error::{SqlError, SqlState};
 use crate::parse::{Parsed, Statement, split};
@@ -25,6 +27,15 @@ pub(super) struct CallFrame {
     arguments: Vec<Expr>,
     /// The binder's `view_depth` in the body. The views that the body reads do not see the parameters.
     depth: usize,
+}
+
+/// Decides whether the functions that read tables stay inlined in a statement.
+#[derive(Default)]
+pub(crate) struct InliningState {
+    /// Such functions run as statements of their own.
+    pub(crate) excludes_readers: bool,
+    has_inlined_reader: bool,
+    pub(super) calls_set_config: Cell<bool>,
 }
 
 /// The query of a function that may be inlined.
@@ -49,6 +60,14 @@ fn sole_query(function: &FunctionDesc) -> Option<Box<Query>> {
 }
 
 impl Binder<'_> {
+    /// Whether the statement may change the role before an inlined body reads a table with the old role's rights
+    /// and policies. It must then be bound again, with [`InliningState::excludes_readers`].
+    pub(crate) fn has_inlined_under_changing_role(&self) -> bool {
+        self.inlining.has_inlined_reader
+            && (self.inlining.calls_set_config.get()
+                || self.function_calls == FunctionCalls::Volatile)
+    }
+
     /// The value of a call as its body; `None` if the body has to run as a statement of its own.
     pub(super) fn inlined(
         &mut self,
@@ -139,6 +158,13 @@ impl Binder<'_> {
             && value.is_ok()
         {
             return Ok(None);
+        }
+        if self.uses_relation_since(earlier) && value.is_ok() {
+            if self.inlining.excludes_readers {
+                self.requirements.truncate(earlier);
+                return Ok(None);
+            }
+            self.inlining.has_inlined_reader = true;
         }
         value.map_err(|error| match error.context {
             Some(_) => error,

@@ -560,6 +560,9 @@ impl Binder<'_> {
         {
             return Expr::Const(done, ty);
         }
+        if function.name == "set_config" {
+            self.inlining.calls_set_config.set(true);
+        }
         if function.is_long {
             self.has_long_call.set(true);
         }

@@ -147,9 +147,16 @@ impl Runner {
         params: &[Oid],
     ) -> Result<BoundExecutable, SqlError> {
         self.with_bind_context(catalog, |cx| {
-            let mut binder = Binder::new(&BindContext { params, ..*cx });
-            binder.variables.clone_from(&self.variables);
-            let bound = binder.statement(statement)?;
+            let bind = |excludes_readers| {
+                let mut binder = Binder::new(&BindContext { params, ..*cx });
+                binder.variables.clone_from(&self.variables);
+                binder.inlining.excludes_readers = excludes_readers;
+                binder.statement(statement).map(|bound| (bound, binder))
+            };
+            let (mut bound, mut binder) = bind(false)?;
+            if binder.has_inlined_under_changing_role() {
+                (bound, binder) = bind(true)?;
+            }
             if let Some(when) = as_of {
                 // Bound only to infer its parameter types.
                 binder.standalone(when, None, AS_OF_CLAUSE)?;
