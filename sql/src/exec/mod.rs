@@ -24,6 +24,7 @@ mod explain_dist;
 mod explain_report;
 pub mod integrity;
 pub mod memory;
+pub(crate) mod on_demand;
 pub mod point;
 pub mod prepared;
 pub mod query;

@@ -8,8 +8,6 @@ use futures::future::BoxFuture;
 
 use super::write::Returned;
 use crate::bind::tree::{BoundQuery, Column, Expr};
-use crate::bind::user_function::calls_user_function;
-use crate::bind::walk::is_volatile;
 use crate::error::SqlError;
 use crate::plan::node::{Access, Op, Plan};
 use crate::plan::prune::children;
@@ -19,7 +17,7 @@ use crate::types::Datum;
 
 use super::context::{ExecContext, NodeResources};
 use super::prepared::Executable;
-use super::rows::{Executor, Slots};
+use super::rows::{Executor, Slots, limits_volatile_calls};
 use super::vector;
 
 /// Rows of one batch to the client.
@@ -77,7 +75,7 @@ pub fn is_worth_vectorizing(plan: &Plan, node_resources: &NodeResources) -> bool
             ..
         } if is_scan(input) => false,
         // DataFusion would call the function for a whole batch.
-        Op::Limit { input, .. } if filters_by_volatile_function(input) => false,
+        _ if limits_volatile_calls(plan) => false,
         Op::Join {
             lateral: true,
             left,
@@ -87,19 +85,6 @@ pub fn is_worth_vectorizing(plan: &Plan, node_resources: &NodeResources) -> bool
             .into_iter()
             .any(|p| is_worth_vectorizing(p, node_resources)),
     }
-}
-
-/// Whether the last filter of a plan calls a volatile user-defined function.
-fn filters_by_volatile_function(plan: &Plan) -> bool {
-    let conditions = match &plan.op {
-        Op::Project { input, .. } => return filters_by_volatile_function(input),
-        Op::Filter { conditions, .. } => conditions,
-        Op::Scan(scan) => &scan.filter,
-        _ => return false,
-    };
-    conditions
-        .iter()
-        .any(|own| is_volatile(own) && calls_user_function(own))
 }
 
 /// A LIMIT up to this many rows over a plain scan is run by the row engine.
@@ -232,7 +217,7 @@ pub async fn collect_by_rows(
 }
 
 /// Projects rows onto the wanted columns.
-fn project(
+pub(super) fn project(
     rows: Vec<Vec<Datum>>,
     columns: &[Column],
     wanted: &[Column],

@@ -6,12 +6,12 @@
 
 use std::sync::Arc;
 
-use crate::bind::tree::{ColId, Expr, SortKey};
+use crate::bind::tree::{ColId, Column, Expr, SortKey};
 use crate::catalog::desc::IndexDesc;
 use crate::parse::depth::with_stack;
 
 use super::node::{Access, KeyTerm, Op, Plan, TableScan};
-use super::prune;
+use super::{free, prune};
 
 /// One column of a scan's output order.
 struct OrderColumn {
@@ -26,24 +26,86 @@ pub fn remove_sorts(plan: &mut Plan) {
     for child in prune::children_mut(plan) {
         with_stack(|| remove_sorts(child));
     }
+    if let Op::Limit { input, .. } = &mut plan.op
+        && let Op::Sort {
+            input: sorted,
+            keys,
+        } = &mut input.op
+        && sort_below_volatile_filter(sorted, keys)
+    {
+        **input = take(sorted);
+    }
     let Op::Sort { input, keys } = &mut plan.op else {
         return;
     };
     let Some(reverse) = scan_direction_for(input, keys) else {
         return;
     };
-    let mut below = std::mem::replace(
-        input.as_mut(),
-        Plan {
-            op: Op::Empty,
-            columns: Vec::new(),
-            rows: 0.0,
-        },
-    );
+    let mut below = take(input);
     if reverse && let Some(scan) = scan_below(&mut below) {
         scan.reverse = true;
     }
     *plan = below;
+}
+
+fn take(plan: &mut Plan) -> Plan {
+    let (op, columns, rows) = (Op::Empty, Vec::new(), 0.0);
+    std::mem::replace(plan, Plan { op, columns, rows })
+}
+
+/// The keys over the input of a projection, if it only passes them on.
+fn keys_below(columns: &[Column], exprs: &[Expr], keys: &[SortKey]) -> Option<Vec<SortKey>> {
+    let moved = keys.iter().map(|key| {
+        let Expr::Column(id, _) = &key.expr else {
+            return None;
+        };
+        let expr = exprs.get(columns.iter().position(|c| c.id == *id)?)?;
+        matches!(expr, Expr::Column(..)).then(|| SortKey {
+            expr: expr.clone(),
+            ..key.clone()
+        })
+    });
+    moved.collect()
+}
+
+/// Sorts the input of a volatile filter, if an index has the order; returns whether it did. PostgreSQL would read
+/// that index, and call the function for no row beyond a LIMIT.
+fn sort_below_volatile_filter(plan: &mut Plan, keys: &[SortKey]) -> bool {
+    match (&mut plan.op, keys.first().map(|key| &key.expr)) {
+        (Op::Project { input, exprs }, _) => keys_below(&plan.columns, exprs, keys)
+            .is_some_and(|keys| with_stack(|| sort_below_volatile_filter(input, &keys))),
+        (Op::Filter { input, conditions }, Some(Expr::Column(first, _)))
+            if conditions.iter().any(free::is_volatile) && is_indexed(input, *first) =>
+        {
+            let (columns, rows) = (input.columns.clone(), input.rows);
+            let op = Op::Sort {
+                input: Box::new(take(input)),
+                keys: keys.to_vec(),
+            };
+            **input = Plan { op, columns, rows };
+            true
+        }
+        _ => false,
+    }
+}
+
+/// Whether a column comes from a scan whose table has it in a b-tree.
+fn is_indexed(plan: &Plan, column: ColId) -> bool {
+    let Op::Scan(scan) = &plan.op else {
+        return prune::children(plan)
+            .into_iter()
+            .any(|input| with_stack(|| is_indexed(input, column)));
+    };
+    let at = plan.columns.iter().position(|own| own.id == column);
+    let position = at.and_then(|at| scan.positions.get(at));
+    let ordered = scan
+        .table
+        .indexes
+        .iter()
+        .filter(|index| !index.is_inverted());
+    ordered
+        .flat_map(|index| &index.columns)
+        .any(|key| Some(&key.column) == position)
 }
 
 /// The scan under operators that keep the order of rows.
@@ -60,24 +122,7 @@ fn scan_direction_for(plan: &Plan, keys: &[SortKey]) -> Option<bool> {
     match &plan.op {
         Op::Filter { input, .. } => scan_direction_for(input, keys),
         Op::Project { input, exprs } => {
-            // Rewrite the keys over the input's columns.
-            let moved: Option<Vec<SortKey>> = keys
-                .iter()
-                .map(|key| {
-                    let Expr::Column(id, _) = &key.expr else {
-                        return None;
-                    };
-                    let at = plan.columns.iter().position(|c| c.id == *id)?;
-                    match exprs.get(at) {
-                        Some(e @ Expr::Column(..)) => Some(SortKey {
-                            expr: e.clone(),
-                            ..key.clone()
-                        }),
-                        _ => None,
-                    }
-                })
-                .collect();
-            scan_direction_for(input, &moved?)
+            scan_direction_for(input, &keys_below(&plan.columns, exprs, keys)?)
         }
         Op::Scan(scan) if !scan.reverse => {
             let order = order_of(scan, &plan.columns)?;
@@ -103,7 +148,7 @@ fn scan_direction_for(plan: &Plan, keys: &[SortKey]) -> Option<bool> {
     }
 }
 
-fn order_of(scan: &TableScan, columns: &[crate::bind::tree::Column]) -> Option<Vec<OrderColumn>> {
+fn order_of(scan: &TableScan, columns: &[Column]) -> Option<Vec<OrderColumn>> {
     let (index, fixed): (Option<&Arc<IndexDesc>>, usize) = match &scan.access {
         Access::Full => (None, 0),
         Access::Inverted(_) => return None,

@@ -3,7 +3,8 @@
 //!
 //! Invariants:
 //! * The calling statement and its non-volatile functions read none of the writes that it causes.
-//! * Every volatile function has run when the statement returns, and a retry undoes all that they have done.
+//! * Every volatile function has run when the statement returns, and a retry undoes all that they have done. Those of
+//!   a cursor run during FETCH, which is not retried.
 //! * No function writes a table of which an enclosing statement holds old rows.
 
 use std::sync::Arc;
@@ -16,16 +17,18 @@ use tokio::sync::{Semaphore, TryAcquireError};
 
 use super::nested::{FunctionSettings, NestedSession, collected};
 use super::state::Session;
+use super::transaction::Transaction;
 use crate::bind::tree::BoundStatement;
 use crate::bind::user_function::FunctionCalls;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::engine::context::{FunctionRunner, StatementContext};
 use crate::engine::run::{BoundExecutable, Runner};
 use crate::error::{SqlError, SqlState};
+use crate::exec::on_demand::rows_on_demand;
 use crate::exec::query::Materialised;
 use crate::exec::{self, Executable};
 use crate::plpgsql::{Routine, Routines};
-use crate::result::Outcome;
+use crate::result::{Outcome, RowSource};
 use crate::threads::RUNNING_TASKS_MAX;
 use crate::types::user_function::CallSignature;
 use crate::types::{Datum, FunctionDesc, Oid};
@@ -115,6 +118,7 @@ impl Nesting {
 pub(super) struct CallEffects {
     pub(super) catalog: Arc<CatalogSnapshot>,
     pub(super) has_changed_catalog: bool,
+    pub(super) read_only: bool,
 }
 
 /// Runs the functions that a statement calls.
@@ -128,7 +132,7 @@ pub(super) struct Caller {
     has_open_readers: bool,
     has_called: AtomicBool,
     /// `None` if the functions may only read.
-    effects: Option<Mutex<CallEffects>>,
+    effects: Option<Arc<Mutex<CallEffects>>>,
 }
 
 /// The tables that a statement writes, with those that share rows with them.
@@ -225,6 +229,7 @@ impl FunctionRunner for Caller {
             let effects = CallEffects {
                 catalog: Arc::clone(&cx.catalog),
                 has_changed_catalog: false,
+                read_only: cx.read_only,
             };
             let reader = self.reader.as_ref().unwrap_or(txn);
             return routine.call(
@@ -262,10 +267,44 @@ async fn completed(outcome: Outcome) -> Result<Outcome, SqlError> {
     })
 }
 
+/// Reads rows of cursors, whose functions continue from the present state of the transaction.
+pub(super) async fn with_cursor_calls<T>(
+    tx: Option<&mut Transaction>,
+    read: impl Future<Output = Result<T, SqlError>>,
+) -> Result<T, SqlError> {
+    let Some((effects, tx)) = tx.and_then(|tx| Some((tx.cursor_effects.clone()?, tx))) else {
+        return read.await;
+    };
+    *effects.lock() = tx.call_effects()?;
+    let rows = read.await?;
+    tx.take_over(&effects.lock());
+    Ok(rows)
+}
+
 impl Session {
     /// Whether its statements share the snapshot and the catalog dependencies of an enclosing statement.
     pub(super) fn shares_snapshot(&self) -> bool {
         self.caller.nesting.access != WriteAccess::Full
+    }
+
+    /// The rows of a cursor with volatile calls. They are read within [`with_cursor_calls`].
+    pub(super) fn open_on_demand(
+        &mut self,
+        bound: &Executable,
+        mut runner: Runner,
+        catalog: &Arc<CatalogSnapshot>,
+        params: Arc<[Datum]>,
+    ) -> Result<Box<dyn RowSource>, SqlError> {
+        let tx = self.transaction();
+        let effects = Arc::new(Mutex::new(tx.call_effects()?));
+        let effects = Arc::clone(tx.cursor_effects.get_or_insert(effects));
+        runner.functions = Some(Arc::new(Caller {
+            reader: Some(runner.txn.with_current_writes()),
+            has_open_readers: true,
+            effects: Some(effects),
+            ..Caller::within(self.caller.nesting.clone())
+        }));
+        rows_on_demand(bound, runner.context(catalog, params))
     }
 
     /// [`exec::execute`] for a statement with calls.
@@ -283,7 +322,7 @@ impl Session {
             reader: Some(runner.txn.with_current_writes()),
             targets: targets_of(&bound.statement.statement, catalog),
             has_open_readers: self.has_open_readers,
-            effects: effects.map(Mutex::new),
+            effects: effects.map(|effects| Arc::new(Mutex::new(effects))),
             ..Caller::within(self.caller.nesting.clone())
         });
         runner.functions = Some(Arc::<Caller>::clone(&caller));

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::calls::with_cursor_calls;
 use super::prepared::is_query_or_dml;
 use super::state::{Session, StatementToRun};
 use crate::bind::tree::OutputColumn;
@@ -226,7 +227,7 @@ impl Session {
             at: 0,
         };
         if declare.hold && !self.in_block() {
-            cursor.read_to(i64::MAX).await?;
+            with_cursor_calls(self.transaction.as_mut(), cursor.read_to(i64::MAX)).await?;
             cursor.commit();
         }
         self.cursors.insert(declare.name.clone(), cursor);
@@ -236,7 +237,7 @@ impl Session {
     /// Materializes WITH HOLD cursors before the transaction commits.
     pub(crate) async fn prepare_held_cursors(&mut self) -> Result<(), SqlError> {
         for cursor in self.cursors.values_mut().filter(|c| c.with_hold) {
-            cursor.read_to(i64::MAX).await?;
+            with_cursor_calls(self.transaction.as_mut(), cursor.read_to(i64::MAX)).await?;
         }
         Ok(())
     }
@@ -306,7 +307,8 @@ impl Session {
         let interrupts = self.interrupts();
         let cursor = self.cursors.get_mut(name).ok_or_else(|| no_cursor(name))?;
         let forward = FetchDirection::Forward(i64::try_from(rows_max).unwrap_or(i64::MAX));
-        let rows = ReadyRows(Some(interrupts.run(cursor.move_by(forward)).await?));
+        let moving = with_cursor_calls(self.transaction.as_mut(), cursor.move_by(forward));
+        let rows = ReadyRows(Some(interrupts.run(moving).await?));
         Ok(Box::new(ResultStream::new(
             Box::new(rows),
             RowsTag::Counted("SELECT"),
@@ -336,7 +338,8 @@ impl Session {
         let Some(cursor) = self.cursors.get_mut(&fetch.cursor) else {
             return Err(no_cursor(&fetch.cursor));
         };
-        let rows = interrupts.run(cursor.move_by(fetch.direction)).await?;
+        let moving = with_cursor_calls(self.transaction.as_mut(), cursor.move_by(fetch.direction));
+        let rows = interrupts.run(moving).await?;
         if fetch.is_move {
             return Ok(Outcome::Done(format!("MOVE {}", rows.len())));
         }

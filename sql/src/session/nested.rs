@@ -119,7 +119,8 @@ impl NestedSession {
         let mut session = Session::within(cx, nesting);
         session.has_open_readers = has_open_readers;
         let tx = session.transaction();
-        (tx.modes, tx.read_only, tx.start_time) = (cx.modes, cx.read_only, cx.transaction_time);
+        (tx.modes, tx.read_only, tx.start_time) =
+            (cx.modes, effects.read_only, cx.transaction_time);
         // After its first statement and without a log, a transaction is neither restarted nor replayed.
         (tx.txn, tx.block, tx.statements, tx.replay_log) = (Some(txn.clone()), true, 1, None);
         tx.take_over(effects);

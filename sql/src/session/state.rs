@@ -28,6 +28,7 @@ use super::transaction::Transaction;
 use crate::bind::tree::BoundStatement;
 use crate::bind::user_function::FunctionCalls;
 use crate::bind::variable::Variables;
+use crate::bind::walk::is_volatile_rel;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::temporary::TEMPORARY;
 use crate::ddl;
@@ -45,7 +46,7 @@ use crate::error::{SqlError, SqlState};
 use crate::exec;
 use crate::parse::statement::{SchemaChange, StatementClass};
 use crate::parse::{self, Parsed, Statement};
-use crate::result::{Outcome, SideMessage, TransactionStatus};
+use crate::result::{Outcome, RowsTag, SideMessage, TransactionStatus};
 use crate::scheduling;
 use crate::session::prefetch::PipelinedStatement;
 use crate::session::replay::is_conflict;
@@ -612,6 +613,19 @@ impl Session {
         params: Arc<[Datum]>,
         is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
+        // A lock may rerun the statement, so a cursor takes all its locks at once.
+        if let (Statement::CursorQuery(_), BoundStatement::Query(query)) =
+            (work.statement(), &bound.statement.statement)
+            && !query.takes_locks
+            && is_volatile_rel(&query.rel)
+        {
+            self.transaction().statements += 1;
+            return Ok(Outcome::Rows {
+                columns: Arc::clone(&query.output),
+                source: self.open_on_demand(&bound.statement, runner.clone(), catalog, params)?,
+                tag: RowsTag::Counted("SELECT"),
+            });
+        }
         let running = if bound.calls == FunctionCalls::None || self.shares_snapshot() {
             let context = runner.context(catalog, Arc::clone(&params));
             if self.shared.engine.db.has_peers()

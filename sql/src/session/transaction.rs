@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
+use parking_lot::Mutex;
 use pontoon_kv::{IsolationLevel, Timestamp, Txn, TxnOptions};
 
 use super::calls::CallEffects;
@@ -71,6 +72,8 @@ pub(crate) struct Transaction {
     pub(crate) statements: u32,
     /// The replay log; `None` once replay is impossible.
     pub(super) replay_log: Option<ReplayLog>,
+    /// Shared with the functions of its cursors, which run during FETCH.
+    pub(super) cursor_effects: Option<Arc<Mutex<CallEffects>>>,
     /// Number of savepoints ever set in it, including released ones.
     pub(super) savepoints_set: u64,
     savepoints: Vec<SavepointEntry>,
@@ -110,6 +113,7 @@ impl Transaction {
                 .clone()
                 .ok_or_else(|| SqlError::internal("a call outside a statement"))?,
             has_changed_catalog: self.has_changed_catalog,
+            read_only: self.read_only,
         })
     }
 
@@ -175,6 +179,7 @@ impl Session {
                 start_time: now_micros(),
                 statements: 0,
                 replay_log: (!values.read_only).then(ReplayLog::default),
+                cursor_effects: None,
                 savepoints_set: 0,
                 savepoints: Vec::new(),
                 settings: settings.save(),

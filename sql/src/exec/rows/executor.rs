@@ -26,7 +26,9 @@ use crate::types::{Datum, Oid, RecordValue};
 use super::Values;
 use super::computed::Cluster;
 use super::deep::Deep;
+use super::demand::{calls_on_demand, limits_volatile_calls};
 use super::env::{Env, Slots};
+use super::pipeline::Pipeline;
 use super::subquery::SubPlan;
 pub(super) use super::subquery::Subqueries;
 
@@ -34,6 +36,7 @@ pub(super) use super::subquery::Subqueries;
 const CHECK_ROWS: usize = 16;
 
 /// The rows of a CTE, with a generation that changes at each evaluation.
+#[derive(Clone)]
 struct CteRows {
     generation: u64,
     rows: Arc<Vec<Values>>,
@@ -50,7 +53,7 @@ pub struct Executor {
     /// Computed CTEs by id.
     ctes: Mutex<HashMap<u32, CteRows>>,
     next_generation: AtomicU64,
-    reserved_bytes: AtomicUsize,
+    pub(super) reserved_bytes: AtomicUsize,
     /// The cluster overview for virtual tables, fetched at most once.
     pub(super) cluster: Cluster,
     /// How many subqueries that run on DataFusion enclose this executor; 0 for the statement's own.
@@ -71,6 +74,14 @@ impl Executor {
     /// An executor for a vectorized subquery of this one's plan.
     pub(super) fn nested(&self) -> Arc<Self> {
         Self::at_depth(self.cx.clone(), Vec::new(), self.depth + 1)
+    }
+
+    /// The same for a part of the plan, which may read the CTEs computed so far.
+    pub(super) fn nested_with_ctes(&self) -> Arc<Self> {
+        let (nested, generation) = (self.nested(), self.next_generation.load(Ordering::Relaxed));
+        nested.ctes.lock().clone_from(&self.ctes.lock());
+        nested.next_generation.store(generation, Ordering::Relaxed);
+        nested
     }
 
     fn at_depth(
@@ -126,6 +137,19 @@ impl Executor {
 
     /// Runs a plan within the enclosing rows `outer`. Only `wanted` rows are needed; it may return more.
     pub fn run<'a>(
+        &'a self,
+        plan: &'a Plan,
+        outer: Option<&'a Env<'a>>,
+        wanted: Option<u64>,
+    ) -> Deep<'a, Result<Vec<Values>, SqlError>> {
+        if limits_volatile_calls(plan) || (wanted.is_some() && calls_on_demand(plan)) {
+            return Deep::new(Pipeline::new(self, plan, outer).first_rows(wanted));
+        }
+        self.run_whole(plan, outer, wanted)
+    }
+
+    /// [`Self::run`] for an operator that takes the rows of its inputs at once.
+    pub(super) fn run_whole<'a>(
         &'a self,
         plan: &'a Plan,
         outer: Option<&'a Env<'a>>,
@@ -233,7 +257,10 @@ impl Executor {
                 }
                 Ok(out)
             }
-            Op::ProjectSet { input, sets } => self.project_set(input, sets, outer).await,
+            Op::ProjectSet { input, sets } => {
+                let rows = self.run(input, outer, None).await?;
+                self.project_set(rows, input, sets, outer).await
+            }
             Op::Filter { input, conditions } => {
                 let rows = self.run(input, outer, None).await?;
                 self.filter(rows, input, conditions, outer, wanted).await
@@ -279,15 +306,8 @@ impl Executor {
                 body,
                 ..
             } => {
-                let rows = match recursive {
-                    None => self.run(query, outer, None).await?,
-                    Some((step, all)) => {
-                        let enough = self.rows_needed(body, *cte, outer).await?;
-                        self.recursive(*cte, query, step, *all, outer, enough)
-                            .await?
-                    }
-                };
-                self.set_cte(*cte, rows);
+                self.compute_cte(*cte, (&**query, recursive.as_ref()), body, outer)
+                    .await?;
                 self.run(body, outer, wanted).await
             }
             Op::CteRef { cte, positions } => {
@@ -409,15 +429,16 @@ impl Executor {
 
     /// Runs the set-returning functions of a select list in lockstep for each input row, and appends their
     /// values to it. Shorter results are padded with NULL.
-    async fn project_set(
+    pub(super) async fn project_set(
         &self,
+        rows: Vec<Values>,
         input: &Plan,
         sets: &[(&'static Function, Vec<Expr>)],
         outer: Option<&Env<'_>>,
     ) -> Result<Vec<Values>, SqlError> {
         let slots = Slots::new(&input.columns);
         let mut out = Vec::new();
-        for (n, row) in self.run(input, outer, None).await?.into_iter().enumerate() {
+        for (n, row) in rows.into_iter().enumerate() {
             self.check_interrupt(n)?;
             let mut parts = Vec::with_capacity(sets.len());
             for (function, args) in sets {
@@ -526,7 +547,7 @@ pub fn keys_of(
     }
 }
 
-fn columns_at(row: &[Datum], positions: &[usize]) -> Values {
+pub(super) fn columns_at(row: &[Datum], positions: &[usize]) -> Values {
     let value = |p: &usize| row.get(*p).cloned().unwrap_or_default();
     positions.iter().map(value).collect()
 }

@@ -78,7 +78,7 @@ impl Executor {
     }
 
     /// Joins the rows of the two inputs of `plan`.
-    async fn join_rows(
+    pub(super) async fn join_rows(
         &self,
         plan: &Plan,
         left_rows: Vec<Values>,
@@ -173,7 +173,7 @@ impl Executor {
     }
 
     /// Runs the right side once for each left row.
-    async fn lateral_join(
+    pub(super) async fn lateral_join(
         &self,
         plan: &Plan,
         left_rows: Vec<Values>,
@@ -214,7 +214,7 @@ impl Executor {
     }
 
     /// The positions of the build side's rows by join key.
-    fn hash_rows(
+    pub(super) fn hash_rows(
         &self,
         keys: &[JoinKey],
         right_rows: &[Values],
@@ -236,7 +236,7 @@ impl Executor {
     }
 
     /// The hash key of one side, `None` if a part is NULL.
-    fn join_key(
+    pub(super) fn join_key(
         &self,
         keys: &[JoinKey],
         left: bool,

@@ -62,7 +62,7 @@ impl Executor {
     }
 
     /// Takes each of `locks`, one per table, for each row. Returns the rows that SKIP LOCKED does not skip.
-    async fn lock_rows(
+    pub(super) async fn lock_rows(
         &self,
         mut rows: Vec<Values>,
         locks: &[RowLock],

@@ -7,6 +7,7 @@
 //!
 //! * `computed`: the rows of virtual tables. `watch`: changes of the cluster metadata, as rows.
 //! * `diff`: compares a table at two timestamps. `sets`: set operations, DISTINCT, LIMIT and recursive CTEs.
+//! * `Pipeline`: runs operators one row at a time. `demand`: selects those that need it.
 //! * `Deep`: a future that grows the stack for nested plans.
 //! * `Env`: the current row and its outer rows. `Slots`: the position of each column in a row.
 //! * `RowFilter`: the hash-based filter of DISTINCT and the set operations.
@@ -15,12 +16,14 @@
 mod aggregate;
 mod computed;
 mod deep;
+mod demand;
 mod diff;
 mod env;
 mod executor;
 mod join;
 mod lock;
 mod order;
+mod pipeline;
 mod row_filter;
 mod sets;
 mod subquery;
@@ -29,9 +32,11 @@ mod window;
 
 pub use aggregate::Grouper;
 pub use deep::Deep;
+pub use demand::limits_volatile_calls;
 pub use env::{Env, Slots};
 pub use executor::{Executor, keys_of};
 pub use order::{append_group_key, sort_rows};
+pub use pipeline::Pipeline;
 pub use row_filter::RowFilter;
 pub(super) use subquery::Subqueries;
 

@@ -175,6 +175,26 @@ impl Executor {
         row_filter.filter_rows(rows)
     }
 
+    /// Computes the rows of a CTE that `body` reads.
+    pub(super) async fn compute_cte(
+        &self,
+        cte: u32,
+        (query, recursive): (&Plan, Option<&(Box<Plan>, bool)>),
+        body: &Plan,
+        outer: Option<&Env<'_>>,
+    ) -> Result<(), SqlError> {
+        let rows = match recursive {
+            None => self.run(query, outer, None).await?,
+            Some((step, all)) => {
+                let enough = self.rows_needed(body, cte, outer).await?;
+                self.recursive(cte, query, step, *all, outer, enough)
+                    .await?
+            }
+        };
+        self.set_cte(cte, rows);
+        Ok(())
+    }
+
     /// How many rows of a recursive CTE the body needs. A LIMIT directly above the reference stops an
     /// otherwise infinite recursion. `usize::MAX` means all rows.
     pub(super) async fn rows_needed(

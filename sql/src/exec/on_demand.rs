@@ -1,0 +1,86 @@
+//! Runs the query of a cursor one row at a time, so that its volatile functions run as rows are fetched.
+
+use futures::channel::{mpsc, oneshot};
+use futures::future::{BoxFuture, Either, select};
+use futures::{FutureExt, StreamExt};
+use pontoon_kv::{Timestamp, Txn};
+
+use super::context::ExecContext;
+use super::prepared::Executable;
+use super::query::project;
+use super::rows::{Executor, Pipeline};
+use crate::error::{SqlError, SqlState};
+use crate::result::{RowBatch, RowSource};
+use crate::scheduling;
+
+/// Receives the next row, or `None` at the end.
+type RowRequest = oneshot::Sender<Option<RowBatch>>;
+
+struct OnDemandRows {
+    /// Owns the pipeline and answers `requests`. `None` after an error or a cancel in the middle of a row.
+    producer: Option<BoxFuture<'static, Result<(), SqlError>>>,
+    requests: mpsc::UnboundedSender<RowRequest>,
+    txn: Txn,
+    read_at: Timestamp,
+}
+
+/// The rows of a query, in the snapshot of the current statement and without the transaction's later writes.
+pub(crate) fn rows_on_demand(
+    executable: &Executable,
+    mut cx: ExecContext,
+) -> Result<Box<dyn RowSource>, SqlError> {
+    executable.check_runnable(&cx.catalog, &*cx.eval)?;
+    let ((plan, wanted), txn) = (executable.plan(&cx)?, cx.txn.clone());
+    // A query starts again if it loses a fragment.
+    (cx.reader, cx.distribute) = (Some(txn.with_current_writes()), false);
+    // At most one request waits.
+    let (requests, mut received) = mpsc::unbounded::<RowRequest>();
+    let producer = async move {
+        let executor = Executor::new(cx);
+        let mut pipeline = Pipeline::new(&executor, &plan, None);
+        while let Some(request) = received.next().await {
+            let row = pipeline.next_row().await?;
+            let rows = row.map(|row| project(vec![row], &plan.columns, &wanted));
+            drop(request.send(rows.transpose()?.map(RowBatch::Rows)));
+        }
+        Ok(())
+    };
+    Ok(Box::new(OnDemandRows {
+        producer: Some(producer.boxed()),
+        requests,
+        read_at: txn.read_timestamp(),
+        txn,
+    }))
+}
+
+fn has_failed() -> SqlError {
+    SqlError::new(
+        SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+        "a cursor cannot be run after its query has failed",
+    )
+}
+
+impl RowSource for OnDemandRows {
+    fn next(&mut self) -> BoxFuture<'_, Result<Option<RowBatch>, SqlError>> {
+        async move {
+            let producer = self.producer.take().ok_or_else(has_failed)?;
+            let (request, answer) = oneshot::channel();
+            self.requests
+                .unbounded_send(request)
+                .map_err(|_| has_failed())?;
+            scheduling::move_to_pool().await;
+            let latest = self.txn.read_timestamp();
+            self.txn.resume_statement(self.read_at);
+            let first = select(producer, answer).await;
+            self.txn.resume_statement(latest);
+            match first {
+                Either::Left((ended, _)) => ended.map(|()| None),
+                Either::Right((rows, producer)) => {
+                    self.producer = Some(producer);
+                    rows.map_err(|_| has_failed())
+                }
+            }
+        }
+        .boxed()
+    }
+}
