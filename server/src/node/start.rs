@@ -246,6 +246,7 @@ async fn open(
         engine.set_peers(Arc::new(network));
     }
     engine.start_resuming_index_builds();
+    engine.start_migrating_definitions().await;
     slot.get_or_init(|| Arc::downgrade(&engine));
     Ok((monitor, engine))
 }

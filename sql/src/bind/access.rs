@@ -293,7 +293,7 @@ fn current_form(
     }
     let now = relation(rights.catalog).filter(|now| match (now, &seen) {
         (Securable::Relation(now), Securable::Relation(then)) if now.view.is_some() => {
-            now.view == then.view && role_within(now) == role_within(then)
+            now.query() == then.query() && role_within(now) == role_within(then)
         }
         _ => true,
     });

@@ -367,6 +367,7 @@ impl Binder<'_> {
         args: &[&Ast],
         level: &Level<'_>,
     ) -> Result<Vec<Expr>, SqlError> {
+        args.iter().for_each(|a| self.note_argument(a, level));
         args.iter()
             .map(|a| match a {
                 Ast::QualifiedWildcard(name, _) => {

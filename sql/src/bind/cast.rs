@@ -3,6 +3,7 @@
 //! A view is stored as SQL text, which must stay valid when a type or an enum label is renamed. For CREATE
 //! VIEW this file therefore records edits of that text, which replace user-defined types and their constants
 //! by [references](crate::types::catalog_text): spellings with the type's OID and the value's stored bytes.
+//! Other literals that sessions could read differently are replaced by their values.
 
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ use super::type_name::{resolve_with_domain, type_named};
 use crate::catalog::names;
 use crate::error::SqlError;
 use crate::parse::lexer::char_position;
-use crate::types::RangeType;
+
 use crate::types::registry::registry;
 use crate::types::{Datum, Oid, PgType, catalog_text};
 
@@ -170,45 +171,59 @@ impl Binder<'_> {
         Expr::Const(Datum::Text(text), PgType::new(Oid::UNKNOWN))
     }
 
-    /// In a view's text, replaces a literal that was read as `value`: that of a user-defined type by its reference,
-    /// and one that depends on `DateStyle` or `IntervalStyle` by one that does not. The literal is identified by
-    /// the address of `text`, which [`Self::string`] allocated.
+    /// In a view's text, replaces a literal that was read as `value` by one that every session reads so at any time.
+    /// The literal is identified by the address of `text`, which [`Self::string`] allocated.
     pub(super) fn note_constant(&mut self, text: &Arc<str>, value: &Datum, ty: PgType) {
+        let Some(edits) = &mut self.view_edits else {
+            return;
+        };
         let user_type = ty.oid.underlying_user_type();
         let desc = user_type.and_then(|oid| self.cx.catalog.type_desc(oid));
-        if self.strings.is_empty() || (desc.is_none() && !may_depend_on_styles(text, ty.oid)) {
+        if desc.is_none() && !may_depend_on_session(text, ty.oid) {
             return;
+        }
+        if let (Oid::REGCLASS, Datum::Oid(relation)) = (ty.oid, value) {
+            edits.named_relations.insert(*relation);
         }
         let mut strings = self.strings.iter();
         let Some((_, span)) = strings.rfind(|(known, _)| Arc::ptr_eq(known, text)) else {
             return;
         };
-        let edit = match desc {
+        let (start, end) = (char_position(span.start), char_position(span.end));
+        let mut edit = match desc {
             Some(desc) => {
                 let constant = catalog_text::constant(value, ty, self.cx.eval);
                 format!("{constant}.{}", names::always_quoted(&desc.name))
             }
-            None => super::literal(&catalog_text::value_text(value, ty, self.cx.eval)),
+            None => {
+                catalog_text::string_literal(&catalog_text::value_text(value, ty, self.cx.eval))
+            }
         };
-        self.note_edit(char_position(span.start), char_position(span.end), edit);
+        // The cast shows that the number is an OID.
+        let cast = format!("::{}", catalog_text::type_name(ty));
+        if catalog_text::is_oid_alias(ty.oid) && !edits.text.has_at(end, &cast) {
+            edit.push_str(&cast);
+        }
+        edits.text.replace_literal(start, end, edit);
     }
 
     fn note_edit(&mut self, start: usize, end: usize, text: String) {
         if let Some(edits) = &mut self.view_edits {
-            edits.replace(start, end, text);
+            edits.text.replace(start, end, text);
         }
     }
 }
 
-/// Whether a session with another `DateStyle` or `IntervalStyle` might read a literal of a type differently.
-fn may_depend_on_styles(text: &str, ty: Oid) -> bool {
-    let element = element_of(ty).unwrap_or(ty);
-    match RangeType::of(element).map_or(element, |range| range.subtype) {
-        Oid::DATE | Oid::TIMESTAMP | Oid::TIMESTAMPTZ => {
-            let leading_digits = text.bytes().take_while(u8::is_ascii_digit).count();
-            leading_digits < 4 && text.contains(|c: char| c.is_ascii_digit())
+/// Whether a literal of a type might be read differently with other settings, at another time or after a rename.
+fn may_depend_on_session(text: &str, ty: Oid) -> bool {
+    let has_word = text.contains(|c: char| c.is_ascii_alphabetic());
+    match catalog_text::scalar_of(ty) {
+        Oid::TIMESTAMPTZ | Oid::TIMETZ => true,
+        Oid::DATE | Oid::TIMESTAMP => {
+            has_word || text.bytes().take_while(u8::is_ascii_digit).count() < 4
         }
+        Oid::TIME => has_word,
         Oid::INTERVAL => text.contains('-') && text.split_whitespace().count() > 1,
-        _ => false,
+        _ => catalog_text::is_oid_alias(ty),
     }
 }

@@ -379,11 +379,6 @@ impl Binder<'_> {
         };
         let value = value.map_err(|e| e.at(position))?;
         self.note_constant(text, &value, target);
-        if let (Oid::REGCLASS, Datum::Oid(relation)) = (target.oid, &value)
-            && let Some(edits) = &mut self.view_edits
-        {
-            edits.note_regclass(*relation, text, position);
-        }
         if target.typmod < 0 {
             return Ok(Expr::Const(value, target));
         }

@@ -183,7 +183,7 @@ impl Binder<'_> {
         if let (Some(edits), Some(_)) = (&mut self.view_edits, user_defined(Some(collation)))
             && let Some(last) = name.0.last().and_then(|part| part.as_ident())
         {
-            edits.replace(
+            edits.text.replace(
                 names::position(name),
                 char_position(last.span.end),
                 stored_name(collation),

@@ -44,6 +44,7 @@ impl Binder<'_> {
     /// The fields of a value, if it is a row and they are known.
     pub(super) fn record_fields(&self, value: &Expr) -> Option<RecordFields> {
         match value {
+            _ if let Some(known) = self.defined_attributes(value.ty().oid) => Some(known),
             _ if let Some(all) = attributes(value.ty().oid, self) => Some(
                 all.iter()
                     .map(|own| (Arc::clone(&own.name), own.ty))
@@ -136,9 +137,12 @@ impl Binder<'_> {
         value: Expr,
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
-        let (Ast::Identifier(alias), Expr::Row(..) | Expr::Case { .. }) =
-            (strip_parens(written), &value)
-        else {
+        let alias = match strip_parens(written) {
+            Ast::Identifier(alias) => Some(alias),
+            Ast::QualifiedWildcard(name, _) => name.0.last().and_then(|part| part.as_ident()),
+            _ => None,
+        };
+        let (Some(alias), Expr::Row(..) | Expr::Case { .. }) = (alias, &value) else {
             return Ok(value);
         };
         let named = level
@@ -161,9 +165,18 @@ impl Binder<'_> {
     }
 
     /// `(value).name` for a value of a composite type.
-    pub(super) fn attribute(&self, value: Expr, name: &Ident, at: usize) -> Result<Expr, SqlError> {
+    pub(super) fn attribute(
+        &mut self,
+        value: Expr,
+        name: &Ident,
+        at: usize,
+    ) -> Result<Expr, SqlError> {
+        let found = self.attribute_named(value.ty().oid, &name.value);
+        found
+            .iter()
+            .for_each(|(_, key)| self.note_field(*key, name));
         let all = attributes(value.ty().oid, self).unwrap_or_default();
-        match all.iter().enumerate().find(|(_, a)| *a.name == name.value) {
+        match found.and_then(|(index, _)| Some((index, all.get(index)?))) {
             Some((index, attribute)) => Ok(field_of(value, index, attribute)),
             None => {
                 let ty = format_type(value.ty(), self);
@@ -203,6 +216,10 @@ impl Binder<'_> {
             columns.push(NamedColumn::computed(name, expr));
             exprs.push((value, column));
         }
+        self.note_result(
+            result.ty().oid,
+            columns.get(..all.len()).unwrap_or_default(),
+        );
         let input = Box::new(std::mem::replace(rel, Rel::Unit));
         *rel = Rel::Project { input, exprs };
         true

@@ -116,6 +116,12 @@ pub struct Binder<'a> {
     pub(crate) member_uses: RefCell<Vec<MemberUse>>,
     /// The SQL that is being bound comes from the catalog: a view, a default or the like.
     pub(super) is_in_stored_sql: bool,
+    /// Within a stored query, what its names stand for.
+    pub(super) defined_names: Option<crate::catalog::defined_names::DefinedNames>,
+    /// The names that stored queries have for the columns of changed relations; `None` for a later column.
+    pub(super) defined_columns: BTreeMap<ColId, Option<Arc<str>>>,
+    /// Without folding, the expressions that are printed with special syntax.
+    pub(super) spellings: Vec<(Expr, super::spelling::Spelling)>,
     /// The calls of user-defined functions whose bodies are being bound, innermost last.
     pub(super) calls: Vec<super::inlining::CallFrame>,
     pub(crate) function_calls: FunctionCalls,
@@ -159,6 +165,9 @@ impl<'a> Binder<'a> {
             carried: Vec::new(),
             member_uses: RefCell::default(),
             is_in_stored_sql: false,
+            defined_names: None,
+            defined_columns: BTreeMap::new(),
+            spellings: Vec::new(),
             calls: Vec::new(),
             function_calls: FunctionCalls::None,
             variables: None,

@@ -4,13 +4,15 @@
 //! the text resolves the same operator even if the available casts change. They are omitted at the top level
 //! and where a boolean is expected.
 
+use super::spelling::Spelling;
 use super::tree::{CastKind, ColId, Derivation, Expr};
 use crate::catalog::collation::stored_name;
 use crate::error::SqlError;
 use crate::parse::keywords;
+use crate::types::catalog_text::{self, string_literal};
 use crate::types::composite::attributes;
 use crate::types::registry::{EvalContext, Function, registry};
-use crate::types::{Datum, Oid, PgType, catalog_text, io};
+use crate::types::{Datum, Oid, PgType};
 
 /// An identifier, quoted if it must be.
 pub fn identifier(name: &str) -> String {
@@ -33,12 +35,23 @@ pub fn deparse(
     column: &dyn Fn(ColId) -> String,
     cx: &dyn EvalContext,
 ) -> Result<String, SqlError> {
+    deparse_spelled(e, column, &[], cx)
+}
+
+/// [`deparse`] with the spellings that the binder has recorded.
+pub(super) fn deparse_spelled(
+    e: &Expr,
+    column: &dyn Fn(ColId) -> String,
+    spellings: &[(Expr, Spelling)],
+    cx: &dyn EvalContext,
+) -> Result<String, SqlError> {
     let special = |e: &Expr| match e {
         Expr::Column(id, _) => Some(Ok(column(*id))),
         _ => None,
     };
     Deparser {
         special: &special,
+        spellings,
         cx,
     }
     .print(e)
@@ -49,6 +62,7 @@ type SpecialText<'a> = &'a dyn Fn(&Expr) -> Option<Result<String, SqlError>>;
 
 pub(super) struct Deparser<'a> {
     pub(super) special: SpecialText<'a>,
+    pub(super) spellings: &'a [(Expr, Spelling)],
     pub(super) cx: &'a dyn EvalContext,
 }
 
@@ -68,7 +82,11 @@ fn operator_of(function: &Function, args: &[Expr]) -> Option<String> {
 }
 
 impl Deparser<'_> {
-    fn list(&self, items: &[Expr], separator: &str) -> Result<String, SqlError> {
+    fn given_text(&self, e: &Expr) -> Option<Result<String, SqlError>> {
+        (self.special)(e).or_else(|| self.spelled(e))
+    }
+
+    pub(super) fn list(&self, items: &[Expr], separator: &str) -> Result<String, SqlError> {
         let parts = items
             .iter()
             .map(|e| self.operand(e))
@@ -92,15 +110,16 @@ impl Deparser<'_> {
                 kind: CastKind::Collate(_),
                 ..
             } => self.print(e),
-            Expr::Cast { arg, kind, ty, .. } => {
-                (self.special)(e).unwrap_or_else(|| self.cast(arg, kind, *ty, true))
-            }
+            Expr::Cast { arg, kind, ty, .. } => self
+                .given_text(e)
+                .unwrap_or_else(|| self.cast(arg, kind, *ty, true)),
             e => self.print(e),
         }
     }
 
-    fn print(&self, e: &Expr) -> Result<String, SqlError> {
-        crate::parse::depth::with_stack(|| (self.special)(e).unwrap_or_else(|| self.print_node(e)))
+    /// Prints an expression without its implicit cast.
+    pub(super) fn print(&self, e: &Expr) -> Result<String, SqlError> {
+        crate::parse::depth::with_stack(|| self.given_text(e).unwrap_or_else(|| self.print_node(e)))
     }
 
     #[expect(clippy::too_many_lines, reason = "one arm for each expression")]
@@ -152,22 +171,12 @@ impl Deparser<'_> {
                 self.operand(right)?
             ),
             Expr::Case {
-                whens, otherwise, ..
+                whens,
+                otherwise,
+                ty,
             } => {
-                let mut out = String::from("CASE");
-                for (c, r) in whens {
-                    out.push_str(&format!(
-                        " WHEN {} THEN {}",
-                        self.print(c)?,
-                        self.operand(r)?
-                    ));
-                }
-                match otherwise {
-                    Some(o) => out.push_str(&format!(" ELSE {}", self.operand(o)?)),
-                    None => out.push_str(" ELSE NULL"),
-                }
-                out.push_str(" END");
-                out
+                let whens = Vec::from_iter(whens.iter().map(|(test, result)| (test, result)));
+                self.case(None, &whens, otherwise.as_deref(), *ty)?
             }
             Expr::Coalesce(items, _) => format!("COALESCE({})", self.list(items, ", ")?),
             Expr::Extreme { args, greatest, .. } => {
@@ -233,6 +242,32 @@ impl Deparser<'_> {
         })
     }
 
+    pub(super) fn case(
+        &self,
+        operand: Option<&Expr>,
+        whens: &[(&Expr, &Expr)],
+        otherwise: Option<&Expr>,
+        ty: PgType,
+    ) -> Result<String, SqlError> {
+        let mut out = String::from("CASE");
+        if let Some(operand) = operand {
+            out.extend([" ", &self.print(operand)?]);
+        }
+        for (test, result) in whens {
+            out.extend([
+                " WHEN ",
+                &self.print(test)?,
+                " THEN ",
+                &self.operand(result)?,
+            ]);
+        }
+        let null = Expr::Const(Datum::Null, PgType::new(ty.oid));
+        Ok(format!(
+            "{out} ELSE {} END",
+            self.operand(otherwise.unwrap_or(&null))?
+        ))
+    }
+
     fn call(&self, function: &Function, args: &[Expr]) -> Result<String, SqlError> {
         if let Some((name, args)) = super::user_function::as_user_call(function, args) {
             return Ok(format!("{name}({})", self.list(args, ", ")?));
@@ -254,12 +289,6 @@ impl Deparser<'_> {
             return Ok(function.name.to_uppercase());
         }
         let name = catalog_text::built_in_name(function.oid, identifier(function.name));
-        // Keywords with special syntax parse as function names only when qualified.
-        let name = if name.starts_with('"') {
-            format!("pg_catalog.{name}")
-        } else {
-            name
-        };
         Ok(format!(
             "{name}({})",
             self.list(function.written_args(args), ", ")?
@@ -316,18 +345,17 @@ impl Deparser<'_> {
             && !datum.is_null()
         {
             // A constant with a typmod cast prints its type once.
-            let mut text = String::new();
-            io::output_exact(datum, *from, self.cx, &mut text);
+            let text = catalog_text::value_text(datum, *from, self.cx);
             return Ok(format!(
                 "{}::{}",
-                literal(&text),
+                string_literal(&text),
                 catalog_text::type_name(ty)
             ));
         }
         let ty = catalog_text::type_name(ty);
         Ok(match inner {
             Expr::Const(Datum::Text(s), t) if t.oid == Oid::UNKNOWN => {
-                format!("{}::{ty}", literal(s))
+                format!("{}::{ty}", string_literal(s))
             }
             Expr::Const(Datum::Null, _) => format!("NULL::{ty}"),
             Expr::Row(..) if matches!(kind, CastKind::Row) => format!("{text}::{ty}"),
@@ -347,8 +375,7 @@ impl Deparser<'_> {
         if ty.oid.underlying_user_type().is_some() {
             return Ok(catalog_text::constant(datum, ty, self.cx));
         }
-        let mut text = String::new();
-        io::output_exact(datum, ty, self.cx, &mut text);
+        let text = catalog_text::value_text(datum, ty, self.cx);
         Ok(match ty.oid {
             Oid::BOOL => (if text == "t" { "true" } else { "false" }).to_owned(),
             Oid::INT4 if !text.starts_with('-') => text,
@@ -358,8 +385,8 @@ impl Deparser<'_> {
             {
                 text
             }
-            Oid::UNKNOWN => literal(&text),
-            _ => format!("{}::{name}", literal(&text)),
+            Oid::UNKNOWN => string_literal(&text),
+            _ => format!("{}::{name}", string_literal(&text)),
         })
     }
 }

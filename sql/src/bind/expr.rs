@@ -22,6 +22,7 @@ impl Binder<'_> {
         self.steps.step()?;
         let bound = with_stack(|| self.expr_inner(e, level))?;
         self.count_expression()?;
+        self.note_spelling(e, &bound)?;
         self.record_expression(e, &bound, level);
         Ok(bound)
     }
@@ -41,6 +42,8 @@ impl Binder<'_> {
             Ast::Identifier(i) => self.unqualified_column(i, level),
             Ast::CompoundIdentifier(parts) => self.qualified_column(parts, level),
             Ast::Nested(inner) => self.expr(inner, level),
+            // The marker of `parse::stored_expression`.
+            Ast::Prior(stored) => self.in_stored_sql(|binder| binder.expr(stored, level)),
             Ast::BinaryOp { left, op, right } => self.binary(e, left, op, right, level),
             Ast::Prefixed { prefix, value } => {
                 let right = self.expr(value, level)?;
@@ -151,7 +154,7 @@ impl Binder<'_> {
         if let Some(edits) = &mut self.view_edits {
             edits.qualify_column(name, &bound, level);
         }
-        self.note_reference(&bound, Some(name));
+        self.note_reference(std::slice::from_ref(name), &bound, level);
         Ok(bound)
     }
 
@@ -160,8 +163,11 @@ impl Binder<'_> {
         parts: &[ast::Ident],
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
+        if let Some(column) = self.referenced_column(parts, level) {
+            return column;
+        }
         let bound = self.column_or_variable(parts, || level.qualified(parts))?;
-        self.note_reference(&bound, parts.last());
+        self.note_reference(parts, &bound, level);
         Ok(bound)
     }
 
@@ -605,8 +611,9 @@ impl Binder<'_> {
         // A function that gives a record with named columns.
         if let Some(fields) = self.record_fields(&value)
             && let Some(index) = fields.iter().position(|(n, _)| **n == name.value)
-            && let Some(ty) = fields.get(index).map(|(_, ty)| *ty)
+            && let Some(&(ref field, ty)) = fields.get(index)
         {
+            self.note_record_field(field, name);
             return Ok(Expr::Field {
                 record: Box::new(value),
                 index,

@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use sqlparser::tokenizer::Token;
 
 use super::context::Binder;
-use super::view_text::ViewEdits;
+use super::view_text::TextEdits;
 use crate::error::SqlError;
 use crate::parse::lexer::{char_position, lex};
 use crate::types::registry::{Function, Operator, registry};
@@ -91,15 +91,16 @@ impl Binder<'_> {
     }
 
     /// Runs `bind` for SQL from the catalog.
-    pub(super) fn in_stored_sql<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
+    pub(crate) fn in_stored_sql<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
         let outer = std::mem::replace(&mut self.is_in_stored_sql, true);
+        let names = self.defined_names.take();
         let bound = bind(self);
-        self.is_in_stored_sql = outer;
+        (self.is_in_stored_sql, self.defined_names) = (outer, names);
         bound
     }
 }
 
-impl ViewEdits {
+impl TextEdits {
     /// Qualifies the members of extensions in the query `sql`. Returns whether that changes the precedence of
     /// an operator, as `OPERATOR(schema.%)` does.
     pub(super) fn qualify_members(

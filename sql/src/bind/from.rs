@@ -146,6 +146,7 @@ impl Binder<'_> {
     ) -> Result<BoundFromItem, SqlError> {
         let TableWithJoins { relation, joins } = item;
         let (mut rel, mut ns) = self.factor(relation, outer)?;
+        self.note_item(relation, &mut ns);
         self.record_from_item(relation, &ns);
         for join in joins {
             self.steps.steps(joins.len())?;
@@ -162,6 +163,7 @@ impl Binder<'_> {
             lateral.forbidden = keeps_right.then_some(Forbidden::OuterJoin);
             lateral.clause.set(Clause::Plain("functions in FROM"));
             let (mut right, mut right_ns) = self.factor(&join.relation, &lateral)?;
+            self.note_item(&join.relation, &mut right_ns);
             self.record_from_item(&join.relation, &right_ns);
             let used = lateral.used.get();
             self.reserve_match_markers(kind, (&mut rel, &mut ns), (&mut right, &mut right_ns));
@@ -274,7 +276,7 @@ impl Binder<'_> {
             let r = find(&right, name, "right")?;
             for side in [&l, &r] {
                 side.note_read();
-                self.note_reference(&side.expr, None);
+                self.note_implied(&side.expr);
             }
             let (lt, rt) = (l.expr.ty(), r.expr.ty());
             let common = self.common_type(&[lt.oid, rt.oid], "JOIN/USING", at)?;
@@ -310,6 +312,7 @@ impl Binder<'_> {
         let mut ns = left.clone();
         ns.add(right)?;
         ns.columns = columns;
+        self.note_join(&ns.tables, names);
         let on = match tests.len() {
             0 => None,
             1 => tests.pop(),
@@ -399,7 +402,6 @@ impl Binder<'_> {
                 match alias {
                     None => Ok((rel, ns)),
                     Some(a) => {
-                        self.note_alias(Some(a), &ns.columns);
                         let keys = ns
                             .tables
                             .into_iter()
@@ -435,8 +437,7 @@ impl Binder<'_> {
                 *self.referenced_tables.borrow_mut() = None;
                 return Some(Ok(Relation::Virtual(v)));
             }
-            let schema_oid = catalog.schema_named(schema)?;
-            let oid = catalog.relation_in(schema_oid, &table.value)?;
+            let oid = self.relation_oid(schema, &table.value)?;
             if let Some(t) = catalog.tables.get(&oid) {
                 if t.is_composite() {
                     let message = format!("\"{}\" is a composite type", t.name);
@@ -509,9 +510,7 @@ impl Binder<'_> {
         let relation = self.relation(name)?;
         self.require_lookup(&relation);
         if let Relation::Table(t) = &relation
-            && self
-                .locked
-                .contains(alias.map_or(&t.name, |alias| &alias.name.value))
+            && self.locked.contains(self.item_name(t, alias))
         {
             self.require_privilege(
                 (t.oid, self.view_role),
@@ -521,12 +520,8 @@ impl Binder<'_> {
         }
         if let Some(edits) = &mut self.view_edits {
             match &relation {
-                Relation::Virtual(v) => {
-                    edits.qualify_relation(name, v.schema, None, alias.is_some())
-                }
-                Relation::Table(t) => {
-                    edits.qualify_relation(name, &t.schema_name, Some(t.oid), alias.is_some())
-                }
+                Relation::Virtual(v) => edits.qualify_relation(name, v.schema, None),
+                Relation::Table(t) => edits.qualify_relation(name, &t.schema_name, Some(t.oid)),
             }
         }
         match relation {
@@ -575,9 +570,7 @@ impl Binder<'_> {
         let tree = self.tree_below(&t, hints.only)?;
         let (mut rel, columns) = self.scan(&t, tree.clone(), true);
         if let Some(guarded) = self.guarded(&t, self.view_role)? {
-            let is_locked = self
-                .locked
-                .contains(alias.map_or(&t.name, |alias| &alias.name.value));
+            let is_locked = self.locked.contains(self.item_name(&t, alias));
             let commands = match is_locked {
                 true => &[PolicyCommand::Select, PolicyCommand::Update][..],
                 false => &[PolicyCommand::Select],
@@ -586,9 +579,7 @@ impl Binder<'_> {
         }
         let mut named = scope_entry(&t, &t.name, &columns);
         self.require_scan(&t).watch(&mut named.columns);
-        self.note_sources(&named.columns);
-        self.note_alias(alias, &named.columns);
-        let mut ns = aliased_namespace(named.alias, named.schema, named.columns, alias, false)?;
+        let mut ns = self.relation_namespace(&t, named.columns, alias)?;
         if tree.is_none() {
             self.reserve_table_oid(&mut ns, t.oid, &columns);
         }
@@ -652,7 +643,9 @@ impl Binder<'_> {
         bind: impl FnOnce(&mut Self) -> Result<T, SqlError>,
     ) -> Result<T, SqlError> {
         self.check_view_allowed(view)?;
-        self.in_other_text(role_within(view), |binder| binder.in_stored_sql(bind))
+        self.in_other_text(role_within(view), |binder| {
+            binder.in_stored_query(view.view_names.as_ref(), bind)
+        })
     }
 
     /// Binds SQL that is not part of the statement's text, and sees none of its WITH queries. `role` needs the
@@ -662,12 +655,12 @@ impl Binder<'_> {
         role: Option<Oid>,
         bind: impl FnOnce(&mut Self) -> Result<T, SqlError>,
     ) -> Result<T, SqlError> {
-        let ctes = std::mem::take(&mut self.ctes);
+        let (ctes, names) = (std::mem::take(&mut self.ctes), self.defined_names.take());
         let (view_edits, view_layout) = (self.view_edits.take(), self.view_layout.take());
         let outer_role = std::mem::replace(&mut self.view_role, role);
         self.view_depth += 1;
         let bound = bind(self);
-        self.view_role = outer_role;
+        (self.view_role, self.defined_names) = (outer_role, names);
         self.view_depth -= 1;
         (self.view_edits, self.view_layout, self.ctes) = (view_edits, view_layout, ctes);
         bound.map_err(|mut e| {
@@ -690,7 +683,7 @@ impl Binder<'_> {
         }
         self.count_view()?;
         let query = crate::parse::parse_query(text)?;
-        let name = alias.map_or(&t.name, |a| &a.name.value);
+        let name = &self.item_name(t, alias).to_owned();
         let reads = self.require_scan(t);
         let bound = self.in_view(t, |binder| binder.item_query(&query, name, None))?;
         super::size::check_depth(&bound.rel)?;
@@ -704,15 +697,7 @@ impl Binder<'_> {
             });
         }
         reads.watch(&mut columns);
-        self.note_sources(&columns);
-        self.note_alias(alias, &columns);
-        let ns = aliased_namespace(
-            t.name.clone(),
-            Some(t.schema_name.clone()),
-            columns,
-            alias,
-            false,
-        )?;
+        let ns = self.relation_namespace(t, columns, alias)?;
         let rel = match t.is_option_on("security_barrier") {
             true => barrier(bound.rel),
             false => bound.rel,
@@ -763,6 +748,8 @@ pub(super) fn aliased_namespace(
         table: None,
         lockable_keys: Vec::new(),
         is_scalar_function: scalar,
+        whole_row: None,
+        position: 0,
         table_oid: None,
         row_version: None,
         match_marker: None,

@@ -300,7 +300,7 @@ impl Binder<'_> {
                     let key = use_output(item)?;
                     if let Some(edits) = &mut self.view_edits {
                         // An input column of that name may be added later.
-                        edits.replace_name(name, (item.0 + 1).to_string());
+                        edits.text.replace_name(name, (item.0 + 1).to_string());
                     }
                     return Ok(key);
                 }
@@ -435,7 +435,7 @@ impl Binder<'_> {
         level.ns.tables.iter().find_map(|t| {
             let table = t.table.as_ref()?;
             let has_column = t
-                .columns
+                .row()
                 .iter()
                 .any(|c| matches!(&c.expr, Expr::Column(i, _) if *i == id))
                 || t.match_marker.as_ref().is_some_and(|p| p.id() == id);

@@ -111,6 +111,10 @@ impl Binder<'_> {
     ) -> Result<(Vec<RowLock>, Vec<TableKey>), SqlError> {
         let mut locks = Vec::new();
         for clause in tail.locks {
+            clause
+                .of
+                .iter()
+                .for_each(|name| self.note_qualifier(name, level));
             let strength = match clause.lock_type {
                 LockType::Share => LockStrength::Share,
                 LockType::Update => LockStrength::Update,

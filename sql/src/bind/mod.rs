@@ -19,8 +19,9 @@
 //! * `view_text`: prepares a view's query for storage as text. `table_oid`: the system column `tableoid`.
 //! * `suggestion`: the hint for a misspelled column. `user_function`: the calls of user-defined functions.
 //! * `inlining`: replaces such a call by its body. `variable`: the variables in the SQL of a body.
-//! * `view_rename`: rewrites a view's text after a relation or column is renamed. `view_write`: writes through
-//!   updatable views. `write`: what INSERT, UPDATE and DELETE share.
+//! * `defined`: resolves the names of stored SQL by identity. `name_uses`: records where a text has names.
+//! * `current_text`: prints a stored query with the current names. `spelling`: syntax that binding loses.
+//! * `view_write`: writes through updatable views. `write`: what INSERT, UPDATE and DELETE share.
 //! * `view_layout`: prints a view's query as PostgreSQL does.
 //! * `system_column`: `ctid`, `xmin` and `xmax`. `current_of`: WHERE CURRENT OF a cursor.
 //! * `from_record`: functions in FROM with a column definition list. `sample`: TABLESAMPLE.
@@ -42,6 +43,8 @@ mod conflict;
 mod context;
 mod cte;
 mod current_of;
+mod current_text;
+mod defined;
 mod deparse;
 pub(crate) mod domain;
 mod expr;
@@ -59,6 +62,7 @@ mod insert;
 mod json_row;
 mod lock;
 mod merge;
+mod name_uses;
 mod named_argument;
 mod names;
 pub(crate) mod output_name;
@@ -69,6 +73,7 @@ pub(crate) mod same;
 mod sample;
 mod select;
 mod size;
+mod spelling;
 mod split_points;
 mod statement;
 pub mod steps;
@@ -87,7 +92,6 @@ mod update;
 pub(crate) mod user_function;
 pub(crate) mod variable;
 mod view_layout;
-mod view_rename;
 mod view_text;
 mod view_write;
 pub(crate) mod walk;
@@ -97,6 +101,7 @@ mod write;
 pub use coerce::Assignee;
 pub(crate) use coerce::{element_of, is_polymorphic};
 pub use context::{BindContext, Binder};
+pub(crate) use current_text::current_text;
 pub use deparse::{deparse, identifier, literal};
 pub(crate) use fold::constant_error;
 pub(crate) use merge::MERGE;
@@ -106,7 +111,7 @@ pub use stored::{StoredKind, bind_stored_expression, canonical, default_value};
 pub use type_name::resolve_type;
 pub(crate) use type_name::{resolve_with_domain, type_named};
 pub(crate) use view_layout::laid_out;
-pub use view_rename::{ColumnKey, renamed_view_text};
+pub(crate) use view_text::stored_view_text;
 pub use view_text::{ViewText, view_text};
 pub use view_write::updatable_columns;
 

@@ -38,6 +38,10 @@ pub(crate) struct NamedTable {
     /// Schema, for references `schema.table.column`; none with an alias.
     pub(crate) schema: Option<String>,
     pub(crate) columns: Vec<NamedColumn>,
+    /// The current columns of a relation under their own names, if `columns` differ from them.
+    pub(crate) whole_row: Option<Vec<NamedColumn>>,
+    /// Its key in [`NameUses::items`](super::name_uses::NameUses::items); 0 if names are not recorded.
+    pub(crate) position: usize,
     /// The descriptor, if the item is a stored table.
     pub(crate) table: Option<Arc<TableDesc>>,
     /// For row locks and system columns: the keys of the stored table, or of those within a subquery, view or
@@ -51,6 +55,13 @@ pub(crate) struct NamedTable {
     pub(crate) row_version: Option<RowVersion>,
     /// On the nullable side of an outer join: the marker column that is NULL in unmatched rows.
     pub(crate) match_marker: Option<MatchMarker>,
+}
+
+impl NamedTable {
+    /// The columns of its whole row.
+    pub(super) fn row(&self) -> &[NamedColumn] {
+        self.whole_row.as_ref().unwrap_or(&self.columns)
+    }
 }
 
 /// The tables and columns that FROM makes visible.
@@ -94,6 +105,8 @@ impl Namespace {
             table: None,
             lockable_keys: Vec::new(),
             is_scalar_function: false,
+            whole_row: None,
+            position: 0,
             table_oid: None,
             row_version: None,
             match_marker: None,
@@ -195,7 +208,7 @@ impl<'p> Level<'p> {
         for c in ns
             .columns
             .iter()
-            .chain(ns.tables.iter().flat_map(|t| &t.columns))
+            .chain(ns.tables.iter().flat_map(NamedTable::row))
         {
             own_columns.extend(c.expr.columns());
         }
@@ -388,9 +401,9 @@ impl<'p> Level<'p> {
         if let (true, [one]) = (t.is_scalar_function, t.columns.as_slice()) {
             return self.use_column(one, position);
         }
-        let names = t.columns.iter().map(|c| Arc::clone(&c.name)).collect();
+        let names = t.row().iter().map(|c| Arc::clone(&c.name)).collect();
         let items = t
-            .columns
+            .row()
             .iter()
             .map(|c| self.use_column(c, position))
             .collect();
@@ -483,7 +496,8 @@ impl<'p> Level<'p> {
         Ok(level.whole_row(table, char_position(alias.span.start)))
     }
 
-    fn star_table(
+    /// The table of that name, and its level.
+    pub(super) fn star_table(
         &self,
         schema: Option<&str>,
         alias: &Ident,

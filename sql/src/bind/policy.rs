@@ -9,10 +9,11 @@ use std::sync::Arc;
 use sqlparser::ast::Expr as Ast;
 
 use super::context::{BindContext, Binder};
-use super::deparse::{deparse, identifier};
-use super::names::{Clause, Level, Namespace};
+use super::current_text::current_text;
+use super::names::{Clause, Level};
 use super::position_of;
-use super::stored::table_columns;
+use super::view_layout::laid_out_condition;
+
 use super::tree::{Column, Expr, Rel};
 use super::walk::every_rel_mut;
 use super::write::scope_entry;
@@ -108,9 +109,7 @@ pub(crate) fn validate_condition(
 ) -> Result<(), SqlError> {
     let mut binder = Binder::new(cx).without_policies();
     let (_, row) = binder.scan(table, None, false);
-    crate::parse::depth::with_stack(|| {
-        binder.condition_on_row(condition, (table, &table.name), &row)
-    })?;
+    crate::parse::depth::with_stack(|| binder.condition_on_row(condition, table, &row))?;
     if binder.params.is_empty() {
         return Ok(());
     }
@@ -118,24 +117,14 @@ pub(crate) fn validate_condition(
     Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, message))
 }
 
-/// A condition for `pg_policy`: in canonical form, or as it is stored if it has a subquery.
+/// A condition for `pg_policy`: in PostgreSQL's layout or, with syntax that the printer lacks, as it was written.
 pub(crate) fn shown_condition(
     cx: &BindContext<'_>,
-    table: &TableDesc,
     condition: &StoredCondition,
 ) -> Result<String, SqlError> {
-    let (alias, condition) = stored_policy(&condition.sql)?;
-    let columns = table_columns(&table.columns);
-    let mut binder = Binder::new(cx).without_policies().without_folding();
-    let bound = binder.in_stored_sql(|binder| {
-        binder.condition_over_columns(&condition.expr, &alias, &columns, CLAUSE, "POLICY")
-    });
-    let name = |id| {
-        let column = columns.iter().find(|column| column.id == id);
-        column.map_or_else(String::new, |column| identifier(&column.name))
-    };
-    let canonical = bound.and_then(|bound| deparse(&bound, &name, cx.eval));
-    Ok(canonical.unwrap_or_else(|_| format!("({})", condition.text)))
+    let current = current_text(cx, condition.query(), true);
+    let sql = current.as_ref().unwrap_or(&condition.sql);
+    laid_out_condition(cx, sql).map_or_else(|| Ok(format!("({})", stored_policy(sql)?.text)), Ok)
 }
 
 impl Binder<'_> {
@@ -171,10 +160,15 @@ impl Binder<'_> {
     fn condition_on_row(
         &mut self,
         condition: &Ast,
-        (table, alias): (&Arc<TableDesc>, &str),
+        table: &Arc<TableDesc>,
         row: &[(usize, Column)],
     ) -> Result<Expr, SqlError> {
-        let level = Level::new(Namespace::of_table(scope_entry(table, alias, row)), None);
+        let entry = scope_entry(table, &table.name, row);
+        let mut ns = self.relation_namespace(table, entry.columns, None)?;
+        if let Some(own) = ns.tables.first_mut() {
+            (own.table, own.table_oid) = (entry.table, entry.table_oid);
+        }
+        let level = Level::new(ns, None);
         level.clause.set(Clause::Plain(CLAUSE));
         let bound = self.expr(condition, &level)?;
         self.coerce_to_bool(bound, "POLICY", position_of(condition))
@@ -201,11 +195,11 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
         }
         self.count_view()?;
-        let (alias, condition) = stored_policy(&condition.sql)?;
+        let (names, condition) = (condition.names.as_ref(), stored_policy(&condition.sql)?);
         self.expanded_policies.push(table.oid);
         let bound = self.in_other_text(*role, |binder| {
-            binder.in_stored_sql(|binder| {
-                binder.condition_on_row(&condition.expr, (table, &alias), row)
+            binder.in_stored_query(names, |binder| {
+                binder.condition_on_row(&condition.expr, table, row)
             })
         });
         self.expanded_policies.pop();

@@ -24,6 +24,7 @@ pub(crate) fn of(e: &Expr) -> usize {
             .next()
             .unwrap_or(0),
         Expr::BinaryOp { left, .. } => of(left),
+        Expr::Prior(_) => 0,
         Expr::Nested(e) | Expr::Cast { expr: e, .. } | Expr::Collate { expr: e, .. } => of(e),
         Expr::UnaryOp { expr, .. } => of(expr),
         Expr::IsNull(e) | Expr::IsNotNull(e) => of(e),

@@ -285,7 +285,11 @@ impl Binder<'_> {
                     "multiple WITH clauses not allowed",
                 ));
             }
-            self.query_with(q, &tail, parent, resolves_unknown)
+            let bind = |binder: &mut Self| binder.query_with(q, &tail, parent, resolves_unknown);
+            match &*q.body {
+                SetExpr::Select(select) => self.in_select(select, bind),
+                _ => bind(self),
+            }
         })
     }
 

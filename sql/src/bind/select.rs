@@ -165,6 +165,18 @@ impl Binder<'_> {
         resolves_unknown: bool,
     ) -> Result<BoundSubquery, SqlError> {
         check_clauses(s)?;
+        self.in_select(s, |binder| {
+            binder.clauses(s, tail, parent, resolves_unknown)
+        })
+    }
+
+    fn clauses(
+        &mut self,
+        s: &Select,
+        tail: &QueryTail<'_>,
+        parent: Option<&Level<'_>>,
+        resolves_unknown: bool,
+    ) -> Result<BoundSubquery, SqlError> {
         let before = std::mem::replace(&mut self.locked, LockedItems::of(tail));
         let from = self.bind_from(&s.from, parent);
         self.locked = before;
@@ -356,20 +368,17 @@ impl Binder<'_> {
             edits.expand_star(star, columns, level);
             columns
                 .iter()
-                .for_each(|column| self.note_reference(&column.expr, None));
+                .for_each(|column| self.note_implied(&column.expr));
         }
     }
 
     /// Propagates the field names and types of a record expression to its output column.
     pub(crate) fn name_fields(&mut self, record: &Expr, column: ColId) {
         let fields = match record {
-            Expr::Row(items, names) => {
+            Expr::Row(items, Some(names)) => Some(self.whole_row_fields(items, names)),
+            Expr::Row(items, None) => {
                 let fields = items.iter().enumerate();
-                Some(
-                    fields
-                        .map(|(i, e)| (field_name(names.as_ref(), i), e.ty()))
-                        .collect(),
-                )
+                Some(fields.map(|(i, e)| (field_name(None, i), e.ty())).collect())
             }
             _ if record.ty().oid == Oid::RECORD => self.record_fields(record),
             _ => None,
@@ -432,6 +441,9 @@ impl Binder<'_> {
         }
         if fields.is_empty() && value.ty().oid == Oid::RECORD {
             return Err(SqlError::unsupported("the expansion of this row").at(position));
+        }
+        if let Some(edits) = &mut self.view_edits {
+            edits.note_row_star(star, &fields);
         }
         for (index, (name, ty)) in fields.iter().cloned().enumerate() {
             let expr = Expr::Field {

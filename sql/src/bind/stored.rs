@@ -1,16 +1,19 @@
 //! Expressions that the catalog stores as text: defaults, checks, generated columns, indexes. They are
 //! stored in *canonical form*, the text that `deparse` prints for the bound expression, and bound again where
-//! they are used.
+//! they are used. In a committed descriptor that text has [references](crate::catalog::column_reference) in place
+//! of the names of columns.
 
 use sqlparser::ast::{Expr as Ast, Value};
 
 use super::coerce::Assignee;
 use super::context::{BindContext, Binder};
-use super::deparse::{deparse, identifier};
+use super::deparse::{deparse, deparse_spelled, identifier};
 use super::tree::{ColId, Column, Derivation, Expr};
+use super::view_text::{TextEdits, ViewEdits};
+use crate::catalog::column_reference::{column_reference, field_reference};
 use crate::catalog::desc::{ColumnDesc, TableDesc};
 use crate::error::{SqlError, SqlState};
-use crate::types::PgType;
+use crate::types::{Oid, PgType};
 
 /// Binds a stored expression (a check, a generated column) against the columns of its table. The caller
 /// assigns their column ids.
@@ -23,6 +26,57 @@ pub fn bind_stored_expression(
     let bound = Binder::new(cx)
         .in_stored_sql(|binder| binder.over_columns(&ast, "", columns, "stored expressions"));
     bound.map_err(without_position)
+}
+
+/// A canonical expression over `columns` with references in place of the names of attributes, and of the columns if
+/// they are those of a `table`.
+pub(crate) fn with_references(
+    cx: &BindContext<'_>,
+    sql: &str,
+    table: Option<Oid>,
+    columns: &[ColumnDesc],
+) -> Result<String, SqlError> {
+    let mut binder = Binder::new(cx).without_folding();
+    binder.view_edits = Some(ViewEdits::of(sql));
+    binder.over_columns(
+        &crate::parse::stored_expression(sql)?,
+        "",
+        &table_columns(columns),
+        "stored expressions",
+    )?;
+    let uses = binder
+        .view_edits
+        .map(|edits| edits.uses)
+        .unwrap_or_default();
+    let mut text = TextEdits::of(sql);
+    for reference in &uses.references {
+        let column = reference.column.and_then(|id| columns.get(id.0 as usize));
+        if let (Some(table), Some(column), Some(name)) = (table, column, &reference.name) {
+            text.replace_name(name, column_reference((table, column.attnum)));
+        }
+    }
+    for (key, name) in &uses.fields {
+        text.replace_name(name, field_reference(*key));
+    }
+    Ok(text.apply())
+}
+
+/// Whether two stored expressions mean the same over `columns`. Their texts may come from different tables, time
+/// zones and releases.
+pub(crate) fn are_equivalent(
+    cx: &BindContext<'_>,
+    texts: [&str; 2],
+    columns: &[ColumnDesc],
+) -> bool {
+    let [a, b] = texts.map(|sql| {
+        let (e, mut binder) = (
+            crate::parse::stored_expression(sql).ok()?,
+            Binder::new(cx).without_folding(),
+        );
+        let bound = binder.over_columns(&e, "", &table_columns(columns), "stored expressions");
+        deparse(&bound.ok()?, &|id| format!("${}", id.0), cx.eval).ok()
+    });
+    a.is_some() && a == b
 }
 
 /// Binds a stored default, cast to its column's type.
@@ -39,7 +93,7 @@ pub fn default_value(
 }
 
 /// Clears an error's position, which refers to the stored text and not to the client's statement.
-fn without_position(mut e: SqlError) -> SqlError {
+pub(super) fn without_position(mut e: SqlError) -> SqlError {
     e.0.position = None;
     e
 }
@@ -86,7 +140,8 @@ pub fn canonical(
     table: &str,
     columns: &[Column],
 ) -> Result<(Expr, String), SqlError> {
-    let (bound, what) = bind_unfolded(cx, e, kind, table, columns)?;
+    let mut binder = Binder::new(cx).without_folding();
+    let (bound, what) = bind_unfolded(&mut binder, e, kind, table, columns)?;
     if bound.has_subquery() {
         return Err(SqlError::new(
             SqlState::FEATURE_NOT_SUPPORTED,
@@ -114,19 +169,18 @@ pub fn canonical(
             .find(|c| c.id == id)
             .map_or_else(|| "?".to_owned(), |c| identifier(&c.name))
     };
-    let text = deparse(&bound, &name, cx.eval)?;
+    let text = deparse_spelled(&bound, &name, &binder.spellings, cx.eval)?;
     Ok((bound, text))
 }
 
 /// Binds an expression as its kind requires; also returns the kind's name in errors.
 fn bind_unfolded(
-    cx: &BindContext<'_>,
+    binder: &mut Binder<'_>,
     e: &Ast,
     kind: StoredKind<'_>,
     table: &str,
     columns: &[Column],
 ) -> Result<(Expr, &'static str), SqlError> {
-    let mut binder = Binder::new(cx).without_folding();
     let mut column_value = |column, ty: PgType, clause| {
         if is_untyped(e) {
             binder.standalone(

@@ -283,7 +283,7 @@ impl<'a> Binder<'a> {
                     "a temporary function in a view or a policy",
                 ));
             }
-            edits.replace(
+            edits.text.replace(
                 names::position(name),
                 char_position(last.span.end),
                 stored_name(function.oid, &last.value),

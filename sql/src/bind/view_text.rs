@@ -1,23 +1,25 @@
 //! Prepares the query of a view for storage. The catalog stores it as text, and each use binds it again.
 //!
-//! The text must keep its meaning under another search path and after its tables gain columns. So the binder
-//! records what each name resolves to, as edits of the text: relations get their schema, columns their table,
-//! `*` and NATURAL their lists of columns. Positions count characters from 1; 0 is an unknown position.
+//! The binder records what each name resolves to: relations, columns and attributes as [`DefinedNames`], the rest as
+//! edits of the text. Relations get their schema, columns their table, `*` and NATURAL their lists of columns, and
+//! literals their values. Positions count characters from 1; 0 is an unknown position.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use sqlparser::ast::{Ident, ObjectName, TableAlias, TableFactor};
+use sqlparser::ast::{Ident, ObjectName, TableFactor};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::context::{BindContext, Binder};
+use super::context::{BindContext, Binder, RecordFields};
 use super::deparse::identifier;
-use super::names::{Level, NamedColumn};
+use super::name_uses::NameUses;
+use super::names::{Level, NamedColumn, NamedTable};
 use super::position_of;
 use super::same::same;
 use super::tree::Expr;
-use super::view_rename::{ColumnKey, ColumnUses};
-use crate::catalog::desc::{CatalogSnapshot, Relation};
+use crate::catalog::column_reference::ColumnKey;
+use crate::catalog::defined_names::{DefinedNames, StoredQuery};
+use crate::catalog::desc::Relation;
 use crate::catalog::names;
 use crate::catalog::temporary::TEMPORARY;
 use crate::error::SqlError;
@@ -29,93 +31,57 @@ use crate::types::Oid;
 pub struct ViewText {
     /// The edited text.
     pub sql: String,
+    /// What the names in it stand for.
+    pub names: DefinedNames,
     /// The tables, views and sequences in its FROM clauses.
     pub reads: Vec<Oid>,
     /// The relations that it reads, the permanent tables, views and sequences that it names in literals, and
     /// the indexes of the primary keys whose presence in GROUP BY permits ungrouped columns.
     pub depends: Vec<Oid>,
-    /// The table OID and attnum of each column that it names by position, as in `FROM t AS q (i, j)`.
+    /// The columns that the alias of a join or a function names by position, as in `FROM f() AS q (i, j)`.
     pub aliased_columns: BTreeSet<ColumnKey>,
     /// The columns that it references.
     pub used_columns: BTreeSet<ColumnKey>,
 }
 
-/// The name of a stored relation in FROM.
-pub(super) struct Mention {
-    pub(super) oid: Oid,
-    pub(super) name: String,
-    /// The positions of the name with its qualifiers.
-    pub(super) span: Range<usize>,
-    pub(super) has_alias: bool,
-}
-
-/// What the binder records while it binds the query of a new view.
-#[derive(Default)]
-pub(crate) struct ViewEdits {
+/// A text with pending replacements.
+pub(super) struct TextEdits {
+    source: Vec<char>,
     /// The new text by start and exclusive end. Equal positions mean an insertion.
     replacements: BTreeMap<(usize, usize), String>,
-    /// The stored relations in FROM clauses.
-    relations: BTreeSet<Oid>,
-    /// The literals that name a relation, as in `nextval('s')`: its OID, the quoted literal and its position.
-    regclass_literals: Vec<(Oid, String, usize)>,
+}
+
+/// What the binder records while it binds a definition that is being stored, analyzed or printed.
+pub(crate) struct ViewEdits {
+    pub(super) text: TextEdits,
+    /// The relations in literals, as in `nextval('s')`.
+    pub(super) named_relations: BTreeSet<Oid>,
     /// Each NATURAL JOIN, from that keyword to the end of its right operand, in the order of the text.
     natural_joins: Vec<Range<usize>>,
-    /// See [`ViewText::aliased_columns`].
-    pub(super) aliased_columns: BTreeSet<ColumnKey>,
-    /// Each occurrence of a stored relation's name in FROM, for rewriting the text after a rename.
-    pub(super) mentions: Vec<Mention>,
-    /// The column references of the query.
-    pub(super) uses: ColumnUses,
+    /// Each `(row).*` that contains no other, with its fields.
+    row_stars: Vec<(Range<usize>, RecordFields)>,
+    pub(super) uses: NameUses,
 }
 
 impl ViewEdits {
-    pub(super) fn discard_replacements(&mut self) {
-        self.replacements.clear();
-    }
-
-    /// Qualifies the literals that name a permanent relation, and returns those relations.
-    pub(super) fn qualify_literals(
-        &mut self,
-        catalog: &CatalogSnapshot,
-        text: &[char],
-    ) -> Vec<Oid> {
-        let mut named = Vec::new();
-        for (oid, written, position) in std::mem::take(&mut self.regclass_literals) {
-            if let Some(literal) = qualified_literal(catalog, oid) {
-                named.push(oid);
-                if let Some(end) = end_of_literal(text, &written, position) {
-                    self.replace(position, end, literal);
-                }
-            }
-        }
-        named
-    }
-
-    /// Replaces the text from `start` to before `end`. The first edit of a place wins.
-    pub(super) fn replace(&mut self, start: usize, end: usize, text: String) {
-        self.replacements.entry((start, end)).or_insert(text);
+    pub(super) fn of(sql: &str) -> Box<Self> {
+        Box::new(Self {
+            text: TextEdits::of(sql),
+            named_relations: BTreeSet::new(),
+            natural_joins: Vec::new(),
+            row_stars: Vec::new(),
+            uses: NameUses::default(),
+        })
     }
 
     /// Qualifies the name of a relation with its schema. A catalog table has no `oid` to depend on.
-    pub(super) fn qualify_relation(
-        &mut self,
-        name: &ObjectName,
-        schema: &str,
-        oid: Option<Oid>,
-        has_alias: bool,
-    ) {
-        self.relations.extend(oid);
+    pub(super) fn qualify_relation(&mut self, name: &ObjectName, schema: &str, oid: Option<Oid>) {
+        let start = names::position(name);
+        self.uses.relation_names.extend(oid.map(|oid| (start, oid)));
         if let Some(table) = name.0.last().and_then(|part| part.as_ident()) {
             let text = format!("{}.{}", identifier(schema), identifier(&table.value));
-            let span = names::position(name)..char_position(table.span.end);
-            self.replace(span.start, span.end, text);
-            let name = table.value.clone();
-            self.mentions.extend(oid.map(|oid| Mention {
-                oid,
-                name,
-                span,
-                has_alias,
-            }));
+            self.text
+                .replace(start, char_position(table.span.end), text);
         }
     }
 
@@ -125,17 +91,8 @@ impl ViewEdits {
             && let Some(alias) = table_of(&name.value, bound, level)
         {
             let text = format!("{alias}.{}", identifier(&name.value));
-            self.replace_name(name, text);
+            self.text.replace_name(name, text);
         }
-    }
-
-    /// Replaces an identifier.
-    pub(super) fn replace_name(&mut self, name: &Ident, text: String) {
-        self.replace(
-            char_position(name.span.start),
-            char_position(name.span.end),
-            text,
-        );
     }
 
     /// Replaces a wildcard by its columns. `star` spans the whole select item, or is the keyword of
@@ -153,7 +110,7 @@ impl ViewEdits {
             Token::Mul => list,
             _ => format!("SELECT {list} FROM"),
         };
-        self.replace(
+        self.text.replace(
             char_position(star.span.start),
             char_position(star.span.end),
             text,
@@ -175,18 +132,81 @@ impl ViewEdits {
             [] => " ON true".to_owned(),
             columns => format!(" USING ({})", columns.join(", ")),
         };
-        self.replace(start, start + "natural".len(), String::new());
-        self.replace(end, end, condition);
+        self.text
+            .replace(start, start + "natural".len(), String::new());
+        self.text.replace(end, end, condition);
     }
 
-    /// Remembers a literal that names a relation.
-    pub(super) fn note_regclass(&mut self, relation: Oid, name: &str, position: usize) {
-        self.regclass_literals
-            .push((relation, literal_of(name), position));
+    /// Records a `(row).*` whose fields have distinct names. `star` spans the whole select item.
+    pub(super) fn note_row_star(&mut self, star: &TokenWithSpan, fields: &RecordFields) {
+        let span = char_position(star.span.start)..char_position(star.span.end);
+        let names = BTreeSet::from_iter(fields.iter().map(|(name, _)| name));
+        let is_innermost = self
+            .row_stars
+            .iter()
+            .all(|(other, _)| !span.contains(&other.start));
+        if is_innermost && !names.is_empty() && names.len() == fields.len() {
+            self.row_stars.push((span, RecordFields::clone(fields)));
+        }
+    }
+
+    /// The text with only one kind of edit: the fields in place of each recorded `(row).*`.
+    fn with_row_fields(mut self) -> String {
+        self.text.replacements.clear();
+        for (Range { start, end }, fields) in self.row_stars {
+            let before_star = self.text.source.iter().take(end.saturating_sub(2));
+            let row = String::from_iter(before_star.skip(start.saturating_sub(1)));
+            let fields = fields
+                .iter()
+                .map(|(name, _)| format!("{row}{}", identifier(name)));
+            self.text
+                .replace(start, end, Vec::from_iter(fields).join(", "));
+        }
+        self.text.apply()
+    }
+}
+
+impl TextEdits {
+    pub(super) fn of(sql: &str) -> Self {
+        Self {
+            source: sql.chars().collect(),
+            replacements: BTreeMap::new(),
+        }
+    }
+
+    /// Replaces the text from `start` to before `end`. The first edit of a place wins.
+    pub(super) fn replace(&mut self, start: usize, end: usize, text: String) {
+        self.replacements.entry((start, end)).or_insert(text);
+    }
+
+    /// Replaces an identifier.
+    pub(super) fn replace_name(&mut self, name: &Ident, text: String) {
+        self.replace(
+            char_position(name.span.start),
+            char_position(name.span.end),
+            text,
+        );
+    }
+
+    /// Replaces a literal. BETWEEN may read one as a date and as a timestamp; the longer text has both values.
+    pub(super) fn replace_literal(&mut self, start: usize, end: usize, text: String) {
+        let known = self.replacements.entry((start, end)).or_default();
+        if known.len() < text.len() {
+            *known = text;
+        }
+    }
+
+    /// Whether the unedited text has `expected` at a position.
+    pub(super) fn has_at(&self, position: usize, expected: &str) -> bool {
+        let rest = self.source.iter().skip(position.saturating_sub(1));
+        rest.copied()
+            .take(expected.chars().count())
+            .eq(expected.chars())
     }
 
     /// Applies the edits from the back, so that the positions of the others stay valid.
-    pub(super) fn apply(&self, mut text: Vec<char>) -> String {
+    pub(super) fn apply(&self) -> String {
+        let mut text = self.source.clone();
         for (&(start, end), new) in self.replacements.iter().rev() {
             if start == 0 || end < start || end - 1 > text.len() {
                 continue;
@@ -200,18 +220,6 @@ impl ViewEdits {
             );
         }
         text.into_iter().collect()
-    }
-}
-
-impl Binder<'_> {
-    /// In the query of a new view, records which columns of a table or join its alias renames.
-    pub(super) fn note_alias(&mut self, alias: Option<&TableAlias>, columns: &[NamedColumn]) {
-        if let (Some(edits), Some(alias)) = (&mut self.view_edits, alias) {
-            let renamed = columns.iter().take(alias.columns.len());
-            edits
-                .aliased_columns
-                .extend(renamed.filter_map(|column| column.origin));
-        }
     }
 }
 
@@ -238,14 +246,23 @@ fn column_list(columns: &[NamedColumn], level: &Level<'_>) -> Option<String> {
     (!list.is_empty()).then(|| list.join(", "))
 }
 
+/// The innermost table that has the column `name` with the value `bound`.
+pub(super) fn table_with<'l>(
+    name: &str,
+    bound: &Expr,
+    level: &'l Level<'_>,
+) -> Option<&'l NamedTable> {
+    let is_it =
+        |c: &NamedColumn| &*c.name == name && same(&c.expr, bound) && c.expr.ty() == bound.ty();
+    level
+        .visible_tables()
+        .find(|t| !t.alias.is_empty() && t.columns.iter().any(is_it))
+}
+
 /// The quoted alias under which `level` reaches the column `name` with the value `bound`. There is none for
 /// the merged column of a FULL JOIN, or if an inner table has the same alias.
 pub(super) fn table_of(name: &str, bound: &Expr, level: &Level<'_>) -> Option<String> {
-    let is_it =
-        |c: &NamedColumn| &*c.name == name && same(&c.expr, bound) && c.expr.ty() == bound.ty();
-    let table = level
-        .visible_tables()
-        .find(|t| !t.alias.is_empty() && t.columns.iter().any(is_it))?;
+    let table = table_with(name, bound, level)?;
     let alias = identifier(&table.alias);
     if level.resolves_to(None, table) {
         return Some(alias);
@@ -276,31 +293,6 @@ fn position_within(mut item: &TableFactor) -> usize {
     }
 }
 
-fn literal_of(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
-}
-
-/// The schema-qualified name of a permanent table, view or sequence, as a literal.
-fn qualified_literal(catalog: &CatalogSnapshot, oid: Oid) -> Option<String> {
-    let relation = catalog.relation(oid)?;
-    if matches!(relation, Relation::Index(..)) || relation.schema() == TEMPORARY {
-        return None;
-    }
-    let schema = &catalog.schemas.get(&relation.schema())?.name;
-    let name = format!("{}.{}", identifier(schema), identifier(relation.name()));
-    Some(literal_of(&name))
-}
-
-/// The position after a literal, if it starts at `position`. For some literals, such as those in later rows
-/// of VALUES, the binder has only the position of the enclosing construct.
-fn end_of_literal(text: &[char], literal: &str, position: usize) -> Option<usize> {
-    let literal: Vec<char> = literal.chars().collect();
-    let rest = text
-        .get(position.checked_sub(1)?..)?
-        .strip_prefix(literal.as_slice())?;
-    (rest.first() != Some(&'\'')).then_some(position + literal.len())
-}
-
 /// Fails if qualifying the operators of extensions has regrouped their operands.
 fn check_same_meaning(
     cx: &BindContext<'_>,
@@ -325,38 +317,94 @@ fn check_same_meaning(
     )
 }
 
-/// Binds the query of a view, and returns the edits with the binder that has made them.
-pub(super) fn edited<'a>(
+/// Binds a query, and returns the edits with the binder that has made them.
+fn edited<'a>(
     cx: &BindContext<'a>,
-    sql: &str,
+    query: StoredQuery<'_>,
+    is_stored: bool,
 ) -> Result<(Box<ViewEdits>, Binder<'a>), SqlError> {
-    let query = parse_query(sql)?;
     let mut binder = Binder::new(cx).without_policies();
-    binder.view_edits = Some(Box::new(ViewEdits {
-        natural_joins: natural_joins(sql)?,
-        ..ViewEdits::default()
-    }));
-    binder.query(&query)?;
-    Ok((binder.view_edits.take().unwrap_or_default(), binder))
+    binder
+        .view_edits
+        .insert(ViewEdits::of(query.sql))
+        .natural_joins = natural_joins(query.sql)?;
+    match is_stored {
+        true => binder.stored_query(query)?,
+        false => binder.query(&*parse_query(query.sql)?)?,
+    };
+    let edits = binder.view_edits.take();
+    Ok((
+        edits.ok_or_else(|| SqlError::internal("the edits of a view are lost"))?,
+        binder,
+    ))
+}
+
+/// Where a stored query has names.
+pub(super) fn stored_uses(
+    cx: &BindContext<'_>,
+    query: StoredQuery<'_>,
+) -> Result<NameUses, SqlError> {
+    Ok(edited(cx, query, true)?.0.uses)
 }
 
 /// Validates the query of a view and returns its stored form.
 pub fn view_text(cx: &BindContext<'_>, sql: &str) -> Result<ViewText, SqlError> {
-    let (mut edits, binder) = edited(cx, sql)?;
-    let chars: Vec<char> = sql.chars().collect();
-    let mut depends = &edits.relations | &binder.grouped_primary_keys;
-    depends.extend(edits.qualify_literals(cx.catalog, &chars));
-    let unqualified = edits.apply(chars.clone());
-    let changes_precedence = edits.qualify_members(sql, &binder.member_uses.borrow())?;
-    let sql = edits.apply(chars);
-    if changes_precedence {
-        check_same_meaning(cx, &unqualified, &sql)?;
-    }
+    analyzed(cx, StoredQuery { sql, names: None }, false)
+}
+
+/// [`view_text`] of a stored query. One that has its names keeps them and its text.
+pub(crate) fn stored_view_text(
+    cx: &BindContext<'_>,
+    query: StoredQuery<'_>,
+) -> Result<ViewText, SqlError> {
+    analyzed(cx, query, true)
+}
+
+fn analyzed(
+    cx: &BindContext<'_>,
+    query: StoredQuery<'_>,
+    is_stored: bool,
+) -> Result<ViewText, SqlError> {
+    let (mut edits, binder) = edited(cx, query, is_stored)?;
+    let (sql, names) = match query.names {
+        Some(names) => (query.sql.to_owned(), names.clone()),
+        None => {
+            let unqualified = edits.text.apply();
+            let changes_precedence = edits
+                .text
+                .qualify_members(query.sql, &binder.member_uses.borrow())?;
+            let mut sql = edits.text.apply();
+            if changes_precedence {
+                check_same_meaning(cx, &unqualified, &sql)?;
+            }
+            // A row is repeated for each of its fields, so its own text must be final.
+            let bind =
+                |sql: &str| edited(cx, StoredQuery { sql, names: None }, true).map(|(own, _)| own);
+            while !edits.row_stars.is_empty() {
+                sql = bind(&sql)?.with_row_fields();
+                edits = bind(&sql)?;
+            }
+            (
+                sql,
+                DefinedNames(edits.uses.relations.values().cloned().collect()),
+            )
+        }
+    };
+    let reads = BTreeSet::from_iter(edits.uses.relation_names.values().copied());
+    let mut depends = &reads | &binder.grouped_primary_keys;
+    let named = edits
+        .named_relations
+        .iter()
+        .filter_map(|oid| cx.catalog.relation(*oid));
+    let named =
+        named.filter(|own| !matches!(own, Relation::Index(..)) && own.schema() != TEMPORARY);
+    depends.extend(named.map(|own| own.oid()));
     Ok(ViewText {
         sql,
-        reads: edits.relations.into_iter().collect(),
+        names,
+        reads: reads.into_iter().collect(),
         depends: depends.into_iter().collect(),
         used_columns: edits.uses.used(),
-        aliased_columns: edits.aliased_columns,
+        aliased_columns: edits.uses.counted(),
     })
 }

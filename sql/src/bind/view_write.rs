@@ -350,7 +350,8 @@ impl Binder<'_> {
                 }) => {
                     layers.push(layer(alias));
                     let hints = TableHints::of(&with_hints);
-                    match self.relation(&name)? {
+                    let names = view.view_names.as_ref();
+                    match self.in_stored_query(names, |binder| binder.relation(&name))? {
                         _ if hints.sample.is_some() => {
                             return Err(write.refusal(&view, "containing TABLESAMPLE"));
                         }
@@ -385,14 +386,14 @@ impl Binder<'_> {
     fn seen_row(&mut self, to: &Destination, row: &[(usize, Column)]) -> Result<SeenRow, SqlError> {
         let mut names = scope_entry(&to.table, &to.table.name, row);
         let mut conditions = Vec::with_capacity(to.layers.len());
+        let mut below = Some(&to.table);
         for layer in to.layers.iter().rev() {
-            let mut ns = aliased_namespace(
-                names.alias,
-                names.schema,
-                names.columns,
-                layer.alias.as_ref(),
-                false,
-            )?;
+            let (columns, alias) = (names.columns, layer.alias.as_ref());
+            let mut ns = self.in_view(&layer.view, |binder| match below {
+                Some(relation) => binder.relation_namespace(relation, columns, alias),
+                None => aliased_namespace(String::new(), None, columns, alias, false),
+            })?;
+            below = layer.is_outermost.then_some(&layer.view);
             for table in &mut ns.tables {
                 table.table_oid = names.table_oid.take();
             }

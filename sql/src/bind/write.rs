@@ -70,6 +70,8 @@ pub(super) fn scope_entry(
         table: Some(Arc::clone(t)),
         lockable_keys: Vec::new(),
         is_scalar_function: false,
+        whole_row: None,
+        position: 0,
         table_oid: match columns
             .iter()
             .find(|(position, _)| *position == t.columns.len())

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::database::{Databases, POSTGRES_DATABASE};
+use super::defined_names::DefinedNames;
 use super::extension::ExtensionDesc;
 use super::foreign_key::ForeignKeyDesc;
 pub use super::index::IndexColumn;
@@ -299,6 +300,9 @@ pub struct TableDesc {
     /// Its policies.
     #[serde(default, with = "super::stored_only")]
     pub row_security: RowSecurity,
+    /// What the names in `view` stand for.
+    #[serde(default, with = "super::stored_only")]
+    pub view_names: Option<DefinedNames>,
     /// Its row type, once that is derived.
     #[serde(skip)]
     pub derived_type: BoundCache,
@@ -685,6 +689,15 @@ impl CatalogSnapshot {
         let table = self.owning_table(oid)?;
         let index = table.indexes.iter().find(|index| index.oid == oid)?;
         Some(Relation::Index(Arc::clone(table), Arc::clone(index)))
+    }
+
+    /// Whether a relation, type, function, collation or extension has this OID.
+    pub(crate) fn has_object(&self, oid: Oid) -> bool {
+        self.relation(oid).is_some()
+            || self.types.contains_key(&oid)
+            || self.functions.contains_key(&oid)
+            || self.collations.contains_key(&oid)
+            || self.extensions.contains_key(&oid)
     }
 
     /// The table of an index or a constraint.

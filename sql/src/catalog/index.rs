@@ -7,8 +7,8 @@ use std::sync::{Arc, OnceLock};
 use serde::{Deserialize, Serialize};
 
 use super::desc::{IndexDesc, TableDesc};
-use super::pretty::{is_wrapped, pretty};
-use super::type_scope::with_type_names;
+use super::pretty::{has_own_parentheses, is_wrapped, pretty};
+use super::type_scope::shown_sql;
 use crate::parse::keywords::quoted;
 use crate::types::opclass::{IndexMethod, OperatorClass};
 use crate::types::registry::{EvalContext, Operator, registry};
@@ -119,7 +119,11 @@ impl IndexColumn {
         cx: &dyn EvalContext,
     ) -> String {
         match &self.expression {
-            Some(expression) if is_wrapped(&expression.sql.text) && is_pretty => {
+            Some(expression)
+                if is_wrapped(&expression.sql.text)
+                    && is_pretty
+                    && !has_own_parentheses(&expression.sql.text) =>
+            {
                 format!("({})", expression.sql.shown(true, cx))
             }
             Some(expression) => expression.sql.shown(is_pretty, cx),
@@ -137,7 +141,8 @@ impl IndexColumn {
         let stored = &expression.sql.text;
         let arguments = stored.trim_start_matches(is_name);
         let text = expression.sql.shown(is_pretty, cx);
-        match arguments.len() < stored.len() && is_wrapped(arguments) {
+        match arguments.len() < stored.len() && is_wrapped(arguments) || has_own_parentheses(stored)
+        {
             true => text,
             false => format!("({text})"),
         }
@@ -147,7 +152,7 @@ impl IndexColumn {
 impl IndexSql {
     /// The text with the current names of types; `is_pretty` omits redundant parentheses.
     pub(crate) fn shown(&self, is_pretty: bool, cx: &dyn EvalContext) -> String {
-        let text = with_type_names(&self.text, cx);
+        let text = shown_sql(&self.text, cx);
         if is_pretty { pretty(&text) } else { text }
     }
 }

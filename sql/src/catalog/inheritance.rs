@@ -109,7 +109,7 @@ fn value_literal(text: &str, ty: PgType, cx: &dyn EvalContext) -> String {
     let mut shown = String::new();
     match catalog_text::parse_value(text, ty, cx) {
         Ok(Datum::Bool(value)) => return value.to_string(),
-        Ok(value) => io::output_exact(&value, ty, cx, &mut shown),
+        Ok(value) => io::output(&value, ty, cx, &mut shown),
         Err(_) => shown.push_str(text),
     }
     let is_unsigned = shown.starts_with(|c: char| c.is_ascii_digit());

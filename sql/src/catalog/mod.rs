@@ -5,6 +5,7 @@
 //! * `index`: the keys of an index, and the predicate of a partial one.
 //! * `inheritance`: parents, children and partition bounds. `partition_map`: finds a partition by key.
 //! * `named_relations`: relations that a stored expression names, as in `nextval('s')`.
+//! * `defined_names`, `column_reference`, `constants`: how stored SQL refers to relations, columns and values.
 //! * `stored_only`: descriptor fields that are stored, but omitted from the plans sent to other nodes.
 //! * `type_scope`: finds user-defined types and extensions on a search path.
 //! * `standard_domains`: the domains of information_schema.
@@ -25,7 +26,10 @@
 pub(crate) mod advisory;
 pub mod cache;
 pub(crate) mod collation;
+pub(crate) mod column_reference;
+pub(crate) mod constants;
 pub mod database;
+pub mod defined_names;
 pub mod desc;
 pub(crate) mod descriptor;
 mod domain;

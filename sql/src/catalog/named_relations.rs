@@ -1,10 +1,10 @@
 //! Relations that the text of a stored expression names, as in `nextval('s'::regclass)`.
 //!
-//! They are stored with their schema, so that the expression means the same on every search path, and
-//! shown without it where the search path finds them. Stored names without a schema are in `public`.
+//! They are stored as OIDs. Earlier releases store the name, in which the schema `public` may be omitted.
 
+use super::constants::aliases_in;
 use super::names;
-use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, Relation, SequenceDesc};
+use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, SequenceDesc};
 use crate::parse::keywords::quoted;
 use crate::types::Oid;
 
@@ -41,63 +41,21 @@ pub(crate) fn visible_name(
     }
 }
 
-/// Rewrites each relation name in the text that `search_path` resolves, using `spell`.
-fn rewrite_names(
-    text: &str,
-    catalog: &CatalogSnapshot,
-    search_path: &[String],
-    mut spell: impl FnMut(&Relation) -> String,
-) -> String {
-    let (mut out, mut chars) = (String::with_capacity(text.len()), text.chars());
-    while let Some(quote) = chars.next() {
-        out.push(quote);
-        if !matches!(quote, '\'' | '"') {
-            continue;
-        }
-        let mut inside: String = chars.by_ref().take_while(|c| *c != quote).collect();
-        while chars.as_str().starts_with(quote) {
-            inside.extend(chars.next());
-            inside.extend(chars.by_ref().take_while(|c| *c != quote));
-        }
-        if quote == '\'' && chars.as_str().starts_with("::regclass") {
-            let mut parts = name_parts(&inside);
-            let (name, schema) = (parts.pop().unwrap_or_default(), parts.pop());
-            if let Some(relation) = names::find(catalog, search_path, schema.as_deref(), &name) {
-                inside = spell(&relation);
-            }
-        }
-        out.push_str(&inside.replace(quote, &format!("{quote}{quote}")));
-        out.push(quote);
-    }
-    out
-}
-
-/// Converts text printed under `search_path` to its stored form.
-pub(crate) fn to_store(text: &str, catalog: &CatalogSnapshot, search_path: &[String]) -> String {
-    rewrite_names(text, catalog, search_path, |r| {
-        visible_name(catalog, &[], r.schema(), r.name())
-    })
-}
-
-/// A stored text as a session with this search path sees it.
-pub(crate) fn for_search_path(
-    text: &str,
-    catalog: &CatalogSnapshot,
-    search_path: &[String],
-) -> String {
-    rewrite_names(text, catalog, &["public".to_owned()], |r| {
-        visible_name(catalog, search_path, r.schema(), r.name())
-    })
-}
-
 /// The relations that a stored text names.
 pub(crate) fn named_in(text: &str, catalog: &CatalogSnapshot) -> Vec<Oid> {
-    let mut found = Vec::new();
-    rewrite_names(text, catalog, &["public".to_owned()], |relation| {
-        found.push(relation.oid());
-        String::new()
-    });
-    found
+    let by_name = |text: &str| {
+        let mut parts = name_parts(text);
+        let (name, schema) = (parts.pop()?, parts.pop());
+        catalog.relation_in(
+            catalog.schema_named(schema.as_deref().unwrap_or("public"))?,
+            &name,
+        )
+    };
+    let constants = aliases_in(text).filter(|(_, ty)| *ty == Oid::REGCLASS);
+    let oids =
+        constants.filter_map(|(text, _)| text.parse().ok().map(Oid).or_else(|| by_name(&text)));
+    oids.filter(|oid| catalog.relation(*oid).is_some())
+        .collect()
 }
 
 /// Whether the default of a column uses a sequence.
@@ -108,18 +66,4 @@ pub(crate) fn uses_sequence(
 ) -> bool {
     let names_it = |text: &String| named_in(text, catalog).contains(&sequence.oid);
     column.sequence == Some(sequence.oid) || column.default.as_ref().is_some_and(names_it)
-}
-
-/// Updates stored text for a sequence that is about to get the name and schema of `moved`.
-pub(crate) fn after_sequence_move(
-    text: &str,
-    moved: &SequenceDesc,
-    catalog: &CatalogSnapshot,
-) -> String {
-    rewrite_names(text, catalog, &["public".to_owned()], |r| {
-        match r.oid() == moved.oid {
-            true => format!("{}.{}", quoted(&moved.schema_name), quoted(&moved.name)),
-            false => visible_name(catalog, &[], r.schema(), r.name()),
-        }
-    })
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::defined_names::DefinedNames;
 use super::desc::{CatalogSnapshot, TableDesc};
 use super::rights::{Rights, denied};
 use crate::error::SqlError;
@@ -43,12 +44,15 @@ pub(crate) struct PolicyDesc {
 }
 
 /// USING or WITH CHECK.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct StoredCondition {
     /// The query that holds it.
     pub(crate) sql: String,
     /// The relations that the query reads or names, including the policy's table.
     pub(crate) depends: Vec<Oid>,
+    /// What the names in the query stand for.
+    #[serde(default)]
+    pub(crate) names: Option<DefinedNames>,
 }
 
 impl PolicyDesc {

@@ -5,6 +5,8 @@
 //! parentheses. Each pair is kept or dropped depending on its content and context, following `isSimpleNode`
 //! in PostgreSQL's `ruleutils.c`.
 
+use crate::parse::lexer::lex_beginning;
+
 /// A piece of canonical text.
 #[derive(Debug)]
 enum Token<'a> {
@@ -61,6 +63,43 @@ pub(crate) fn pretty(expr: &str) -> String {
     })
 }
 
+/// A canonical expression with each part of a CASE on its own line. A text with a query has its layout already.
+pub(super) fn with_case_lines(expr: &str) -> String {
+    let (mut out, mut copied, mut depth) = (String::new(), 0, 0_usize);
+    for lexed in lex_beginning(if expr.contains("CASE ") { expr } else { "" }) {
+        let word = expr.get(lexed.start..lexed.end).unwrap_or_default();
+        let levels;
+        (levels, depth) = match word {
+            "CASE" => (depth, depth + 1),
+            "WHEN" | "ELSE" => (depth, depth),
+            "END" => (depth.saturating_sub(1), depth.saturating_sub(1)),
+            _ if ["select", "values"]
+                .iter()
+                .any(|own| word.eq_ignore_ascii_case(own)) =>
+            {
+                return expr.to_owned();
+            }
+            _ => continue,
+        };
+        out.push_str(expr.get(copied..lexed.start).unwrap_or_default().trim_end());
+        out.extend(["\n", &"    ".repeat(levels)]);
+        copied = lexed.start;
+    }
+    out + expr.get(copied..).unwrap_or_default()
+}
+
+/// Whether the parentheses around these tokens are part of their syntax.
+fn is_enclosed(tokens: &[Token<'_>]) -> bool {
+    tokens
+        .iter()
+        .any(|token| matches!(token, Token::Word("AT" | "OVERLAPS" | "SELECT" | "VALUES")))
+}
+
+/// Whether a canonical expression has parentheses that the pretty form keeps too.
+pub(super) fn has_own_parentheses(mut expr: &str) -> bool {
+    matches!(tokens(&mut expr).as_slice(), [Token::Group { inside, .. }] if is_enclosed(inside))
+}
+
 fn is_operator(c: char) -> bool {
     "+-*/<>=~!@#%^&|`?".contains(c)
 }
@@ -113,7 +152,11 @@ fn quoted(text: &str, quote: char) -> usize {
 
 fn kind(tokens: &[Token<'_>]) -> Kind {
     if let [Token::Group { open: '(', inside }] = tokens {
-        return kind(inside);
+        return if is_enclosed(inside) {
+            Kind::Plain
+        } else {
+            kind(inside)
+        };
     }
     let words = || {
         tokens.iter().filter_map(|token| match token {
@@ -223,7 +266,17 @@ fn is_grouping_paren_after(before: Option<&Token<'_>>) -> bool {
         None | Some(Token::Operator(_)) => true,
         Some(Token::Word(word)) => matches!(
             *word,
-            "AND" | "OR" | "NOT" | "WHEN" | "THEN" | "ELSE" | "CASE" | "FROM"
+            "AND"
+                | "OR"
+                | "NOT"
+                | "WHEN"
+                | "THEN"
+                | "ELSE"
+                | "CASE"
+                | "FROM"
+                | "FOR"
+                | "PLACING"
+                | "ZONE"
         ),
         Some(Token::Other(text)) => *text == ",",
         Some(Token::Space | Token::Group { .. }) => false,
@@ -241,6 +294,27 @@ fn place_between(
         (_, Some(Token::Group { open: '[', .. })) => Place::Subscript,
         (Some(Token::Word("WHEN" | "THEN" | "ELSE")), _) => Place::Free,
         _ => operand.unwrap_or(Place::Free),
+    }
+}
+
+fn is_query(tokens: &[Token<'_>]) -> bool {
+    matches!(
+        tokens,
+        [Token::Space, Token::Word("SELECT" | "WITH" | "VALUES"), ..]
+    )
+}
+
+fn print_verbatim(tokens: &[Token<'_>], out: &mut String) {
+    for token in tokens {
+        match token {
+            Token::Word(text) | Token::Other(text) | Token::Operator(text) => out.push_str(text),
+            Token::Space => out.push(' '),
+            Token::Group { open, inside } => {
+                out.push(*open);
+                print_verbatim(inside, out);
+                out.push(if *open == '(' { ')' } else { ']' });
+            }
+        }
     }
 }
 
@@ -270,6 +344,9 @@ fn print(tokens: &[Token<'_>], out: &mut String) {
                 print(inside, out);
                 out.push(']');
             }
+            Token::Group { inside, .. } if is_query(inside) => {
+                print_verbatim(std::slice::from_ref(token), out)
+            }
             Token::Group { inside, .. } => {
                 let earlier = tokens.get(..at).unwrap_or_default();
                 let before = earlier.iter().rev().find(|t| !matches!(t, Token::Space));
@@ -278,7 +355,14 @@ fn print(tokens: &[Token<'_>], out: &mut String) {
                     left: !seen_operator,
                 });
                 let place = place_between(before, tokens.get(at + 1), operand);
-                if is_grouping_paren_after(before) && is_simple(kind(inside), place) {
+                let is_required = is_enclosed(inside)
+                    || tokens
+                        .iter()
+                        .skip(at)
+                        .take(3)
+                        .any(|next| matches!(next, Token::Word("IN" | "OVERLAPS")));
+                if !is_required && is_grouping_paren_after(before) && is_simple(kind(inside), place)
+                {
                     print(inside, out);
                     continue;
                 }

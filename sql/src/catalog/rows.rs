@@ -21,6 +21,7 @@
 //! state   ‖ 'u' ‖ oid (4)       name of a dropped table, for UNDROP TABLE; committed with the drop
 //! jobs    ‖ 'h' ‖ storage (4) [‖ index (4)]   history marker of a dropped table or index
 //! jobs    ‖ 'i' ‖ database (4) ‖ oid (4)      job that builds an index
+//! jobs    ‖ 'm'                 exists once the stored definitions of earlier releases are migrated
 //! ```
 //!
 //! `catalog`, `state` and `jobs` are key prefixes. `storage` is the id under which a table's rows or a
@@ -225,6 +226,13 @@ pub(crate) fn history_key(storage: u32, index: Option<u32>) -> Key {
 /// Span of all history markers.
 pub(crate) fn history_span() -> Span {
     Span::prefix(&history_prefix())
+}
+
+/// Key of the row that records the end of the migration of stored definitions.
+pub(crate) fn migrated_definitions_key() -> Key {
+    let mut key = keys::jobs_prefix();
+    key.push(b'm');
+    key.into()
 }
 
 fn index_job_prefix() -> Vec<u8> {

@@ -3,13 +3,18 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::sync::Arc;
 
 use sqlparser::tokenizer::Token;
 
 use super::collation::{collations_in, user_defined};
+use super::column_reference::{ColumnKey, with_column_names};
+use super::constants::{objects_in, with_session_constants};
 use super::desc::{CatalogSnapshot, ColumnDesc, IndexDesc, PG_CATALOG, TableDesc};
 use super::function::functions_in;
+use super::index::IndexSql;
 use super::names::path_schemas;
+use super::pretty::with_case_lines;
 use super::standard_domains::STANDARD_DOMAINS;
 use crate::parse::keywords::quoted;
 use crate::parse::lexer::{Lexed, lex_beginning};
@@ -85,6 +90,10 @@ impl<T: TypeScope> UserTypes for T {
                 .is_none_or(|found| found.oid != oid);
         let schema = catalog.schemas.get(&collation.schema).filter(|_| is_hidden);
         Some((schema.map(|schema| &*schema.name), &collation.name))
+    }
+
+    fn attribute_name(&self, column: ColumnKey) -> Option<&str> {
+        self.scope().0.column_name(column)
     }
 
     fn user_function(&self, oid: Oid) -> Option<&FunctionDesc> {
@@ -263,7 +272,8 @@ fn member_references(sql: &str) -> Vec<MemberReference> {
     (0..tokens.len()).filter_map(reference_at).collect()
 }
 
-/// The user-defined types, collations and functions, and the extensions, that stored SQL uses.
+/// The user-defined types, collations and functions, and the extensions, that stored SQL uses, and the relations of
+/// its `regclass` constants.
 pub(crate) fn types_in(sql: &str) -> impl Iterator<Item = Oid> + use<> {
     let extensions = member_references(sql)
         .into_iter()
@@ -272,6 +282,7 @@ pub(crate) fn types_in(sql: &str) -> impl Iterator<Item = Oid> + use<> {
         .into_iter()
         .filter_map(|found| found.ty.underlying_user_type())
         .chain(extensions)
+        .chain(objects_in(sql))
         .chain(collations_in(sql).into_iter().map(|(oid, _)| oid))
         .chain(functions_in(sql).into_iter().map(|(oid, _)| oid))
 }
@@ -288,9 +299,12 @@ pub(crate) fn builds_value_of(sql: &str, types: &BTreeSet<Oid>) -> bool {
     })
 }
 
-/// Stored SQL with the current names of its types, enum labels, collations, functions and extensions' schemas.
-pub(crate) fn with_type_names(sql: &str, cx: &dyn EvalContext) -> String {
-    let mut shown = sql.to_owned();
+/// Stored SQL as a session sees it: with the current names of its columns, types, enum labels, collations, functions
+/// and extensions' schemas, and with its constants in the session's time zone and styles.
+pub(crate) fn shown_sql(sql: &str, cx: &dyn EvalContext) -> String {
+    let sql = with_column_names(&with_case_lines(sql), |key| cx.types().attribute_name(key));
+    let sql = &with_session_constants(&sql, cx);
+    let mut shown = sql.clone();
     for member in member_references(sql).into_iter().rev() {
         match cx.types().member_qualifier(member.extension) {
             Some(schema) => shown.replace_range(member.schema, &quoted(schema)),
@@ -352,7 +366,36 @@ impl IndexDesc {
 }
 
 impl TableDesc {
-    /// The SQL of its defaults, generated columns, checks, indexes, policies and view query.
+    /// The expressions in its partition key.
+    pub(crate) fn partition_sql(&self) -> impl Iterator<Item = &IndexSql> {
+        let keys = self.inheritance.key.iter().flat_map(|key| &key.columns);
+        keys.flat_map(|key| &key.expression).map(|key| &key.sql)
+    }
+
+    /// The SQL over its columns: that of generated columns, checks, indexes and its partition key.
+    pub(crate) fn row_expressions_mut(&mut self) -> Vec<&mut String> {
+        let mut all = Vec::from_iter(self.columns.iter_mut().flat_map(|c| &mut c.generated));
+        all.extend(self.checks.iter_mut().map(|check| &mut check.expr));
+        let mut keys = Vec::from_iter(
+            self.inheritance
+                .key
+                .iter_mut()
+                .flat_map(|key| &mut key.columns),
+        );
+        let computed = self
+            .indexes
+            .iter_mut()
+            .filter(|own| own.is_partial_or_has_expressions());
+        for index in computed.map(Arc::make_mut) {
+            keys.extend(&mut index.columns);
+            all.extend(index.predicate.as_mut().map(|sql| &mut sql.text));
+        }
+        let expressions = keys.into_iter().flat_map(|key| &mut key.expression);
+        all.extend(expressions.map(|key| &mut key.sql.text));
+        all
+    }
+
+    /// The SQL of its defaults, generated columns, checks, indexes, partition key, policies and view query.
     pub(crate) fn stored_sql(&self) -> impl Iterator<Item = &String> {
         let of_columns = self
             .live_columns()
@@ -360,7 +403,7 @@ impl TableDesc {
         let of_indexes = self.indexes.iter().flat_map(|index| index.all_sql());
         of_columns
             .chain(self.checks.iter().map(|check| &check.expr))
-            .chain(of_indexes.map(|sql| &sql.text))
+            .chain(of_indexes.chain(self.partition_sql()).map(|sql| &sql.text))
             .chain(self.row_security.conditions().map(|own| &own.sql))
             .chain(&self.view)
     }

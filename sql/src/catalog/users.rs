@@ -4,11 +4,13 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
+use super::constants::aliases_in;
+use super::defined_names::StoredQuery;
 use super::desc::{CatalogSnapshot, SequenceDesc, TableDesc};
 use crate::types::Oid;
 
-/// What stands for a relation that a default names, as in `nextval('public.s'::regclass)`: a hash of the last
-/// word of its name. Relations may share a key, also with the OID of an unrelated object.
+/// What stands for a relation that SQL of an earlier release names, as in `nextval('public.s'::regclass)`: a hash
+/// of the last word of its name. Relations may share a key, also with the OID of an unrelated object.
 fn name_key(name: &str) -> Oid {
     let mut hasher = DefaultHasher::new();
     let mut words = name.trim_end_matches('"').rsplit(['\'', '"', '.']);
@@ -17,20 +19,18 @@ fn name_key(name: &str) -> Oid {
 }
 
 impl TableDesc {
-    /// What the index lists it under: the relations of its query and policies, its types and extensions, and the
-    /// sequences of its defaults.
+    /// What the index lists it under: the relations, types, functions, collations and extensions that its columns and
+    /// definitions use.
     pub(super) fn used_objects(&self) -> Vec<Oid> {
         let mut used = self.depends.clone();
         used.extend(self.used_types());
         used.extend(self.row_security.conditions().flat_map(|own| &own.depends));
-        for column in &self.columns {
-            used.extend(column.sequence);
-            let before_casts = column.default.iter().flat_map(|text| {
-                let ends = text.match_indices("'::regclass");
-                ends.filter_map(|(end, _)| text.get(..end))
-            });
-            used.extend(before_casts.map(name_key));
-        }
+        used.extend(self.queries().flat_map(StoredQuery::relations));
+        used.extend(self.columns.iter().filter_map(|column| column.sequence));
+        let constants = self.stored_sql().flat_map(|sql| aliases_in(sql));
+        let names =
+            constants.filter(|(text, ty)| *ty == Oid::REGCLASS && text.parse::<u32>().is_err());
+        used.extend(names.map(|(name, _)| name_key(&name)));
         used
     }
 }
@@ -50,8 +50,12 @@ impl CatalogSnapshot {
 
     /// The tables whose defaults may use a sequence, in OID order.
     pub(crate) fn users_of_sequence(&self, sequence: &SequenceDesc) -> Vec<&Arc<TableDesc>> {
-        let by_name = self.users_of(name_key(&sequence.name));
-        let mut users = Vec::from_iter(self.users_of(sequence.oid).chain(by_name));
+        self.users_of_relation(sequence.oid, &sequence.name)
+    }
+
+    /// [`Self::users_of`] a relation, and the tables that may have its name in a constant.
+    pub(crate) fn users_of_relation(&self, oid: Oid, name: &str) -> Vec<&Arc<TableDesc>> {
+        let mut users = Vec::from_iter(self.users_of(oid).chain(self.users_of(name_key(name))));
         users.sort_by_key(|table| table.oid);
         users.dedup_by_key(|table| table.oid);
         users

@@ -135,7 +135,7 @@ impl Ddl {
             AlterAction::RenameColumn(from, to) => {
                 return match &relation {
                     Relation::Table(table) => self.rename_column(table, from, to),
-                    Relation::View(view) => self.rename_view_column(view, from, to),
+                    Relation::View(view) => self.rename_column(view, from, to),
                     other => Err(not_a_table(other)),
                 };
             }

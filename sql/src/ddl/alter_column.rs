@@ -11,7 +11,6 @@ use super::expression::serial_default;
 use super::rewrite::ColumnSource;
 use crate::bind::resolve_with_domain;
 use crate::catalog::desc::{ColumnDesc, Identity, IndexDesc, TableDesc};
-use crate::catalog::named_relations::for_search_path;
 use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
 use crate::parse::keywords::quoted;
@@ -156,8 +155,7 @@ impl Ddl {
         // `nextval` of an owned sequence makes the column serial; dumps declare serials this way.
         let catalog = self.catalog();
         let own = catalog.sequences.values().find(|s| {
-            let serial = || for_search_path(&serial_default(&s.schema_name, &s.name), catalog, &[]);
-            s.owned_by == Some((table.oid, position)) && default == Some(serial())
+            s.owned_by == Some((table.oid, position)) && default == Some(serial_default(s.oid))
         });
         let sequence = own.map(|sequence| sequence.oid);
         self.change_column(table, name, |_, column| {
@@ -316,7 +314,7 @@ impl Ddl {
     /// Fails if a CHECK constraint does not bind with the table's new column types.
     pub(super) fn rebind_checks(&mut self, table: &TableDesc) -> Result<(), SqlError> {
         for check in &table.checks {
-            let expr = crate::parse::expression(&check.expr)?;
+            let expr = crate::parse::stored_expression(&check.expr)?;
             self.bind_check(&expr, &table.name, &table.columns)?;
         }
         Ok(())

@@ -54,6 +54,8 @@ pub(crate) struct CatalogChange {
     recent: Option<RecentChanges>,
     /// The relations that are new or dropped, or whose columns have changed, each with its descriptor before.
     changed_row_types: BTreeMap<Oid, Option<Arc<TableDesc>>>,
+    /// The objects that the statement has written or removed.
+    written: BTreeSet<Oid>,
 }
 
 impl CatalogChange {
@@ -97,6 +99,7 @@ impl CatalogChange {
             next_version: (base.version < UNCOMMITTED_VERSIONS).then_some(stored + 1),
             recent: Some(RecentChanges::read(txn, stored).await?),
             changed_row_types: BTreeMap::new(),
+            written: BTreeSet::new(),
             dirty: false,
         })
     }
@@ -109,6 +112,7 @@ impl CatalogChange {
             next_version: (base.version < UNCOMMITTED_VERSIONS).then(|| base.version + 1),
             recent: None,
             changed_row_types: BTreeMap::new(),
+            written: BTreeSet::new(),
             dirty: false,
         }
     }
@@ -132,6 +136,7 @@ impl CatalogChange {
     /// Returns the key of a descriptor about to be written, and updates the version row; temporary objects
     /// have their own, in the session.
     fn key_for_write(&mut self, kind: RowKind, schema: Oid, oid: Oid) -> Result<Key, SqlError> {
+        self.written.insert(oid);
         if schema != TEMPORARY {
             self.touch_relation(matches!(kind, RowKind::Table | RowKind::Sequence).then_some(oid))?;
             return Ok(self.key(kind, oid));
@@ -158,6 +163,7 @@ impl CatalogChange {
             next_version: None,
             recent: None,
             changed_row_types: BTreeMap::new(),
+            written: BTreeSet::new(),
             dirty: true,
         })
     }
@@ -335,6 +341,11 @@ impl CatalogChange {
             table.name
         );
         Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message))
+    }
+
+    /// Takes the OIDs of the objects that the statement has written or removed.
+    pub(super) fn take_written(&mut self) -> BTreeSet<Oid> {
+        std::mem::take(&mut self.written)
     }
 
     /// Takes one of the relations whose row types the statement has changed: its OID and its earlier descriptor.

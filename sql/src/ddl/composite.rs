@@ -12,10 +12,12 @@ use super::alter::column;
 use super::alter_passes::Pass;
 use super::change::creation_target;
 use super::create_table::{check_column_type, next_attnum};
+use super::definitions::DefinitionForm;
 use super::execute::Ddl;
 use super::rewrite::ColumnSources;
 use super::typed_table::table_action;
 use crate::bind::resolve_with_domain;
+use crate::catalog::column_reference::columns_in;
 use crate::catalog::desc::{ColumnDesc, IndexDesc, Relation, RelationKind, TableDesc};
 use crate::catalog::temporary::TEMPORARY;
 use crate::catalog::type_scope::builds_value_of;
@@ -97,6 +99,10 @@ impl Ddl {
             AlterType::SetSchema(schema) => self.set_schema(&whole, &Ident::new(schema)),
             AlterType::Owner(role) => self.change_owner(whole.into(), role),
             AlterType::Attributes(actions) => {
+                self.identify_users(&[relation.oid])?;
+                for (action, cascade) in actions {
+                    self.check_views_of_attribute(&relation, action, *cascade)?;
+                }
                 let mut new = TableDesc::clone(&relation);
                 let mut ordered = Vec::from_iter(actions.iter().map(|(action, _)| action));
                 ordered.sort_by_cached_key(|action| Pass::of(&table_action(action)));
@@ -106,6 +112,25 @@ impl Ddl {
                 self.alter_typed_tables(&new, actions).await?;
                 self.change.put_table(new).map(drop)
             }
+        }
+    }
+
+    /// Drops the views and policies that use a dropped attribute, or refuses the action.
+    fn check_views_of_attribute(
+        &mut self,
+        relation: &Arc<TableDesc>,
+        action: &AlterAttribute,
+        cascade: bool,
+    ) -> Result<(), SqlError> {
+        let named = |name: &Ident| relation.columns.get(relation.position_of(&name.value)?);
+        match action {
+            AlterAttribute::Drop { name, .. } if let Some(old) = named(name) => {
+                self.drop_views_of_column(relation, old, cascade)
+            }
+            AlterAttribute::Retype(def) if let Some(old) = named(&def.name) => {
+                self.check_no_view_of_column(relation, old)
+            }
+            _ => Ok(()),
         }
     }
 
@@ -238,10 +263,10 @@ impl Ddl {
         if let Some((table, position)) = stored.first().filter(|_| is_retyped) {
             return Err(is_stored_error(new, table, *position));
         }
-        let lost = old.live_columns().filter_map(|(_, was)| {
-            let is_kept = |now: &ColumnDesc| now.name == was.name && now.ty == was.ty;
-            (!now(was.attnum).is_some_and(is_kept)).then_some(was.name.as_str())
-        });
+        let lost = old
+            .live_columns()
+            .map(|(_, was)| was)
+            .filter(|was| now(was.attnum).is_none_or(|now| now.ty != was.ty));
         let fields = new
             .live_columns()
             .map(|(_, c)| (c.ty.oid, before(c.attnum)));
@@ -270,7 +295,7 @@ impl Ddl {
         &self,
         relation: &TableDesc,
         holders: &BTreeSet<Oid>,
-        lost: &[&str],
+        lost: &[&ColumnDesc],
         is_reshaped: bool,
     ) -> Result<(), SqlError> {
         let catalog = self.catalog();
@@ -295,7 +320,12 @@ impl Ddl {
             .flat_map(|user| user.stored_sql().map(|text| (&user.name, text)));
         for (user, text) in of_users.chain(of_domains) {
             let lower = text.to_lowercase().replace('"', "");
-            let names = |name: &&str| lower.contains(&format!(".{}", name.to_lowercase()));
+            let names = |lost: &&ColumnDesc| {
+                let key = (relation.oid, lost.attnum);
+                columns_in(text).iter().any(|(own, _)| *own == key)
+                    || self.stored_form() == DefinitionForm::Names
+                        && lower.contains(&format!(".{}", lost.name.to_lowercase()))
+            };
             if lost.iter().any(names)
                 || is_reshaped && (lower.contains(").*") || builds_value_of(text, holders))
             {

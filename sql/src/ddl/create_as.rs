@@ -10,19 +10,26 @@ use super::execute::Ddl;
 use super::options;
 use super::temporary::on_commit_in;
 use crate::bind::access::check_lookups;
+use crate::catalog::defined_names::StoredQuery;
 use crate::catalog::desc::{CatalogSnapshot, Relation, RelationKind, TableDesc};
 use crate::catalog::temporary::storage_id;
 use crate::catalog::tuning::TableTuning;
 use crate::engine::run::{Runner, output_of, rows_of};
 use crate::error::{SqlError, SqlState};
 use crate::exec;
+use crate::parse::Statement;
 use crate::parse::statement::{CreateTableAs, Refresh};
-use crate::parse::{Statement, parse_query};
 use crate::types::acl::AclClass;
 use crate::types::format_type;
 
 /// The runner (transaction and settings) and catalog snapshot with which the filling query reads.
 type QuerySource = (Runner, Arc<CatalogSnapshot>);
+
+/// The query that fills a table: the client's, or that of a materialized view.
+enum FillQuery<'a> {
+    Written(Box<Query>),
+    Stored(StoredQuery<'a>),
+}
 
 impl Ddl {
     pub(crate) async fn create_table_as(
@@ -84,7 +91,9 @@ impl Ddl {
         if !create.with_data {
             return Ok(tag.to_owned());
         }
-        let count = self.fill(&table, create.query.clone(), &source).await?;
+        let count = self
+            .fill(&table, FillQuery::Written(create.query.clone()), &source)
+            .await?;
         Ok(format!("SELECT {count}"))
     }
 
@@ -102,6 +111,7 @@ impl Ddl {
         }
         let stored = reader.view_text(source_catalog, text)?;
         (table.view, table.depends) = (Some(stored.sql), stored.depends);
+        table.view_names = Some(stored.names);
         self.check_permanent(table)
     }
 
@@ -133,8 +143,8 @@ impl Ddl {
         };
         let new = self.change.put_table(new)?;
         self.change.drop_storage(old.storage)?;
-        if let Some(text) = old.view.as_ref().filter(|_| refresh.with_data) {
-            self.fill(&new, parse_query(text)?, &source).await?;
+        if let Some(query) = old.query().filter(|_| refresh.with_data) {
+            self.fill(&new, FillQuery::Stored(query), &source).await?;
         }
         Ok("REFRESH MATERIALIZED VIEW")
     }
@@ -149,14 +159,20 @@ impl Ddl {
     async fn fill(
         &mut self,
         table: &Arc<TableDesc>,
-        query: Box<Query>,
+        query: FillQuery<'_>,
         (reader, catalog): &QuerySource,
     ) -> Result<u64, SqlError> {
         // DDL normally validates all its reads at commit. No constraint depends on these reads, so only the
         // isolation level applies, as for INSERT ... SELECT.
         self.runner.txn.validate_reads(false);
-        let query = Statement::Query(query);
-        let (mut rows, output_columns) = reader.stream_statement(catalog, &query).await?;
+        let (mut rows, output_columns) = match query {
+            FillQuery::Written(query) => {
+                reader
+                    .stream_statement(catalog, &Statement::Query(query))
+                    .await?
+            }
+            FillQuery::Stored(query) => reader.stream_stored(catalog, query).await?,
+        };
         let context = self
             .runner
             .context(&self.change.snapshot_so_far(), Arc::from([]));

@@ -494,7 +494,7 @@ impl Ddl {
                 column.sequence = Some(oid);
                 column.identity = want.identity;
                 if want.identity.is_none() {
-                    column.default = Some(serial_default(&table.schema_name, &name));
+                    column.default = Some(serial_default(oid));
                 }
             }
             self.change.put_sequence(sequence)?;
@@ -568,7 +568,9 @@ fn like_constraints(
         for check in &source.checks {
             constraints.push(Constraint {
                 name: Some(ident(&check.name)),
-                kind: ConstraintKind::Check(Box::new(crate::parse::expression(&check.expr)?)),
+                kind: ConstraintKind::Check(Box::new(crate::parse::stored_expression(
+                    &check.expr,
+                )?)),
                 deferral: Deferral::Never,
                 not_valid: false,
                 no_inherit: !source.passes_on_check(&check.name),

@@ -1,5 +1,6 @@
 //! Drops user-defined types, collations, functions and extensions with the parts of relations that use them:
-//! columns, defaults, checks, indexes, policies and views. A parameter `types` holds the OIDs of all four kinds.
+//! columns, defaults, checks, indexes, policies and views. A parameter `types` holds the OIDs of all four kinds,
+//! and of relations in `regclass` constants.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use crate::types::{Oid, PgType, TypeDefinition, UserTypes, format_type};
 
 /// The part of a relation that uses a type.
 enum TypeUse<'a> {
-    /// A view, or a typed table.
+    /// A view, a typed table, or a table that has it in its partition key.
     Whole,
     Column(&'a str),
     Default(&'a str),
@@ -35,7 +36,8 @@ fn uses<'a>(table: &'a TableDesc, types: &BTreeSet<Oid>) -> Vec<(TypeUse<'a>, Oi
         let used = table.used_types().into_iter().find(is_dropped);
         return used.map(|ty| (TypeUse::Whole, ty)).into_iter().collect();
     }
-    if let Some(ty) = table.of_type.filter(is_dropped) {
+    let of_key = table.partition_sql().flat_map(|sql| types_in(&sql.text));
+    if let Some(ty) = of_key.chain(table.of_type).find(is_dropped) {
         return vec![(TypeUse::Whole, ty)];
     }
     let mut columns: Vec<_> = table.live_columns().map(|(_, column)| column).collect();
@@ -104,6 +106,9 @@ impl Ddl {
     pub(super) fn type_text(&self, oid: Oid) -> String {
         if let Some(name) = user_defined(Some(oid)).and_then(|oid| self.collation_name(oid)) {
             return format!("collation {name}");
+        }
+        if let Some(relation) = self.catalog().relation(oid) {
+            return format!("{} {}", relation.kind_name(), self.display_name(&relation));
         }
         if let Some(function) = self.user_function(oid) {
             return format!("function {}", function.signature(self));

@@ -232,11 +232,19 @@ impl Ddl {
                 }
             }
         }
-        let row_types = BTreeSet::from_iter(queue.iter().filter_map(|r| r.oid().row_type()));
-        if row_types.iter().any(|ty| self.is_type_used(*ty)) {
-            lines.extend(self.type_dependents(&row_types, None));
-        }
+        self.add_value_dependents(&queue, &mut lines);
         (lines, views)
+    }
+
+    /// Adds the lines for what uses the row type of a dropped relation, or has its OID in a constant.
+    fn add_value_dependents(&self, dropped: &[Relation], lines: &mut Vec<(String, String)>) {
+        let oids = dropped.iter().map(Relation::oid);
+        let used = BTreeSet::from_iter(oids.clone().filter_map(Oid::row_type).chain(oids));
+        if used.iter().any(|oid| self.is_type_used(*oid)) {
+            let mut more = self.type_dependents(&used, None);
+            more.retain(|(what, _)| lines.iter().all(|(listed, _)| listed != what));
+            lines.append(&mut more);
+        }
     }
 
     fn views_and_children(&self, relation: &Relation) -> Vec<Relation> {

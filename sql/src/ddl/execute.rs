@@ -122,6 +122,7 @@ pub(crate) async fn execute(
         SchemaChange::Policy(s) => Box::pin(ddl.change_policy(s)).await.map(own_name)?,
     };
     ddl.follow_row_types().await?;
+    ddl.store_definitions().await?;
     Ok(DdlResult {
         tag,
         catalog: ddl.change.finish(),

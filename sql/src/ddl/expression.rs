@@ -1,24 +1,21 @@
 //! Expressions that descriptors hold as text: defaults, checks, generated columns. They are bound when they
-//! are declared, so that a wrong one is refused then. Also renames a column in such text, and finds the
-//! columns that it uses.
+//! are declared, so that a wrong one is refused then. Also compares such texts, and finds the columns that
+//! they use.
+
+use std::sync::Arc;
 
 use sqlparser::ast;
-use sqlparser::tokenizer::Token;
 
 use super::execute::Ddl;
-use crate::bind::stored::table_columns;
+use crate::bind::stored::{are_equivalent, table_columns};
 use crate::bind::tree::{Column, Expr};
 use crate::bind::{BindContext, StoredKind, bind_stored_expression, canonical, default_value};
 use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, TableDesc};
 use crate::catalog::index::IndexSql;
-use crate::catalog::named_relations::to_store;
-use crate::catalog::names;
 use crate::engine::node::virtual_table;
 use crate::error::{SqlError, SqlState};
-use crate::parse::keywords::quoted;
-use crate::parse::lexer::{Lexed, lex};
-use crate::types::PgType;
 use crate::types::registry::{EvalContext, Volatility};
+use crate::types::{Oid, PgType};
 
 /// Whether the expression calls a volatile function.
 pub(crate) fn is_volatile(expr: &Expr) -> bool {
@@ -75,29 +72,36 @@ pub(crate) fn default_text(
         .is_some_and(|text| text.starts_with("nextval("));
     match column.sequence {
         Some(sequence) if serial || column.identity.is_some() => {
-            let sequence = catalog
-                .sequences
-                .get(&sequence)
-                .ok_or_else(|| SqlError::internal("a column without its sequence"))?;
-            let name =
-                names::quote_qualified(&sequence.schema_name, &sequence.name).replace('\'', "''");
-            Ok(Some(format!("nextval('{name}'::regclass)")))
+            match catalog.sequences.contains_key(&sequence) {
+                true => Ok(Some(serial_default(sequence))),
+                false => Err(SqlError::internal("a column without its sequence")),
+            }
         }
         _ => Ok(catalog.default_of(column).cloned()),
     }
 }
 
-/// The displayed default of a serial column; execution references the sequence by OID.
-pub(crate) fn serial_default(schema: &str, sequence: &str) -> String {
-    let name = match schema {
-        "public" => quoted(sequence).into_owned(),
-        _ => format!("{}.{}", quoted(schema), quoted(sequence)),
-    }
-    .replace('\'', "''");
-    format!("nextval('{name}'::regclass)")
+/// The default of a serial column.
+pub(crate) fn serial_default(Oid(sequence): Oid) -> String {
+    format!("nextval('{sequence}'::regclass)")
 }
 
 impl Ddl {
+    /// Whether two stored expressions mean the same over the columns of `table`, or are both absent.
+    pub(super) fn is_same_sql(
+        &self,
+        table: &TableDesc,
+        a: Option<&String>,
+        b: Option<&String>,
+    ) -> bool {
+        a == b
+            || a.zip(b).is_some_and(|(a, b)| {
+                let catalog = Arc::new(self.catalog().clone());
+                self.runner
+                    .with_bind_context(&catalog, |cx| are_equivalent(cx, [a, b], &table.columns))
+            })
+    }
+
     /// Binds an expression for storage; also returns the text to store.
     pub(super) fn bind_stored(
         &mut self,
@@ -126,7 +130,7 @@ impl Ddl {
         ty: PgType,
     ) -> Result<(String, Expr), SqlError> {
         let (bound, text) = self.bind_stored(expr, StoredKind::Default(column, ty), "", &[])?;
-        Ok((to_store(&text, self.catalog(), self.search_path()), bound))
+        Ok((text, bound))
     }
 
     /// Binds a CHECK; returns the text to store and the bound expression.
@@ -222,57 +226,5 @@ impl Ddl {
         };
         let bound = bind_stored_expression(&cx, text, &columns)?;
         Ok(bound.columns().into_iter().map(|c| c.0 as usize).collect())
-    }
-}
-
-/// Whether the token at `at` is the word `name` and can be a column: not a function name or a qualifier.
-fn may_be_column(tokens: &[Lexed], at: usize, name: &str) -> bool {
-    let token = |at: usize| tokens.get(at).map(|lexed| &lexed.token.token);
-    matches!(token(at), Some(Token::Word(word)) if word.value == name)
-        && !matches!(token(at + 1), Some(Token::LParen | Token::Period))
-}
-
-/// Renames a column in the canonical text of an expression, the form that the binder prints for storage.
-pub(crate) fn rename_in_text(text: &str, old: &str, new: &str) -> Result<String, SqlError> {
-    let tokens = lex(text)?;
-    let (mut found, mut is_in_type) = (Vec::new(), false);
-    for (at, lexed) in tokens.iter().enumerate() {
-        let written = text.get(lexed.start..lexed.end).unwrap_or_default();
-        let rest = text.get(lexed.end..).unwrap_or_default();
-        match &lexed.token.token {
-            Token::DoubleColon => is_in_type = true,
-            // A keyword, which ends a type name: the lexer folds words to lower case, and canonical text has
-            // upper case only in keywords outside type names.
-            Token::Word(word) if word.quote_style.is_none() && word.value != written => {
-                is_in_type = false
-            }
-            // `with time zone` continues a type name after a typmod, as in `timestamp(3) with time zone`.
-            Token::Word(_) if rest.starts_with(" time zone") => is_in_type = true,
-            Token::Word(_) if matches!(written, "true" | "false") => {}
-            _ if !is_in_type && may_be_column(&tokens, at, old) => {
-                found.push(lexed.start..lexed.end)
-            }
-            Token::Word(_) | Token::Period => {}
-            _ => is_in_type = false,
-        }
-    }
-    let (mut renamed, new) = (text.to_owned(), quoted(new));
-    for bytes in found.into_iter().rev() {
-        renamed.replace_range(bytes, &new);
-    }
-    Ok(renamed)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_in_stored_text_follow_a_rename() {
-        assert_eq!(
-            rename_in_text("a > 0 AND lower(a) <> 'a'", "a", "B c").unwrap(),
-            "\"B c\" > 0 AND lower(\"B c\") <> 'a'"
-        );
-        assert_eq!(rename_in_text("a(1) + x", "a", "b").unwrap(), "a(1) + x");
     }
 }

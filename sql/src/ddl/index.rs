@@ -176,7 +176,7 @@ impl Ddl {
             for key in &mut index.columns {
                 let class = key.explicit_class(before);
                 if let Some(old) = &key.expression {
-                    let expr = crate::parse::expression(&old.sql.text)?;
+                    let expr = crate::parse::stored_expression(&old.sql.text)?;
                     let new = self.index_key(table, &expr, &old.name)?;
                     (key.column, key.expression) = (new.column, new.expression);
                 }
@@ -188,7 +188,7 @@ impl Ddl {
             index.exclusion =
                 self.exclusion_operators(table, &index, &Vec::from_iter(operators))?;
             if let Some(old) = &index.predicate {
-                let expr = crate::parse::expression(&old.text)?;
+                let expr = crate::parse::stored_expression(&old.text)?;
                 index.predicate = Some(self.index_predicate(table, &expr)?);
             }
             *shared = Arc::new(index);

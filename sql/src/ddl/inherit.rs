@@ -68,12 +68,15 @@ fn check_inheritable(parent: &TableDesc, child: &TableDesc) -> Result<(), SqlErr
 }
 
 /// Fails unless an existing table has the columns and checks that a child of `parent` needs.
-fn check_has_definition(child: &TableDesc, parent: &TableDesc) -> Result<(), SqlError> {
+fn check_has_definition(ddl: &Ddl, child: &TableDesc, parent: &TableDesc) -> Result<(), SqlError> {
     for (_, wanted) in parent.live_columns() {
         let name = &wanted.name;
         let own = child
             .position_of(name)
             .and_then(|position| child.columns.get(position));
+        let is_generated_alike = own.is_some_and(|own| {
+            ddl.is_same_sql(parent, own.generated.as_ref(), wanted.generated.as_ref())
+        });
         return Err(mismatch(match own {
             None => format!("child table is missing column \"{name}\""),
             Some(own) if own.declared_type() != wanted.declared_type() => {
@@ -88,11 +91,11 @@ fn check_has_definition(child: &TableDesc, parent: &TableDesc) -> Result<(), Sql
             Some(own) if wanted.generated.is_some() && own.generated.is_none() => {
                 format!("column \"{name}\" in child table must be a generated column")
             }
-            Some(own) if wanted.generated.is_some() && own.generated != wanted.generated => {
+            Some(_) if wanted.generated.is_some() && !is_generated_alike => {
                 format!("column \"{name}\" in child table has a conflicting generation expression")
             }
             // An insert through the parent computes only the parent's generated columns.
-            Some(own) if parent.is_partitioned() && own.generated != wanted.generated => {
+            Some(_) if parent.is_partitioned() && !is_generated_alike => {
                 return Err(SqlError::unsupported(
                     "a generated column that only a partition has",
                 ));
@@ -112,7 +115,7 @@ fn check_has_definition(child: &TableDesc, parent: &TableDesc) -> Result<(), Sql
                     "child table is missing constraint \"{name}\""
                 )));
             }
-            Some(own) if own.expr != wanted.expr => {
+            Some(own) if !ddl.is_same_sql(child, Some(&own.expr), Some(&wanted.expr)) => {
                 let table = &child.name;
                 return Err(mismatch(format!(
                     "child table \"{table}\" has different definition for check constraint \"{name}\""
@@ -213,7 +216,10 @@ impl Ddl {
         parents: &[Arc<TableDesc>],
     ) -> Result<(Vec<ColumnDesc>, Vec<String>), SqlError> {
         let (mut columns, mut conflicts) = (Vec::<ColumnDesc>::new(), Vec::new());
-        for (_, column) in parents.iter().flat_map(|parent| parent.live_columns()) {
+        let all = parents
+            .iter()
+            .flat_map(|own| own.live_columns().map(move |(_, c)| (own, c)));
+        for (parent, column) in all {
             let (new, name) = (
                 ColumnDesc {
                     missing: None,
@@ -228,7 +234,7 @@ impl Ddl {
             let message = format!("merging multiple inherited definitions of column \"{name}\"");
             self.notice(SqlState::SUCCESSFUL_COMPLETION, message);
             self.check_same_type("inherited column", known, &new)?;
-            if known.generated != new.generated {
+            if !self.is_same_sql(parent, known.generated.as_ref(), new.generated.as_ref()) {
                 return Err(mismatch(format!(
                     "inherited column \"{name}\" has a generation conflict"
                 )));
@@ -236,7 +242,9 @@ impl Ddl {
             known.not_null |= new.not_null;
             if known.default.is_none() {
                 (known.default, known.sequence) = (new.default, new.sequence);
-            } else if new.default.is_some() && new.default != known.default {
+            } else if new.default.is_some()
+                && !self.is_same_sql(parent, new.default.as_ref(), known.default.as_ref())
+            {
                 conflicts.push(new.name);
             }
         }
@@ -346,10 +354,9 @@ impl Ddl {
             table.inheritance.inherited_checks.push(oid);
             return Ok(!check.not_valid);
         }
-        let same = table
-            .checks
-            .iter()
-            .find(|own| own.name == *name && own.expr == check.expr);
+        let same = table.checks.iter().find(|own| {
+            own.name == *name && self.is_same_sql(table, Some(&own.expr), Some(&check.expr))
+        });
         let own = same.ok_or_else(|| super::constraint::duplicate_constraint(&table.name, name))?;
         check_mergeable(table, own, check, "relation")?;
         if !table.inheritance.inherited_checks.contains(&own.oid) {
@@ -404,7 +411,7 @@ impl Ddl {
             )
             .with_detail(detail));
         }
-        check_has_definition(&child, &parent)?;
+        check_has_definition(self, &child, &parent)?;
         for (_, inherited) in parent.live_columns() {
             for (_, own) in child
                 .live_columns()

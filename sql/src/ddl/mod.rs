@@ -17,7 +17,8 @@
 //! * `apply_on_commit`: empties or drops temporary tables according to their ON COMMIT clause.
 //! * `tuning`: table properties that only PostgreSQL acts on, such as CLUSTER ON.
 //! * `rewrite`: copies all rows of a table to new storage. `index_build`: CREATE INDEX CONCURRENTLY.
-//! * `view_use`: keeps views valid when the relations that they use change.
+//! * `view_use`: the views that use a column.
+//! * `definitions`: the stored form of queries and expressions. `migration`: converts those of earlier releases.
 
 pub(crate) mod alter;
 mod alter_column;
@@ -32,6 +33,7 @@ mod constraint;
 mod create_as;
 mod create_table;
 mod database;
+mod definitions;
 mod dependents;
 mod domain;
 mod drop;
@@ -46,6 +48,7 @@ mod index;
 mod index_build;
 mod index_method;
 mod inherit;
+mod migration;
 mod options;
 mod ownership;
 mod partition;

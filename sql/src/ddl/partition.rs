@@ -66,28 +66,23 @@ pub(super) fn check_partitioned_index(
 }
 
 /// Whether two indexes of one table have the same entries, and are both unique or both not.
-fn is_equivalent(a: &IndexDesc, b: &IndexDesc) -> bool {
-    let keys = |index: &IndexDesc| {
-        let key = |key: &IndexColumn| {
-            (
-                key.column,
-                key.class,
-                key.expression.as_ref().map(|e| e.sql.text.clone()),
-            )
-        };
-        Vec::from_iter(index.columns.iter().map(key))
-    };
+fn is_equivalent(ddl: &Ddl, table: &TableDesc, a: &IndexDesc, b: &IndexDesc) -> bool {
+    let key = |key: &IndexColumn| (key.column, key.class);
     let traits = |index: &IndexDesc| {
-        let predicate = index.predicate.as_ref().map(|sql| sql.text.clone());
         (
             index.is_unique(),
             index.nulls_not_distinct,
             index.method,
             index.deferral,
-            predicate,
+            index.predicate.is_some(),
         )
     };
-    !a.is_exclusion() && keys(a) == keys(b) && a.include == b.include && traits(a) == traits(b)
+    let mut texts = a.all_sql().zip(b.all_sql());
+    !a.is_exclusion()
+        && a.columns.iter().map(key).eq(b.columns.iter().map(key))
+        && a.include == b.include
+        && traits(a) == traits(b)
+        && texts.all(|(a, b)| ddl.is_same_sql(table, Some(&a.text), Some(&b.text)))
 }
 
 /// Fails unless a partition and its parent are both temporary or both not. `verb` is "create" or "attach".
@@ -381,7 +376,7 @@ impl Ddl {
         let table = self.table_now(partition)?;
         let wanted = over_columns_of(&table, parent, index)?;
         let existing = table.indexes.iter().find(|own| {
-            is_equivalent(own, &wanted)
+            is_equivalent(self, &table, own, &wanted)
                 && table.is_valid_index(own)
                 && table.inheritance.attached_to(own.oid).is_none()
                 && (own.constraint.is_some() || index.constraint.is_none())
@@ -490,7 +485,7 @@ impl Ddl {
                     own.name, parent.name
                 ),
             )
-        } else if !is_equivalent(&own, &over_columns_of(&table, parent, index)?) {
+        } else if !is_equivalent(self, &table, &own, &over_columns_of(&table, parent, index)?) {
             (invalid, "The index definitions do not match.".to_owned())
         } else if index.constraint.is_some() && own.constraint.is_none() {
             (

@@ -1,13 +1,13 @@
 //! CREATE, ALTER and DROP POLICY, and what other schema changes do to the policies that depend on their objects.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::drop::refuse_drop;
 use super::execute::Ddl;
 use crate::bind::policy::validate_condition;
-use crate::bind::{ColumnKey, renamed_view_text};
-use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
+use crate::bind::stored_view_text;
+use crate::catalog::column_reference::ColumnKey;
+use crate::catalog::desc::{Relation, TableDesc};
 use crate::catalog::names::quote_qualified;
 use crate::catalog::policy::{PolicyDesc, StoredCondition};
 use crate::catalog::temporary::TEMPORARY;
@@ -210,6 +210,7 @@ impl Ddl {
         }
         Ok(StoredCondition {
             sql: stored.sql,
+            names: Some(stored.names),
             depends: stored.depends,
         })
     }
@@ -240,18 +241,21 @@ impl Ddl {
 
     /// The policies that use a column: the OIDs of table and policy, and its description.
     fn policies_of_column(&mut self, column: ColumnKey) -> Vec<(Oid, Oid, String)> {
-        if self.catalog().policies_using(column.0).next().is_none() {
+        if self.catalog().users_of(column.0).next().is_none() {
             return Vec::new();
         }
         let catalog = self.change.snapshot_so_far();
         let uses_it = |condition: &StoredCondition| {
-            let text = self.runner.view_text(&catalog, &condition.sql);
+            let text = self
+                .runner
+                .with_bind_context(&catalog, |cx| stored_view_text(cx, condition.query()));
             text.is_ok_and(|text| {
                 text.used_columns.contains(&column) || text.aliased_columns.contains(&column)
             })
         };
         let using = catalog
-            .policies_using(column.0)
+            .users_of(column.0)
+            .flat_map(|table| std::iter::repeat(table).zip(&table.row_security.policies))
             .filter(|(_, policy)| policy.conditions().any(uses_it));
         using
             .map(|(table, policy)| (table.oid, policy.oid, self.policy_text(table, policy)))
@@ -291,36 +295,5 @@ impl Ddl {
         let message = "cannot alter type of a column used in a policy definition";
         Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
             .with_detail(format!("{policy} depends on column \"{name}\"")))
-    }
-
-    /// Rewrites the policies that use `relations` from the names in the catalog `before` to the current ones.
-    pub(super) fn rename_in_policies(
-        &mut self,
-        before: &Arc<CatalogSnapshot>,
-        relations: &[Oid],
-    ) -> Result<(), SqlError> {
-        let after = self.change.snapshot_so_far();
-        let users = relations.iter().flat_map(|oid| after.policies_using(*oid));
-        for table in BTreeMap::from_iter(users.map(|(table, _)| (table.oid, table))).into_values() {
-            let mut new = TableDesc::clone(table);
-            for policy in &mut new.row_security.policies {
-                for condition in policy.using.iter_mut().chain(&mut policy.check) {
-                    let sql = self.runner.with_bind_context(before, |old| {
-                        self.runner.with_bind_context(&after, |new| {
-                            renamed_view_text((old, new), &condition.sql, false)
-                        })
-                    })?;
-                    condition.sql = sql.ok_or_else(|| {
-                        SqlError::unsupported(format!(
-                            "a new name that changes the meaning of policy \"{}\"",
-                            policy.name
-                        ))
-                        .with_hint("Drop the policy first, and create it again afterwards.")
-                    })?;
-                }
-            }
-            self.change.put_table(new)?;
-        }
-        Ok(())
     }
 }

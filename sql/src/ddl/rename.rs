@@ -1,4 +1,5 @@
-//! RENAME and SET SCHEMA.
+//! RENAME and SET SCHEMA. [Stored definitions](super::definitions) refer to objects by identity, and stay as they
+//! are.
 
 use std::sync::Arc;
 
@@ -8,9 +9,7 @@ use super::alter::column;
 use super::change::check_user_schema;
 use super::create_table::check_column_name;
 use super::execute::Ddl;
-use super::expression::{rename_in_text, serial_default};
 use crate::catalog::desc::{IndexDesc, Relation, SequenceDesc, TableDesc};
-use crate::catalog::named_relations::after_sequence_move;
 use crate::catalog::names;
 use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
@@ -23,13 +22,10 @@ impl Ddl {
         to: &Ident,
     ) -> Result<(), SqlError> {
         self.change.check_free(relation.schema(), &to.value)?;
-        self.renaming(&[relation.oid()], |ddl| ddl.put_renamed(relation, to))
-    }
-
-    fn put_renamed(&mut self, relation: &Relation, to: &Ident) -> Result<(), SqlError> {
+        self.identify_users(&[relation.oid()])?;
         match relation {
             Relation::Table(table) | Relation::View(table) | Relation::Composite(table) => {
-                let mut new = TableDesc::clone(table);
+                let mut new = Arc::unwrap_or_clone(self.table_now(table.oid)?);
                 new.name.clone_from(&to.value);
                 self.change.put_table(new)?;
             }
@@ -37,23 +33,10 @@ impl Ddl {
             Relation::Sequence(sequence) => {
                 let mut new = SequenceDesc::clone(sequence);
                 new.name.clone_from(&to.value);
-                self.put_moved_sequence(new)?;
+                self.change.put_sequence(new)?;
             }
         }
         Ok(())
-    }
-
-    /// Writes a sequence with a new name or schema and updates the defaults that use it.
-    pub(super) fn put_moved_sequence(&mut self, sequence: SequenceDesc) -> Result<(), SqlError> {
-        self.change_defaults_of(sequence.oid, |column, catalog| {
-            column.default = column.default.as_ref().map(|text| match column.sequence {
-                Some(own) if own == sequence.oid => {
-                    serial_default(&sequence.schema_name, &sequence.name)
-                }
-                _ => after_sequence_move(text, &sequence, catalog),
-            });
-        })?;
-        self.change.put_sequence(sequence)
     }
 
     fn rename_index(
@@ -62,7 +45,7 @@ impl Ddl {
         index: &Arc<IndexDesc>,
         to: &Ident,
     ) -> Result<(), SqlError> {
-        let mut new = TableDesc::clone(table);
+        let mut new = Arc::unwrap_or_clone(self.table_now(table.oid)?);
         for each in new.indexes.iter_mut().filter(|i| i.oid == index.oid) {
             Arc::make_mut(each).name.clone_from(&to.value);
         }
@@ -79,38 +62,12 @@ impl Ddl {
         let position = column(table, from)?;
         self.check_free_column(table, to)?;
 
-        let mut new = TableDesc::clone(table);
-        for check in &mut new.checks {
-            check.expr = rename_in_text(&check.expr, &from.value, &to.value)?;
-        }
-        for index in new
-            .indexes
-            .iter_mut()
-            .filter(|index| index.is_partial_or_has_expressions())
-        {
-            let index = Arc::make_mut(index);
-            let keys = index.columns.iter_mut().flat_map(|key| &mut key.expression);
-            for sql in keys.map(|key| &mut key.sql).chain(&mut index.predicate) {
-                sql.text = rename_in_text(&sql.text, &from.value, &to.value)?;
-            }
-        }
-        let keys = new
-            .inheritance
-            .key
-            .iter_mut()
-            .flat_map(|key| &mut key.columns);
-        for expression in keys.flat_map(|key| &mut key.expression) {
-            expression.sql.text = rename_in_text(&expression.sql.text, &from.value, &to.value)?;
-        }
-        for column in &mut new.columns {
-            if let Some(text) = &column.generated {
-                column.generated = Some(rename_in_text(text, &from.value, &to.value)?);
-            }
-        }
+        self.identify_users(&[table.oid])?;
+        let mut new = Arc::unwrap_or_clone(self.table_now(table.oid)?);
         if let Some(column) = new.columns.get_mut(position) {
             column.name.clone_from(&to.value);
         }
-        self.renaming(&[new.oid], |ddl| ddl.change.put_table(new).map(drop))
+        self.change.put_table(new).map(drop)
     }
 
     fn check_free_column(&self, table: &TableDesc, to: &Ident) -> Result<(), SqlError> {
@@ -124,22 +81,6 @@ impl Ddl {
             ));
         }
         check_column_name(&table.columns, to)
-    }
-
-    pub(crate) fn rename_view_column(
-        &mut self,
-        view: &Arc<TableDesc>,
-        from: &Ident,
-        to: &Ident,
-    ) -> Result<(), SqlError> {
-        let position = column(view, from)?;
-        self.check_free_column(view, to)?;
-
-        let mut new = TableDesc::clone(view);
-        if let Some(column) = new.columns.get_mut(position) {
-            column.name.clone_from(&to.value);
-        }
-        self.renaming(&[new.oid], |ddl| ddl.change.put_table(new).map(drop))
     }
 
     pub(crate) fn rename_constraint(
@@ -175,7 +116,7 @@ impl Ddl {
             self.change.check_free(table.schema, &to.value)?;
             return self.rename_index(table, &Arc::clone(index), to);
         }
-        let mut new = TableDesc::clone(table);
+        let mut new = Arc::unwrap_or_clone(self.table_now(table.oid)?);
         for check in new.checks.iter_mut().filter(|c| c.name == from.value) {
             check.name.clone_from(&to.value);
         }
@@ -222,7 +163,8 @@ impl Ddl {
                 .map(|sequence| sequence.oid)
                 .chain([relation.oid()]),
         );
-        self.renaming(&moved, |ddl| ddl.put_moved(relation, schema, to))
+        self.identify_users(&moved)?;
+        self.put_moved(relation, schema, to)
     }
 
     fn put_moved(&mut self, relation: &Relation, schema: Oid, to: &Ident) -> Result<(), SqlError> {
@@ -231,7 +173,7 @@ impl Ddl {
                 for index in &table.indexes {
                     self.change.check_free(schema, &index.name)?;
                 }
-                let mut new = TableDesc::clone(table);
+                let mut new = Arc::unwrap_or_clone(self.table_now(table.oid)?);
                 new.schema = schema;
                 new.schema_name.clone_from(&to.value);
                 self.change.put_table(new)?;
@@ -240,7 +182,7 @@ impl Ddl {
                     let mut new = SequenceDesc::clone(&sequence);
                     new.schema = schema;
                     new.schema_name.clone_from(&to.value);
-                    self.put_moved_sequence(new)?;
+                    self.change.put_sequence(new)?;
                 }
                 Ok(())
             }
@@ -252,7 +194,7 @@ impl Ddl {
                 let mut new = SequenceDesc::clone(sequence);
                 new.schema = schema;
                 new.schema_name.clone_from(&to.value);
-                self.put_moved_sequence(new)
+                self.change.put_sequence(new)
             }
             Relation::Index(..) => Err(SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,

@@ -138,7 +138,8 @@ impl Ddl {
         let all = tables.chain(self.catalog().sequences.values().map(|s| (s.schema, s.oid)));
         let members =
             Vec::from_iter(all.filter_map(|(own, oid)| (own == schema.oid).then_some(oid)));
-        self.renaming(&members, |ddl| ddl.put_renamed_schema(&schema, to))?;
+        self.identify_users(&members)?;
+        self.put_renamed_schema(&schema, to)?;
         Ok("ALTER SCHEMA")
     }
 
@@ -153,7 +154,7 @@ impl Ddl {
         for sequence in &sequences {
             let mut new = SequenceDesc::clone(sequence);
             new.schema_name.clone_from(&to.value);
-            self.put_moved_sequence(new)?;
+            self.change.put_sequence(new)?;
         }
         let tables: Vec<_> = self
             .catalog()

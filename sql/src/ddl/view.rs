@@ -1,4 +1,4 @@
-//! CREATE VIEW. A view is stored as its query text and its columns at creation time.
+//! CREATE VIEW. A view is stored as its query text, what the names in it stand for, and its columns.
 
 use std::sync::Arc;
 
@@ -30,6 +30,7 @@ impl Ddl {
             .statement;
         let ViewText {
             sql,
+            names,
             reads,
             depends,
             ..
@@ -79,6 +80,7 @@ impl Ddl {
                 |v| v.grants.clone(),
             ),
             view: Some(sql),
+            view_names: Some(names),
             depends,
             comment: replaced.as_ref().and_then(|v| v.comment.clone()),
             ..TableDesc::default()

@@ -14,6 +14,7 @@ use crate::bind::tree::{BoundStatement, OutputColumn};
 use crate::bind::user_function::FunctionCalls;
 use crate::bind::variable::Variables;
 use crate::bind::{BindContext, Binder, ViewText};
+use crate::catalog::defined_names::StoredQuery;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::rights::Rights;
 use crate::catalog::rows::RowKind;
@@ -218,7 +219,7 @@ impl Runner {
     }
 
     /// Runs an internal query and streams its rows. It needs no privilege on its tables and sees all rows: the
-    /// caller has checked the statement on whose behalf it runs.
+    /// caller has checked the statement on whose behalf it runs. It is bound as stored SQL.
     pub(crate) async fn stream(
         &self,
         catalog: &Arc<CatalogSnapshot>,
@@ -229,7 +230,11 @@ impl Runner {
             return Err(SqlError::internal("empty internal statement"));
         };
         let mut bound = self
-            .bind_without_policies(catalog, &first.statement)?
+            .with_bind_context(catalog, |cx| {
+                let mut binder = Binder::new(cx).without_policies();
+                let bound = binder.in_stored_sql(|binder| binder.statement(&first.statement))?;
+                BoundExecutable::new(bound, binder)
+            })?
             .statement;
         Arc::get_mut(&mut bound)
             .into_iter()
@@ -245,6 +250,19 @@ impl Runner {
     ) -> Result<(Box<dyn RowSource>, Arc<[OutputColumn]>), SqlError> {
         let bound = self.bind(catalog, statement, &[])?.statement;
         self.stream_bound(catalog, &bound).await
+    }
+
+    /// Runs the query of a materialized view, and streams its rows.
+    pub(crate) async fn stream_stored(
+        &self,
+        catalog: &Arc<CatalogSnapshot>,
+        query: StoredQuery<'_>,
+    ) -> Result<(Box<dyn RowSource>, Arc<[OutputColumn]>), SqlError> {
+        let bound = self.with_bind_context(catalog, |cx| {
+            let mut binder = Binder::new(cx);
+            BoundExecutable::new(BoundStatement::Query(binder.stored_query(query)?), binder)
+        })?;
+        self.stream_bound(catalog, &bound.statement).await
     }
 
     async fn stream_bound(

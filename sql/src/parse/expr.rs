@@ -70,7 +70,8 @@ pub(crate) fn pg_catalog_call(name: &str, span: Span, args: Vec<Expr>) -> Expr {
         .collect();
     Expr::Function(Function {
         name: ObjectName(vec![ident("pg_catalog"), ident(name)]),
-        uses_odbc_syntax: false,
+        // The marker of a call that is written with keywords.
+        uses_odbc_syntax: true,
         parameters: FunctionArguments::None,
         args: FunctionArguments::List(FunctionArgumentList {
             duplicate_treatment: None,

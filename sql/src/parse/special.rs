@@ -160,7 +160,7 @@ pub(super) fn keyword_expr(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<
         }
         "overlay" if paren => {
             p.advance();
-            let args = p.parens(|p| {
+            Some(p.parens(|p| {
                 let mut args = vec![expr(p)?];
                 if p.eat(&["placing"]) {
                     args.push(expr(p)?);
@@ -170,13 +170,10 @@ pub(super) fn keyword_expr(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<
                         args.push(expr(p)?);
                     }
                 } else {
-                    while p.eat_token(&Token::Comma) {
-                        args.push(expr(p)?);
-                    }
+                    return with_commas(p, "overlay", span, args);
                 }
-                Ok(args)
-            })?;
-            Some(pg_catalog_call("overlay", span, args))
+                Ok(pg_catalog_call("overlay", span, args))
+            })?)
         }
         "trim" if paren => {
             p.advance();
@@ -201,6 +198,18 @@ pub(super) fn keyword_expr(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<
         }
         _ => None,
     })
+}
+
+/// Parses the remaining arguments of a call that has commas in place of its keywords.
+fn with_commas(p: &mut Parser<'_>, name: &str, span: Span, mut args: Vec<Expr>) -> Parse<Expr> {
+    while p.eat_token(&Token::Comma) {
+        args.push(expr(p)?);
+    }
+    let mut call = pg_catalog_call(name, span, args);
+    if let Expr::Function(call) = &mut call {
+        call.uses_odbc_syntax = false;
+    }
+    Ok(call)
 }
 
 fn substring(p: &mut Parser<'_>, span: Span) -> Parse<Expr> {
@@ -232,9 +241,7 @@ fn substring(p: &mut Parser<'_>, span: Span) -> Parse<Expr> {
             }
             args.push(length);
         } else {
-            while p.eat_token(&Token::Comma) {
-                args.push(expr(p)?);
-            }
+            return with_commas(p, "substring", span, args);
         }
         Ok(pg_catalog_call("substring", span, args))
     })

@@ -110,16 +110,13 @@ pub fn parse_query(sql: &str) -> Result<Box<Query>, SqlError> {
     run(sql, &tokens, super::query::query)
 }
 
-/// Parses the stored form of a policy's condition, `SELECT FROM ONLY table WHERE (condition)`. Also returns the
-/// table's name without its schema.
-pub(crate) fn stored_policy(sql: &str) -> Result<(String, PolicyCondition), SqlError> {
+/// Parses the stored form of a policy's condition, `SELECT FROM ONLY table WHERE (condition)`.
+pub(crate) fn stored_policy(sql: &str) -> Result<PolicyCondition, SqlError> {
     run(sql, &lex(sql)?, |p| {
         p.expect_words(&["select", "from", "only"])?;
-        let table = p.qualified()?.0.pop();
-        let table = table.as_ref().and_then(|part| part.as_ident());
-        let table = table.map(|name| name.value.clone()).unwrap_or_default();
+        p.qualified()?;
         p.expect_words(&["where"])?;
-        Ok((table, super::policy::condition(p)?))
+        super::policy::condition(p)
     })
 }
 

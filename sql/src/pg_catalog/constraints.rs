@@ -10,7 +10,7 @@ use super::registered::PG_TYPE;
 use super::relations::{PG_ATTRDEF, PG_CLASS, PG_REWRITE, derived_oid};
 use super::row::*;
 use super::system_tables::listed_indexes;
-use crate::bind::view_text;
+use crate::bind::stored_view_text;
 use crate::catalog::desc::{
     CatalogSnapshot, CheckDesc, ColumnDesc, IndexColumn, IndexDesc, IndexKind, TableDesc,
 };
@@ -339,6 +339,7 @@ fn class_of(s: &CatalogSnapshot, used: Oid) -> u32 {
         Some(_) => PG_EXTENSION,
         None if s.collations.contains_key(&used) => PG_COLLATION,
         None if s.functions.contains_key(&used) => PG_PROC,
+        None if s.relation(used).is_some() => PG_CLASS,
         None => PG_TYPE,
     }
 }
@@ -445,7 +446,11 @@ fn type_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
             }
         }
         for (class, oid, text) in texts {
-            let types: BTreeSet<Oid> = types_in(text.unwrap_or_default()).collect();
+            let mut types: BTreeSet<Oid> = types_in(text.unwrap_or_default()).collect();
+            // `view_edges` and `table_edges` have these.
+            types.retain(|used| {
+                ![PG_REWRITE, PG_ATTRDEF].contains(&class) || class_of(s, *used) != PG_CLASS
+            });
             edges.extend(
                 types
                     .into_iter()
@@ -458,8 +463,8 @@ fn type_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
 /// Adds the dependencies of a view's rule: on the columns that it uses, or else on the whole relation. Its `depends`
 /// lists relations, and the primary key indexes that its GROUP BY relies on.
 fn view_edges(s: &CatalogSnapshot, cx: &dyn EvalContext, view: &TableDesc, edges: &mut Vec<Edge>) {
-    let Some(sql) = &view.view else { return };
-    let text = with_bind_context(s, cx, |cx| view_text(cx, sql));
+    let Some(query) = view.query() else { return };
+    let text = with_bind_context(s, cx, |cx| stored_view_text(cx, query));
     let (rule, columns) = (
         derived_oid(view.oid, 0),
         text.map(|text| text.used_columns).unwrap_or_default(),

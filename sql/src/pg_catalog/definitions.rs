@@ -5,16 +5,18 @@
 use std::sync::Arc;
 
 use crate::bind::tree::OutputColumn;
-use crate::bind::{BindContext, Binder, laid_out};
+use crate::bind::{BindContext, Binder, current_text, laid_out};
+use crate::catalog::column_reference::columns_in;
+use crate::catalog::defined_names::StoredQuery;
 use crate::catalog::desc::Relation;
 use crate::catalog::desc::{
     CatalogSnapshot, CheckDesc, ColumnDesc, IndexColumn, IndexDesc, IndexKind, TableDesc,
 };
 use crate::catalog::foreign_key::ForeignKeyDesc;
 use crate::catalog::pretty::pretty;
-use crate::catalog::type_scope::with_type_names;
+use crate::catalog::type_scope::shown_sql;
+use crate::parse::keywords;
 use crate::parse::statement::{Deferral, ReferentialAction};
-use crate::parse::{keywords, parse_query};
 use crate::types::Oid;
 use crate::types::registry::EvalContext;
 
@@ -87,21 +89,28 @@ pub(super) fn view_definition(
     eval: &dyn EvalContext,
 ) -> String {
     let names = Vec::from_iter(view.live_columns().map(|(_, column)| column.name.as_str()));
+    let Some(query) = view.query() else {
+        return String::new();
+    };
     let text = with_bind_context(catalog, eval, |cx| {
-        laid_out(cx, view.view.as_deref()?, &names, is_pretty)
+        let sql = current_text(cx, query, false).unwrap_or_else(|_| query.sql.to_owned());
+        laid_out(cx, &sql, &names, is_pretty).map_or_else(
+            || written_definition(view, &sql, catalog, eval),
+            |text| text + ";",
+        )
     });
-    text.map_or_else(|| stored_definition(view, catalog, eval), |text| text + ";")
+    shown_sql(&text, eval)
 }
 
 /// The result columns of a view's query.
 fn output_of(
-    sql: &str,
+    query: StoredQuery<'_>,
     catalog: &CatalogSnapshot,
     eval: &dyn EvalContext,
 ) -> Option<Arc<[OutputColumn]>> {
     with_bind_context(catalog, eval, |cx| {
         let mut binder = Binder::new(cx).without_policies().without_folding();
-        Some(binder.query(&*parse_query(sql).ok()?).ok()?.output)
+        Some(binder.stored_query(query).ok()?.output)
     })
 }
 
@@ -113,9 +122,8 @@ pub(super) fn rule_action(
     eval: &dyn EvalContext,
 ) -> String {
     let output = view
-        .view
-        .as_deref()
-        .and_then(|sql| output_of(sql, catalog, eval));
+        .query()
+        .and_then(|query| output_of(query, catalog, eval));
     let entries = (1..)
         .zip(output.as_deref().unwrap_or_default())
         .map(|(number, column)| {
@@ -128,18 +136,25 @@ pub(super) fn rule_action(
     }
 }
 
-/// The query of a view as it is stored. If the view's column names differ from the query's, an outer SELECT
+/// The query of a view as it was written. If the view's column names differ from the query's, an outer SELECT
 /// renames them, because pg_dump writes CREATE VIEW without a column list.
-fn stored_definition(
+fn written_definition(
     view: &TableDesc,
+    sql: &str,
     catalog: &CatalogSnapshot,
     eval: &dyn EvalContext,
 ) -> String {
-    let text = view.view.as_deref().unwrap_or("").trim();
-    let text = &with_type_names(text.strip_suffix(';').unwrap_or(text), eval);
+    let text = sql.trim().trim_end_matches(';');
     let names = || view.live_columns().map(|(_, column)| column.name.as_str());
-    if output_of(text, catalog, eval)
-        .is_some_and(|output| !output.iter().map(|c| &*c.name).eq(names()))
+    if output_of(
+        StoredQuery {
+            sql: text,
+            names: None,
+        },
+        catalog,
+        eval,
+    )
+    .is_some_and(|output| !output.iter().map(|c| &*c.name).eq(names()))
     {
         let (alias, list) = (
             quoted(&view.name),
@@ -357,7 +372,7 @@ pub(super) fn check_constraint(
     is_pretty: bool,
     cx: &dyn EvalContext,
 ) -> String {
-    let expr = with_type_names(&check.expr, cx);
+    let expr = shown_sql(&check.expr, cx);
     let expr = if is_pretty { pretty(&expr) } else { expr };
     let inherit = if no_inherit { " NO INHERIT" } else { "" };
     let valid = if check.not_valid { " NOT VALID" } else { "" };
@@ -367,10 +382,26 @@ pub(super) fn check_constraint(
 /// Continuations of multi-word type names.
 const TYPE_WORDS: &[&str] = &[" varying", " precision", " with", " time", " zone"];
 
-/// Positions of the columns that an expression references, in order of appearance. Works on the canonical
-/// text of a single-table expression: every identifier that matches a column name counts, unless it is part
-/// of a type name after `::`, or names a function.
+/// Positions of the columns that an expression references, in order of appearance.
 pub(super) fn referenced_columns(table: &TableDesc, expr: &str) -> Vec<usize> {
+    let mut positions = Vec::new();
+    for (key, _) in columns_in(expr) {
+        let position = table
+            .columns
+            .iter()
+            .position(|c| (table.oid, c.attnum) == key);
+        positions.extend(position.filter(|own| !positions.contains(own)));
+    }
+    if positions.is_empty() {
+        named_columns(table, expr)
+    } else {
+        positions
+    }
+}
+
+/// [`referenced_columns`] in the canonical text of an earlier release: every identifier that matches a column name
+/// counts, unless it is part of a type name after `::`, or names a function.
+fn named_columns(table: &TableDesc, expr: &str) -> Vec<usize> {
     let mut names = Vec::new();
     let mut in_type = false;
     let mut chars = expr.char_indices().peekable();

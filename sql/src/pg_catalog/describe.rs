@@ -19,11 +19,11 @@ use super::row::*;
 use super::sizes::{SizeParts, database_size, relation_size, tablespace_size};
 use super::system_tables::system_indexes;
 use crate::catalog::desc::{CatalogSnapshot, IndexDesc, PG_CATALOG, RelationKind, TableDesc};
-use crate::catalog::named_relations::{for_search_path, name_parts, visible_name};
+use crate::catalog::named_relations::{name_parts, visible_name};
 use crate::catalog::names;
 use crate::catalog::pretty::pretty;
 use crate::catalog::securable::Securable;
-use crate::catalog::type_scope::with_type_names;
+use crate::catalog::type_scope::shown_sql;
 use crate::error::{SqlError, SqlState};
 use crate::types::acl::AclClass;
 use crate::types::regclass::check_name;
@@ -120,8 +120,7 @@ pub fn describe(
             of_partitions(s, cx, name, oid(0))
         }
         "pg_get_expr" => {
-            let shown =
-                text(0).map(|expr| for_search_path(&with_type_names(expr, cx), s, search_path));
+            let shown = text(0).map(|expr| shown_sql(expr, cx));
             text_or_null(shown.map(|expr| if flag(2) { pretty(&expr) } else { expr }))
         }
         "pg_get_indexdef" => {

@@ -4,7 +4,7 @@ use super::information_schema::{catalog, type_schema_and_name};
 use super::row::*;
 use super::type_shape::shape;
 use crate::catalog::desc::CatalogSnapshot;
-use crate::catalog::type_scope::with_type_names;
+use crate::catalog::type_scope::shown_sql;
 use crate::error::SqlError;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid};
@@ -32,7 +32,7 @@ pub(super) fn domains(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Result<Vec<R
             NULL,
         ]);
         row.push(text_or_null(
-            domain.default.as_ref().map(|sql| with_type_names(sql, cx)),
+            domain.default.as_ref().map(|sql| shown_sql(sql, cx)),
         ));
         row.extend(full_name(s, domain.declared_base().oid));
         row.extend([NULL, NULL, NULL, NULL, Datum::text("1")]);

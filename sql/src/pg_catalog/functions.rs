@@ -15,7 +15,7 @@ use crate::bind::literal;
 use crate::bind::user_function::variadic_element;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::securable::Securable;
-use crate::catalog::type_scope::with_type_names;
+use crate::catalog::type_scope::shown_sql;
 use crate::error::SqlError;
 use crate::parse::function::ParameterMode;
 use crate::settings::variables::split_names;
@@ -217,7 +217,7 @@ pub(super) fn parameters(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
                     ("dtd_identifier", &[Datum::text(number.to_string())]),
                     (
                         "parameter_default",
-                        &[text_or_null(default.map(|sql| with_type_names(sql, cx)))],
+                        &[text_or_null(default.map(|sql| shown_sql(sql, cx)))],
                     ),
                 ],
             ));
@@ -234,7 +234,7 @@ fn heading(f: &FunctionDesc, with_defaults: bool, cx: &dyn EvalContext) -> (Stri
         let default = own
             .default
             .filter(|_| with_defaults)
-            .map(|sql| format!(" DEFAULT {}", with_type_names(sql, cx)));
+            .map(|sql| format!(" DEFAULT {}", shown_sql(sql, cx)));
         [
             mode_names(own.mode).1,
             &name.unwrap_or_default(),
@@ -289,7 +289,7 @@ pub(super) fn default_text(
     number: Option<&Datum>,
 ) -> Option<String> {
     let at = usize::try_from(number?.as_i64()? - 1).ok()?;
-    Some(with_type_names(
+    Some(shown_sql(
         s.functions.get(&function)?.parameters().nth(at)?.default?,
         cx,
     ))

@@ -20,10 +20,9 @@ use crate::catalog::desc::{
     TableDesc,
 };
 use crate::catalog::listing::Listing;
-use crate::catalog::named_relations::for_search_path;
 use crate::catalog::rights::Rights;
 use crate::catalog::securable::Securable;
-use crate::catalog::type_scope::with_type_names;
+use crate::catalog::type_scope::shown_sql;
 use crate::catalog::virtual_tables::CatalogRowsFn;
 use crate::error::SqlError;
 use crate::parse::is_temporary;
@@ -178,7 +177,6 @@ struct RelationColumn<'a> {
 }
 
 pub(super) fn columns(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalContext) -> Rows {
-    let search_path = cx.catalog().search_path(false);
     let mut rows = Vec::new();
     for v in listing.among(s, &TABLES) {
         let mut described = system_table(v.oid)
@@ -188,7 +186,6 @@ pub(super) fn columns(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalConte
             rows.push(column_row(
                 s,
                 cx,
-                &search_path,
                 &RelationColumn {
                     schema: v.schema,
                     table: v.name,
@@ -213,7 +210,6 @@ pub(super) fn columns(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalConte
             rows.push(column_row(
                 s,
                 cx,
-                &search_path,
                 &RelationColumn {
                     schema: &table.schema_name,
                     table: &table.name,
@@ -271,12 +267,7 @@ pub(super) fn type_schema_and_name(s: &CatalogSnapshot, oid: Oid) -> [Datum; 2] 
     ]
 }
 
-fn column_row(
-    s: &CatalogSnapshot,
-    cx: &dyn EvalContext,
-    search_path: &[String],
-    d: &RelationColumn<'_>,
-) -> Row {
+fn column_row(s: &CatalogSnapshot, cx: &dyn EvalContext, d: &RelationColumn<'_>) -> Row {
     let declared = d.column.map_or(d.ty, ColumnDesc::declared_type);
     let domain = s.domain(declared.oid);
     let base = domain.map_or(declared, |domain| domain.declared_base());
@@ -289,7 +280,7 @@ fn column_row(
         .map(AsRef::as_ref);
     let number = |f: fn(&SequenceDesc) -> i64| text_or_null(sequence.map(|q| f(q).to_string()));
     let generated = d.column.and_then(|c| c.generated.as_deref());
-    let generated = generated.map(|text| with_type_names(text, cx));
+    let generated = generated.map(|text| shown_sql(text, cx));
     let default = d
         .column
         .filter(|c| c.identity.is_none())
@@ -301,9 +292,7 @@ fn column_row(
         Datum::text(d.table),
         Datum::text(d.name),
         Datum::Int4(d.ordinal),
-        text_or_null(
-            default.map(|text| for_search_path(&with_type_names(text, cx), s, search_path)),
-        ),
+        text_or_null(default.map(|text| shown_sql(text, cx))),
         yes_or_no(!not_null),
         Datum::text(x.data_type),
         x.length,

@@ -8,7 +8,7 @@ use crate::bind::tree::Expr;
 use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
 use crate::catalog::inheritance::{PartitionBound, RangeLimit, Strategy};
 use crate::catalog::listing::Listing;
-use crate::catalog::type_scope::with_type_names;
+use crate::catalog::type_scope::shown_sql;
 use crate::error::SqlError;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid, PgType, catalog_text};
@@ -126,7 +126,7 @@ impl ConditionPrinter<'_> {
         let value = catalog_text::parse_value(text, ty, self.cx);
         let printed =
             value.and_then(|value| deparse(&Expr::Const(value, ty), &|_| String::new(), self.cx));
-        with_type_names(&printed.unwrap_or_default(), self.cx)
+        shown_sql(&printed.unwrap_or_default(), self.cx)
     }
 
     fn not_null(&self) -> Vec<String> {

@@ -20,12 +20,10 @@ type Rows = Result<Vec<Row>, SqlError>;
 fn conditions(
     s: &CatalogSnapshot,
     cx: &dyn EvalContext,
-    table: &TableDesc,
     policy: &PolicyDesc,
 ) -> Result<[Datum; 2], SqlError> {
     let shown = |condition: Option<&StoredCondition>| {
-        let text =
-            condition.map(|own| with_bind_context(s, cx, |cx| shown_condition(cx, table, own)));
+        let text = condition.map(|own| with_bind_context(s, cx, |cx| shown_condition(cx, own)));
         text.transpose().map(text_or_null)
     };
     Ok([shown(policy.using.as_ref())?, shown(policy.check.as_ref())?])
@@ -35,7 +33,7 @@ pub(super) fn pg_policy(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalCon
     let mut rows = Vec::new();
     for table in listing.tables(s) {
         for policy in &table.row_security.policies {
-            let [using, check] = conditions(s, cx, table, policy)?;
+            let [using, check] = conditions(s, cx, policy)?;
             rows.push(vec![
                 Datum::Oid(policy.oid),
                 Datum::text(policy.name.as_str()),
@@ -77,7 +75,7 @@ pub(super) fn pg_policies(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
                 array(Oid::NAME, roles.into_iter().map(Datum::text).collect()),
                 Datum::text(policy.command.keyword_and_code().0.to_uppercase()),
             ];
-            for condition in conditions(s, cx, table, policy)? {
+            for condition in conditions(s, cx, policy)? {
                 row.push(cx.catalog().describe("pg_get_expr", &[condition])?);
             }
             rows.push(row);

@@ -9,7 +9,7 @@ use super::row::*;
 use crate::catalog::desc::{CatalogSnapshot, INFORMATION_SCHEMA, PONTOON_INTERNAL};
 use crate::catalog::listing::Listing;
 use crate::catalog::standard_domains::STANDARD_DOMAINS;
-use crate::catalog::type_scope::with_type_names;
+use crate::catalog::type_scope::shown_sql;
 use crate::error::SqlError;
 use crate::types::TypeDefinition;
 use crate::types::domain::DomainDesc;
@@ -227,7 +227,7 @@ fn type_row(
             domain.and_then(|domain| domain.collation),
         )),
         text_or_null(default),
-        text_or_null(default.map(|sql| with_type_names(sql, cx))),
+        text_or_null(default.map(|sql| shown_sql(sql, cx))),
         acl,
     ]
 }

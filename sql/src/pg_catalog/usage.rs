@@ -10,7 +10,7 @@ use super::information_schema::{catalog, qualified_name, standard_tables};
 use super::row::*;
 use super::tables::sparse_row;
 use super::type_shape::shape;
-use crate::bind::{ViewText, view_text};
+use crate::bind::{ViewText, stored_view_text};
 use crate::catalog::desc::{CatalogSnapshot, RelationKind, TableDesc};
 use crate::catalog::listing::Listing;
 use crate::catalog::type_scope::types_in;
@@ -33,9 +33,8 @@ fn of_views(
         .values()
         .filter(|table| table.kind == RelationKind::View)
     {
-        let text = with_bind_context(s, cx, |cx| {
-            view_text(cx, view.view.as_deref().unwrap_or_default())
-        })?;
+        let Some(query) = view.query() else { continue };
+        let text = with_bind_context(s, cx, |cx| stored_view_text(cx, query))?;
         let name = qualified_name(s, view, &view.name);
         rows.extend(uses(text).iter().map(|used| [&name[..], used].concat()));
     }

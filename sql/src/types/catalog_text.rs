@@ -19,9 +19,9 @@ use super::array::{ArrayValue, read_datum, write_datum};
 use super::datum::Datum;
 use super::oid::{Oid, PgType};
 use super::other::OtherValue;
-use super::registry::EvalContext;
+use super::registry::{EvalContext, registry};
 use super::user::NoUserTypes;
-use super::{enumeration, format_type, io};
+use super::{RangeType, enumeration, format_type, io};
 use crate::error::{SqlError, SqlState};
 
 /// Qualifies the OID of a type.
@@ -113,11 +113,49 @@ fn convert(value: &Datum, element: Oid) -> Datum {
     }
 }
 
-/// The text format of any value, but with keys in place of labels.
+/// A string constant, as PostgreSQL prints it in a definition.
+pub(crate) fn string_literal(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
+}
+
+/// The type of the elements or bounds of an array or a range; any other type itself.
+pub(crate) fn scalar_of(ty: Oid) -> Oid {
+    let element = registry().element_of(ty).unwrap_or(ty);
+    RangeType::of(element).map_or(element, |range| range.subtype)
+}
+
+/// Whether it is an OID alias type such as `regclass`, or an array of one.
+pub(crate) fn is_oid_alias(ty: Oid) -> bool {
+    matches!(
+        scalar_of(ty),
+        Oid::REGCLASS
+            | Oid::REGTYPE
+            | Oid::REGPROC
+            | Oid::REGPROCEDURE
+            | Oid::REGOPER
+            | Oid::REGOPERATOR
+            | Oid::REGNAMESPACE
+            | Oid::REGROLE
+            | Oid::REGCONFIG
+            | Oid::REGDICTIONARY
+            | Oid::REGCOLLATION
+    )
+}
+
+/// The text format of any value, but with keys in place of labels and OIDs in place of names. Every session and
+/// every node reads it as the same value.
 pub(crate) fn value_text(value: &Datum, ty: PgType, cx: &dyn EvalContext) -> String {
     let mut text = String::new();
     match ty.oid.underlying_user_type() {
         Some(_) => io::output(&convert(value, Oid::BYTEA), key_type(ty.oid), cx, &mut text),
+        None if is_oid_alias(ty.oid) => {
+            let numbers = if scalar_of(ty.oid) == ty.oid {
+                Oid::OID
+            } else {
+                Oid::OID_ARRAY
+            };
+            io::output(value, PgType::new(numbers), cx, &mut text);
+        }
         None => io::output_exact(value, ty, cx, &mut text),
     }
     text

@@ -67,6 +67,11 @@ pub trait UserTypes {
     /// The name of a collation, after its schema unless the name alone finds it.
     fn collation_qualifier_and_name(&self, oid: Oid) -> Option<(Option<&str>, &str)>;
 
+    /// The name of the column or attribute of a relation that has an attnum.
+    fn attribute_name(&self, _: (Oid, i16)) -> Option<&str> {
+        None
+    }
+
     /// The descriptor of a function.
     fn user_function(&self, _: Oid) -> Option<&FunctionDesc> {
         None

@@ -24,7 +24,7 @@ fn name_list<'q>(names: impl IntoIterator<Item = &'q str>) -> String {
     Vec::from_iter(names.into_iter().map(identifier)).join(", ")
 }
 
-fn qualified(name: &ObjectName) -> String {
+pub(super) fn qualified(name: &ObjectName) -> String {
     Vec::from_iter(parts(name).iter().map(|part| identifier(part))).join(".")
 }
 

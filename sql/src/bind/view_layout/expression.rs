@@ -7,6 +7,7 @@ use sqlparser::ast::{
     WindowFrameBound, WindowSpec, WindowType,
 };
 
+use super::clauses::qualified;
 use super::record::{ViewLayout, address};
 use crate::bind::call::{CallParts, split_among};
 use crate::bind::context::BindContext;
@@ -14,12 +15,14 @@ use crate::bind::deparse::{Deparser, identifier};
 use crate::bind::expr::row_items;
 use crate::bind::names::Level;
 use crate::bind::position::{of_operator, strip_parens};
+use crate::bind::spelling::Spelling;
 use crate::bind::tree::{CastKind, ColId, Expr};
 use crate::bind::user_function::{as_user_call, is_user_call};
 use crate::bind::view_text::table_of;
 use crate::catalog::pretty::pretty;
 use crate::error::SqlError;
 use crate::parse::Exclusion;
+use crate::parse::lexer::lex_beginning;
 use crate::types::{Datum, catalog_text};
 
 /// A line break of the layout, unlike one in a string constant. No SQL text has a NUL.
@@ -48,6 +51,9 @@ pub(super) fn joined<T>(
 pub(super) struct QueryPrinter<'a> {
     pub(super) layout: &'a ViewLayout,
     pub(super) cx: &'a BindContext<'a>,
+    pub(super) spellings: &'a [(Expr, Spelling)],
+    /// Columns are printed without their table, as in a policy outside its subqueries.
+    pub(super) has_bare_columns: bool,
 }
 
 impl QueryPrinter<'_> {
@@ -56,7 +62,10 @@ impl QueryPrinter<'_> {
     }
 
     pub(super) fn expr(&self, written: &Ast) -> Option<String> {
-        self.deparsed(self.bound(written)?)
+        match written {
+            Ast::QualifiedWildcard(name, _) => Some(qualified(name) + ".*"),
+            _ => self.deparsed(self.bound(written)?),
+        }
     }
 
     pub(super) fn list<'q>(&self, items: impl IntoIterator<Item = &'q Ast>) -> Option<String> {
@@ -76,6 +85,12 @@ impl QueryPrinter<'_> {
                         ..
                     },
                 ) => return None,
+                (Some(text), Expr::Column(..) | Expr::Const(..)) if self.has_bare_columns => {
+                    lex_beginning(text)
+                        .last()
+                        .and_then(|name| text.get(name.start..))
+                        .map(str::to_owned)
+                }
                 (Some(text), _) => Some(text.clone()),
                 (_, Expr::Case { .. }) => self.case(e, None),
                 (_, Expr::Column(..) | Expr::Row(_, Some(_))) => None,
@@ -94,6 +109,7 @@ impl QueryPrinter<'_> {
         };
         let text = Deparser {
             special: &special,
+            spellings: self.spellings,
             cx: self.cx.eval,
         }
         .operand(bound)
@@ -171,7 +187,11 @@ impl QueryPrinter<'_> {
     }
 
     pub(super) fn subquery(&self, query: &Query) -> Option<String> {
-        Some(format!("({})", indented(&self.query(query, &[])?, 8)))
+        let inner = QueryPrinter {
+            has_bare_columns: false,
+            ..*self
+        };
+        Some(format!("({})", indented(&inner.query(query, &[])?, 8)))
     }
 
     fn comparison(&self, left: &Ast, operator: &str, query: &Query) -> Option<String> {
@@ -236,20 +256,19 @@ impl QueryPrinter<'_> {
         }
         let parts = split_among(call, &[]).ok()?;
         Some(Some(match (parts.name.as_str(), bound) {
-            (name, _) if matches!(call.args, FunctionArguments::None) => name.to_uppercase(),
             ("pg_typeof" | "pg_collation_for", _) => return None,
             ("grouping", _) => format!("GROUPING({})", self.list(parts.args)?),
             ("nullif", Expr::Case { whens, .. }) => match &whens.first()?.0 {
                 Expr::Call { args, .. } => format!("NULLIF({})", self.arguments(args)?),
                 _ => return None,
             },
-            ("extract", Expr::Call { args, .. })
-                if let [Expr::Const(Datum::Text(field), _), from] = args.as_slice()
-                    && field.bytes().all(|byte| byte.is_ascii_alphabetic()) =>
-            {
-                format!("EXTRACT({field} FROM {})", self.deparsed(from)?)
-            }
             (_, Expr::Column(id, _)) => self.collected_call(&parts, *id, level)?,
+            (_, Expr::Call { .. })
+                if has_row(&parts) && parts.names.is_empty() && !parts.variadic =>
+            {
+                format!("{}({})", qualified(&call.name), self.list(parts.args)?)
+            }
+            _ if has_row(&parts) => return None,
             _ => return Some(None),
         }))
     }
@@ -283,6 +302,9 @@ impl QueryPrinter<'_> {
             .chain(sets)
             .find(|(.., column)| column.id == id)?;
         if let Some((name, args)) = as_user_call(function, args) {
+            if has_row(parts) {
+                return None;
+            }
             return Some(format!("{name}({})", self.arguments(args)?));
         }
         let mut out = catalog_text::built_in_name(function.oid, identifier(function.name));
@@ -296,7 +318,7 @@ impl QueryPrinter<'_> {
                     within_group: [],
                     args: written,
                     ..
-                } if written.len() == args.len() => self.arguments(args)?,
+                } if written.len() == args.len() && !has_row(parts) => self.arguments(args)?,
                 _ => self.list(parts.args.iter().copied())?,
             },
         );
@@ -394,6 +416,13 @@ impl QueryPrinter<'_> {
         }));
         Some(format!("({})", words.join(" ")))
     }
+}
+
+/// Whether an argument is a whole row, whose bound form lists the present columns.
+fn has_row(call: &CallParts<'_>) -> bool {
+    call.args
+        .iter()
+        .any(|arg| matches!(arg, Ast::QualifiedWildcard(..)))
 }
 
 /// Appends text, without blanks before a line break.

@@ -4,11 +4,11 @@
 //! reverse. So the binder records what each part of the syntax binds to (`record`). The clauses are then printed
 //! from the syntax (`clauses`), and the expressions from their bound form (`expression`).
 //!
-//! A function here returns `None` for syntax that it cannot print; the view is then shown as it is stored.
+//! A function here returns `None` for syntax that it cannot print; the view is then shown as it was written.
 
 mod clauses;
 mod expression;
 mod record;
 
-pub(super) use record::ViewLayout;
 pub(crate) use record::laid_out;
+pub(super) use record::{ViewLayout, laid_out_condition};

@@ -3,15 +3,15 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use sqlparser::ast::{Expr as Ast, TableFactor};
+use sqlparser::ast::{Expr as Ast, Query, SetExpr, TableFactor};
 
-use super::expression::{BREAK, QueryPrinter};
+use super::expression::{BREAK, QueryPrinter, indented};
 use crate::bind::context::{BindContext, Binder};
 use crate::bind::names::{Level, Namespace};
 use crate::bind::same::same;
-use crate::bind::tree::{Expr, Rel};
+use crate::bind::tree::{BoundQuery, Expr, Rel};
 use crate::bind::walk::any_expr;
-use crate::catalog::type_scope::with_type_names;
+use crate::catalog::defined_names::StoredQuery;
 use crate::parse::parse_query;
 use crate::types::{Datum, PgType};
 
@@ -20,6 +20,8 @@ use crate::types::{Datum, PgType};
 pub(crate) struct ViewLayout {
     /// Whether redundant parentheses are omitted.
     pub(super) is_pretty: bool,
+    /// Whether the query is that of a policy.
+    is_policy: bool,
     pub(super) bound: BTreeMap<usize, Expr>,
     /// The text of each item in FROM.
     pub(super) items: BTreeMap<usize, String>,
@@ -62,6 +64,15 @@ pub(super) fn address<T>(node: &T) -> usize {
 }
 
 impl Binder<'_> {
+    fn printer<'p>(&'p self, layout: &'p ViewLayout) -> QueryPrinter<'p> {
+        QueryPrinter {
+            layout,
+            cx: &self.cx,
+            spellings: &self.spellings,
+            has_bare_columns: false,
+        }
+    }
+
     /// Runs `record` if a query is to be printed. If that fails, the recording ends.
     fn record(&mut self, record: impl FnOnce(&mut Self, &mut ViewLayout) -> Option<()>) {
         if let Some(mut layout) = self.view_layout.take() {
@@ -79,8 +90,8 @@ impl Binder<'_> {
             let copy = binder.clone_within_limit(bound).ok()?;
             layout.bound.insert(address(written), copy);
             let printer = QueryPrinter {
-                layout,
-                cx: &binder.cx,
+                has_bare_columns: layout.is_policy && level.parent.is_none(),
+                ..binder.printer(layout)
             };
             let Some(text) = printer.form(written, bound, level)? else {
                 return Some(());
@@ -108,46 +119,87 @@ impl Binder<'_> {
 
     pub(in crate::bind) fn record_from_item(&mut self, item: &TableFactor, names: &Namespace) {
         self.record(|binder, layout| {
-            let text = QueryPrinter {
-                layout,
-                cx: &binder.cx,
-            }
-            .item(item, names)?;
+            let text = binder.printer(layout).item(item, names)?;
             layout.items.insert(address(item), text);
             Some(())
         });
     }
 }
 
-/// The stored query `sql` of a view with these column names, for the search path of `cx`.
+/// Prints the query `sql` by `print`. Returns the text, and its bound form if that equals the query's.
+fn printed(
+    cx: &BindContext<'_>,
+    sql: &str,
+    layout: ViewLayout,
+    print: impl FnOnce(QueryPrinter<'_>, &Query) -> Option<String>,
+) -> Option<(String, BoundQuery)> {
+    let new_binder = || Binder::new(cx).without_policies().without_folding();
+    let (query, mut binder) = (parse_query(sql).ok()?, new_binder());
+    binder.view_layout = Some(Box::new(ViewLayout {
+        cte_names: crate::parse::cte_names(sql),
+        ..layout
+    }));
+    let stored = binder.in_stored_sql(|binder| binder.query(&query)).ok()?;
+    let text = print(binder.printer(binder.view_layout.as_ref()?), &query)?.replace(BREAK, "\n");
+    // A dump restores the definition from this text, and a written cast does not always equal an implicit one.
+    let shown = new_binder()
+        .stored_query(StoredQuery {
+            sql: &text,
+            names: None,
+        })
+        .ok()?;
+    (outline(&shown.rel) == outline(&stored.rel)).then_some((text, shown))
+}
+
+/// The [current text](crate::bind::current_text) of a view with these column names, for the search path of `cx`.
+/// Its types, functions and constants keep their stored form.
 pub(crate) fn laid_out(
     cx: &BindContext<'_>,
     sql: &str,
     names: &[&str],
     is_pretty: bool,
 ) -> Option<String> {
-    let new_binder = || Binder::new(cx).without_policies().without_folding();
-    let (query, mut binder) = (parse_query(sql).ok()?, new_binder());
-    binder.view_layout = Some(Box::new(ViewLayout {
+    let layout = ViewLayout {
         is_pretty,
-        cte_names: crate::parse::cte_names(sql),
         ..ViewLayout::default()
-    }));
-    let stored = binder.in_stored_sql(|binder| binder.query(&query)).ok()?;
-    let printer = QueryPrinter {
-        layout: &*binder.view_layout?,
-        cx,
     };
-    let text = printer.query(&query, names)?.replace(BREAK, "\n");
-    let text = with_type_names(&text, cx.eval);
-    // A dump restores the view from this text, and a written cast does not always equal an implicit one.
-    let shown = new_binder().query(&*parse_query(&text).ok()?).ok()?;
-    let has_names = shown
-        .output
-        .iter()
-        .map(|column| &*column.name)
-        .eq(names.iter().copied());
-    (has_names && outline(&shown.rel) == outline(&stored.rel)).then_some(text)
+    let (text, shown) = printed(cx, sql, layout, |printer, query| {
+        printer.query(query, names)
+    })?;
+    let own = shown.output.iter().map(|column| &*column.name);
+    own.eq(names.iter().copied()).then_some(text)
+}
+
+/// [`laid_out`] for the condition in the query of a policy.
+pub(in crate::bind) fn laid_out_condition(cx: &BindContext<'_>, sql: &str) -> Option<String> {
+    let (layout, mut condition) = (
+        ViewLayout {
+            is_policy: true,
+            ..ViewLayout::default()
+        },
+        String::new(),
+    );
+    printed(cx, sql, layout, |printer, query| {
+        let SetExpr::Select(select) = &*query.body else {
+            return None;
+        };
+        let table = printer
+            .layout
+            .items
+            .get(&address(&select.from.first()?.relation))?;
+        condition = QueryPrinter {
+            has_bare_columns: true,
+            ..printer
+        }
+        .expr(select.selection.as_ref()?)?;
+        Some(format!("SELECT FROM {table} WHERE {condition}"))
+    })?;
+    // No query encloses it, so it has one level of indentation less.
+    Some(
+        condition
+            .replace(&indented(BREAK, 8), BREAK)
+            .replace(BREAK, "\n"),
+    )
 }
 
 /// The type of each expression of a tree in turn, with its function, value or column. It omits what printing may

@@ -1,0 +1,146 @@
+//! The syntax that an expression is printed with although its bound form does not show it: `CURRENT_DATE` binds
+//! as a cast of `now()`, `NULLIF` as a CASE, and `TRIM(BOTH FROM x)` as a call of `btrim`.
+//!
+//! Equal expressions of one definition share the spelling of the first that has one.
+
+use sqlparser::ast::{Expr as Ast, FunctionArguments};
+
+use super::context::Binder;
+use super::deparse::Deparser;
+use super::same::same;
+use super::tree::Expr;
+use crate::error::SqlError;
+use crate::types::{Datum, Oid};
+
+/// The keywords that can have a precision.
+const TIME_KEYWORDS: [&str; 4] = [
+    "current_timestamp",
+    "current_time",
+    "localtimestamp",
+    "localtime",
+];
+
+pub(super) enum Spelling {
+    /// The whole text, such as `CURRENT_TIMESTAMP(3)`.
+    Keyword(String),
+    /// A call with keywords between its arguments.
+    KeywordCall,
+    NullIf,
+    /// `CASE operand WHEN value`.
+    SimpleCase,
+}
+
+fn spelling_of(written: &Ast, bound: &Expr) -> Option<Spelling> {
+    let call = match written {
+        Ast::Case { operand, .. } => return operand.as_ref().map(|_| Spelling::SimpleCase),
+        Ast::Function(call) if call.uses_odbc_syntax => return Some(Spelling::KeywordCall),
+        Ast::Function(call) if call.name.0.len() == 1 => call,
+        _ => return None,
+    };
+    let name = call.name.0.first()?.as_ident();
+    let name = &*name.filter(|name| name.quote_style.is_none())?.value;
+    match (name, &call.args, bound.ty().typmod) {
+        (_, FunctionArguments::None, _) => Some(Spelling::Keyword(name.to_uppercase())),
+        ("nullif", ..) => Some(Spelling::NullIf),
+        (_, _, digits @ 0..) if TIME_KEYWORDS.contains(&name) => Some(Spelling::Keyword(format!(
+            "{}({digits})",
+            name.to_uppercase()
+        ))),
+        _ => None,
+    }
+}
+
+/// The operands of the comparison that a NULLIF or a simple CASE is bound to.
+fn compared(test: &Expr) -> Option<&[Expr; 2]> {
+    match test {
+        Expr::Call { args, .. } => args.as_slice().try_into().ok(),
+        _ => None,
+    }
+}
+
+impl Binder<'_> {
+    /// Records the spelling of an expression that may be printed, and so is not folded.
+    pub(super) fn note_spelling(&mut self, written: &Ast, bound: &Expr) -> Result<(), SqlError> {
+        if !self.fold
+            && self.view_depth == 0
+            && let Some(spelling) = spelling_of(written, bound)
+        {
+            let copy = self.clone_within_limit(bound)?;
+            self.spellings.push((copy, spelling));
+        }
+        Ok(())
+    }
+}
+
+impl Deparser<'_> {
+    /// The text of an expression that has a spelling.
+    pub(super) fn spelled(&self, e: &Expr) -> Option<Result<String, SqlError>> {
+        let (_, spelling) = self.spellings.iter().find(|(own, _)| same(own, e))?;
+        match (spelling, e) {
+            (Spelling::Keyword(text), _) => Some(Ok(text.clone())),
+            (Spelling::KeywordCall, Expr::Call { function, args, .. }) => {
+                self.keyword_call(function.name, args).transpose()
+            }
+            (Spelling::NullIf, Expr::Case { whens, .. }) => {
+                let args = self.list(compared(&whens.first()?.0)?, ", ");
+                Some(args.map(|args| format!("NULLIF({args})")))
+            }
+            (
+                Spelling::SimpleCase,
+                Expr::Case {
+                    whens,
+                    otherwise,
+                    ty,
+                },
+            ) => {
+                let [operand, _] = compared(&whens.first()?.0)?;
+                let values = whens.iter().map(|(test, result)| {
+                    let [own, value] = compared(test)?;
+                    same(own, operand).then_some((value, result))
+                });
+                let values = values.collect::<Option<Vec<_>>>()?;
+                Some(self.case(Some(operand), &values, otherwise.as_deref(), *ty))
+            }
+            _ => None,
+        }
+    }
+
+    /// `None` if PostgreSQL prints the function as an ordinary call.
+    fn keyword_call(&self, name: &str, args: &[Expr]) -> Result<Option<String>, SqlError> {
+        let has_number = args
+            .get(1)
+            .is_some_and(|second| second.ty().oid == Oid::INT4);
+        // A digit stands for an argument.
+        let pattern = match (name, args) {
+            ("extract", [Expr::Const(Datum::Text(field), _), _])
+                if !field.is_empty()
+                    && field.chars().all(|c| c.is_ascii_lowercase() || c == '_') =>
+            {
+                &format!("EXTRACT({field} FROM 1)")
+            }
+            ("timezone", [_, _]) => "(1 AT TIME ZONE 0)",
+            ("overlaps", [_, _, _, _]) => "((0, 1) OVERLAPS (2, 3))",
+            ("position", [_, _]) => "POSITION((1) IN (0))",
+            ("overlay", [_, _, _]) => "OVERLAY(0 PLACING 1 FROM 2)",
+            ("overlay", [_, _, _, _]) => "OVERLAY(0 PLACING 1 FROM 2 FOR 3)",
+            ("substring", [_, _]) if has_number => "SUBSTRING(0 FROM 1)",
+            ("substring", [_, _, _]) if has_number => "SUBSTRING(0 FROM 1 FOR 2)",
+            ("substring", [_, _, _]) => "SUBSTRING(0 SIMILAR 1 ESCAPE 2)",
+            ("btrim", [_]) => "TRIM(BOTH FROM 0)",
+            ("btrim", [_, _]) => "TRIM(BOTH 1 FROM 0)",
+            ("ltrim", [_]) => "TRIM(LEADING FROM 0)",
+            ("ltrim", [_, _]) => "TRIM(LEADING 1 FROM 0)",
+            ("rtrim", [_]) => "TRIM(TRAILING FROM 0)",
+            ("rtrim", [_, _]) => "TRIM(TRAILING 1 FROM 0)",
+            _ => return Ok(None),
+        };
+        let mut out = String::new();
+        for c in pattern.chars() {
+            match c.to_digit(10).and_then(|at| args.get(at as usize)) {
+                Some(arg) => out.push_str(&self.print(arg)?),
+                None => out.push(c),
+            }
+        }
+        Ok(Some(out))
+    }
+}

@@ -1,0 +1,106 @@
+//! Converts the [definitions](super::definitions) of earlier releases, once the cluster version allows it.
+//!
+//! Each object is converted in a transaction of its own. Converting twice changes nothing, so every node runs the
+//! job until one has recorded its end.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use pontoon_kv::{Feature, IsolationLevel, LockWait, TxnOptions};
+
+use super::change::CatalogChange;
+use super::definitions::{DefinitionForm, converted};
+use crate::catalog::database::DatabaseDesc;
+use crate::catalog::rows;
+use crate::engine::Engine;
+use crate::engine::context::now_micros;
+use crate::engine::run::Runner;
+use crate::engine::table_lock::Queueing;
+use crate::error::SqlError;
+use crate::settings::values::Settings;
+use crate::types::Oid;
+
+/// Interval at which a node tests the cluster version, and repeats a job that has failed.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the start of a node waits for the job.
+const START_WAIT: Duration = Duration::from_secs(2);
+
+impl Engine {
+    /// Starts the background task that migrates stored definitions. If it can run now, waits briefly for its end.
+    pub async fn start_migrating_definitions(self: &Arc<Self>) {
+        let job = tokio::spawn(run(Arc::downgrade(self)));
+        if self.db.supports(Feature::BoundDefinitions) {
+            // After a timeout the job continues beside the sessions.
+            let _ = tokio::time::timeout(START_WAIT, job).await;
+        }
+    }
+
+    async fn migrate_definitions(self: &Arc<Self>) -> Result<(), SqlError> {
+        let txn = self.begin_reading().await?;
+        if txn.get(&rows::migrated_definitions_key()).await?.is_some() {
+            return Ok(());
+        }
+        for database in self.catalogs.shared(&txn).await?.databases.0.values() {
+            let runner = self.migration_runner(database).await?;
+            let catalog = runner.shared.catalog.load(&runner.txn).await?;
+            let objects = catalog.tables.keys().chain(catalog.types.keys());
+            let objects = Vec::from_iter(objects.chain(catalog.functions.keys()).copied());
+            for oid in objects {
+                if converted(&runner, &catalog, oid, DefinitionForm::Identities)?.is_some() {
+                    Box::pin(migrate_object(self.migration_runner(database).await?, oid)).await?;
+                }
+                tokio::task::yield_now().await;
+            }
+        }
+        let txn = self.db.begin(TxnOptions::default()).await?;
+        txn.put(rows::migrated_definitions_key(), vec![1].into())?;
+        txn.commit().await?;
+        Ok(())
+    }
+
+    /// A new transaction with the time zone and the search path of the database, which stand in for those of the
+    /// defining sessions.
+    async fn migration_runner(
+        self: &Arc<Self>,
+        database: &DatabaseDesc,
+    ) -> Result<Runner, SqlError> {
+        let options = TxnOptions {
+            isolation: IsolationLevel::ReadCommitted,
+            ..TxnOptions::default()
+        };
+        let mut runner = self.internal_runner(database.oid, self.db.begin(options).await?)?;
+        let mut settings = database.settings.clone();
+        settings.retain(|(name, _)| ["timezone", "search_path"].contains(&&*name.to_lowercase()));
+        runner.values = Arc::clone(Settings::new(&settings)?.current());
+        runner.transaction_time = now_micros();
+        Ok(runner)
+    }
+}
+
+async fn migrate_object(runner: Runner, oid: Oid) -> Result<(), SqlError> {
+    let (txn, cache) = (&runner.txn, &runner.shared.catalog);
+    CatalogChange::lock(txn, &cache.latest(), LockWait::Wait(None)).await?;
+    let catalog = cache.load(txn).await?;
+    let Some(object) = converted(&runner, &catalog, oid, DefinitionForm::Identities)? else {
+        return Ok(());
+    };
+    let mut change = CatalogChange::begin(txn, &catalog).await?;
+    // Open writers would conflict with the new descriptor.
+    runner.lock_out_writers(oid, Queueing::Yielding).await?;
+    change.put_securable(object)?;
+    txn.commit().await?;
+    Ok(())
+}
+
+async fn run(engine: Weak<Engine>) {
+    while let Some(engine) = engine.upgrade() {
+        if engine.db.supports(Feature::BoundDefinitions) {
+            match Box::pin(engine.migrate_definitions()).await {
+                Ok(()) => return,
+                Err(error) => tracing::debug!("could not migrate stored definitions: {error}"),
+            }
+        }
+        drop(engine);
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
