@@ -9,7 +9,7 @@ use super::context::ExecContext;
 use super::prepared::Executable;
 use super::query::project;
 use super::rows::{Executor, Pipeline};
-use crate::error::{SqlError, SqlState};
+use crate::error::SqlError;
 use crate::result::{RowBatch, RowSource};
 use crate::scheduling;
 
@@ -54,10 +54,7 @@ pub(crate) fn rows_on_demand(
 }
 
 fn has_failed() -> SqlError {
-    SqlError::new(
-        SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-        "a cursor cannot be run after its query has failed",
-    )
+    SqlError::internal("a read of a query that has failed")
 }
 
 impl RowSource for OnDemandRows {

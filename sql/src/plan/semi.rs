@@ -118,13 +118,15 @@ fn decorrelate(
                 // A positive LIMIT does not change EXISTS, unless a condition above it filters its rows.
                 rel = input;
             }
+            // The subquery makes its calls for each outer row, and only until it finds a match.
+            Rel::Filter { predicate, .. } if free::is_volatile(predicate) => return None,
             Rel::Filter { input, predicate } => {
                 let mut found = Vec::new();
                 free::conjuncts(predicate, &mut found);
                 for condition in found {
                     if free::of_expr(&condition).is_disjoint(outer) {
                         uncorrelated.push(condition);
-                    } else if condition.has_subquery() || free::is_volatile(&condition) {
+                    } else if condition.has_subquery() {
                         return None;
                     } else {
                         conditions.push(condition);

@@ -39,6 +39,8 @@ pub(crate) struct Cursor {
     scroll: bool,
     /// The rows not read yet; `None` once they are exhausted.
     source: Option<Box<dyn RowSource>>,
+    /// A read of `source` has ended in an error or a cancel.
+    has_failed: bool,
     /// Buffered rows, from offset `start` of the source.
     rows: Vec<Vec<Datum>>,
     start: i64,
@@ -55,7 +57,8 @@ impl Cursor {
 
     /// Detaches a WITH HOLD cursor from its committed transaction.
     pub(super) fn commit(&mut self) {
-        self.savepoints_before.take_if(|_| self.with_hold);
+        self.savepoints_before
+            .take_if(|_| self.with_hold && !self.has_failed);
         self.key.lock().is_held = true;
     }
 
@@ -65,7 +68,10 @@ impl Cursor {
             let Some(source) = &mut self.source else {
                 return Ok(());
             };
-            match source.next().await? {
+            self.has_failed = true;
+            let batch = source.next().await?;
+            self.has_failed = false;
+            match batch {
                 Some(batch) => self.rows.extend(rows_of(batch, &self.source_columns)),
                 None => self.source = None,
             }
@@ -113,6 +119,13 @@ impl Cursor {
 
     /// Moves the cursor and returns the rows that FETCH sends. A negative `Forward` moves backward.
     async fn move_by(&mut self, direction: FetchDirection) -> Result<Vec<Vec<Datum>>, SqlError> {
+        if self.has_failed {
+            let message = format!("portal \"{}\" cannot be run", self.key.lock().listed.name);
+            return Err(SqlError::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                message,
+            ));
+        }
         let mut out = Vec::new();
         match direction {
             FetchDirection::Forward(n) if n > 0 => {
@@ -223,6 +236,7 @@ impl Session {
             key: self.shared.cursor_keys.declare(listed, keys),
             source: Some(source),
             rows: Vec::new(),
+            has_failed: false,
             start: 0,
             at: 0,
         };
@@ -236,7 +250,11 @@ impl Session {
 
     /// Materializes WITH HOLD cursors before the transaction commits.
     pub(crate) async fn prepare_held_cursors(&mut self) -> Result<(), SqlError> {
-        for cursor in self.cursors.values_mut().filter(|c| c.with_hold) {
+        for cursor in self
+            .cursors
+            .values_mut()
+            .filter(|c| c.with_hold && !c.has_failed)
+        {
             with_cursor_calls(self.transaction.as_mut(), cursor.read_to(i64::MAX)).await?;
         }
         Ok(())
@@ -288,6 +306,7 @@ impl Session {
             scroll: false,
             source,
             rows,
+            has_failed: false,
             start: sent,
             at: sent,
         };

@@ -97,7 +97,7 @@ pub trait EvalContext: Send + Sync {
     }
     /// Tests values against the domains within their type.
     fn check_domains(&self, _values: &[Datum], _ty: Oid) -> Result<(), SqlError> {
-        Err(SqlError::unsupported("a domain here"))
+        Err(SqlError::internal("a domain outside a session"))
     }
     /// The session's prepared statements that have a name.
     fn prepared_statements(&self) -> Vec<super::backend::ListedStatement> {
