@@ -10,14 +10,13 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use sqlparser::ast::Ident;
 
+use super::access_past::PastRead;
 use super::context::Binder;
 use super::from::Relation;
 use super::names::NamedColumn;
 use crate::catalog::desc::{CatalogSnapshot, TableDesc};
-use crate::catalog::rights::{Rights, denied_for};
-use crate::catalog::role::READ_ALL_DATA;
+use crate::catalog::rights::Rights;
 use crate::catalog::securable::Securable;
-use crate::catalog::temporary::TEMPORARY;
 use crate::catalog::virtual_tables::VirtualTable;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::SetClause;
@@ -34,6 +33,11 @@ pub(crate) struct ColumnReads(Arc<Mutex<BTreeSet<i16>>>);
 impl ColumnReads {
     pub(super) fn is_empty(&self) -> bool {
         self.0.lock().is_empty()
+    }
+
+    /// Records the read of a column; `None` for one that needs the privilege on the whole relation.
+    pub(super) fn note(&self, attnum: Option<i16>) {
+        self.0.lock().insert(attnum.unwrap_or(SYSTEM_ATTNUM));
     }
 
     /// Records here when one of the columns is read.
@@ -69,9 +73,17 @@ impl NamedColumn {
 #[derive(Debug)]
 pub(crate) struct Requirement {
     /// The role that needs it; `None` for the one that runs the statement.
-    role: Option<Oid>,
-    on: Protected,
+    pub(super) role: Option<Oid>,
+    pub(crate) on: Protected,
+    /// The number of views, policies and inlined functions around the SQL that needs it.
+    pub(super) depth: usize,
+    /// The table whose policy needs it.
+    pub(super) policy: Option<Oid>,
 }
+
+/// All that a statement needs. Only its binder can produce this.
+#[derive(Debug)]
+pub(crate) struct Requirements(Vec<Requirement>);
 
 impl Requirement {
     pub(crate) fn is_on(&self, relation: Oid) -> bool {
@@ -80,9 +92,9 @@ impl Requirement {
 }
 
 #[derive(Debug)]
-enum Protected {
-    /// USAGE of a schema.
-    Schema(Oid),
+pub(crate) enum Protected {
+    /// USAGE of the schema of a relation or a function that the statement names.
+    Name { schema: Oid, object: Oid },
     /// SELECT on a virtual table.
     Catalog(&'static VirtualTable),
     /// EXECUTE on a user-defined function.
@@ -121,7 +133,12 @@ pub(super) fn assigned_names(set: &[SetClause]) -> impl Iterator<Item = &Ident> 
 impl Binder<'_> {
     fn require(&mut self, role: Option<Oid>, on: Protected, reads: Option<(&ColumnReads, bool)>) {
         self.requirements.push(OpenRequirement {
-            requirement: Requirement { role, on },
+            requirement: Requirement {
+                role,
+                on,
+                depth: self.view_depth,
+                policy: self.expanded_policies.last().copied(),
+            },
             reads: reads.map(|(reads, _)| reads.clone()),
             is_conditional: reads.is_some_and(|(_, is_conditional)| is_conditional),
         });
@@ -133,8 +150,13 @@ impl Binder<'_> {
             Relation::Virtual(table) => {
                 self.require(self.view_role, Protected::Catalog(table), None)
             }
-            Relation::Table(_) if self.is_in_stored_sql => {}
-            Relation::Table(table) => self.require(None, Protected::Schema(table.schema), None),
+            Relation::Table(table) => self.require_name(table.schema, table.oid),
+        }
+    }
+
+    fn require_name(&mut self, schema: Oid, object: Oid) {
+        if !self.is_in_stored_sql {
+            self.require(None, Protected::Name { schema, object }, None);
         }
     }
 
@@ -158,9 +180,7 @@ impl Binder<'_> {
 
     /// Requires what a call needs. Also within a view, the role that runs the statement needs it.
     pub(super) fn require_call(&mut self, function: &Arc<FunctionDesc>) {
-        if !self.is_in_stored_sql {
-            self.require(None, Protected::Schema(function.schema), None);
-        }
+        self.require_name(function.schema, function.oid);
         self.require(None, Protected::Function(Arc::clone(function)), None);
     }
 
@@ -206,8 +226,21 @@ impl Binder<'_> {
         self.require(role, on, Some((reads, true)));
     }
 
+    /// Drops the requirements on relations, for a query that a schema change runs on its own table.
+    pub(crate) fn waive_relation_privileges(&mut self) {
+        self.requirements
+            .retain(|open| matches!(open.requirement.on, Protected::Function(_)));
+    }
+
+    /// Fails unless the current role may look up the names of what has been bound, which is all that a definition
+    /// needs.
+    pub(super) fn check_lookups(mut self) -> Result<(), SqlError> {
+        let rights = self.cx.catalog.rights(self.cx.eval.current_role());
+        check_lookups(&self.take_requirements(), &rights)
+    }
+
     /// The requirements of what has been bound.
-    pub(crate) fn take_requirements(&mut self) -> Vec<Requirement> {
+    pub(super) fn take_requirements(&mut self) -> Requirements {
         let complete = |mut open: OpenRequirement| {
             if let (Some(reads), Protected::Relation(.., columns)) =
                 (open.reads, &mut open.requirement.on)
@@ -222,7 +255,15 @@ impl Binder<'_> {
             }
             Some(open.requirement)
         };
-        self.requirements.drain(..).filter_map(complete).collect()
+        Requirements(self.requirements.drain(..).filter_map(complete).collect())
+    }
+}
+
+impl std::ops::Deref for Requirements {
+    type Target = [Requirement];
+
+    fn deref(&self) -> &[Requirement] {
+        &self.0
     }
 }
 
@@ -233,37 +274,33 @@ pub(crate) fn check(
     role: Oid,
 ) -> Result<(), SqlError> {
     let own = catalog.rights(role);
-    // The past needs no more than this, since a superuser may read what the owner of a view may not.
-    let is_superuser = own.is_superuser();
-    if is_superuser && catalog.present.is_some() {
-        return Ok(());
+    if catalog.present.is_some() {
+        return PastRead {
+            past: catalog,
+            own,
+            all,
+        }
+        .check();
     }
-    for Requirement { role, on } in all {
+    let is_superuser = own.is_superuser();
+    for Requirement { role, on, .. } in all {
         let of_view = role.map(|role| catalog.rights(role));
         let rights = match &of_view {
             None if is_superuser => continue,
             of_view => of_view.as_ref().unwrap_or(&own),
         };
         match on {
-            Protected::Schema(schema) => rights.check_schema(*schema, Privileges::USAGE)?,
+            Protected::Name { schema, .. } => rights.check_schema(*schema, Privileges::USAGE)?,
             Protected::Catalog(table) => rights.check_catalog(table)?,
             Protected::Function(seen) => {
                 let now = rights.catalog.functions.get(&seen.oid).unwrap_or(seen);
                 rights.check(&Securable::Function(Arc::clone(now)), Privileges::EXECUTE)?;
             }
             Protected::Relation(oid, privilege, columns) => {
-                if let (Some(_), Some(table)) = (&catalog.present, catalog.tables.get(oid)) {
-                    rights.check_past_policies(table)?;
-                }
-                let Some(relation) = current_form(catalog, rights, *oid)? else {
-                    continue;
-                };
-                match (&relation, columns) {
-                    (Securable::Relation(table), Some(columns)) => {
-                        rights.check_columns(table, *privilege, columns)
-                    }
-                    _ => rights.check(&relation, *privilege),
-                }?;
+                let relation = catalog
+                    .relation(*oid)
+                    .ok_or_else(|| SqlError::internal("a bound relation is missing"))?;
+                check_relation(rights, &relation.into(), *privilege, columns.as_deref())?;
             }
         }
     }
@@ -273,34 +310,22 @@ pub(crate) fn check(
 /// Fails unless a role may resolve the names of a statement, as CREATE VIEW does.
 pub(crate) fn check_lookups(all: &[Requirement], rights: &Rights<'_>) -> Result<(), SqlError> {
     all.iter().try_for_each(|requirement| match requirement.on {
-        Protected::Schema(schema) => rights.check_schema(schema, Privileges::USAGE),
+        Protected::Name { schema, .. } => rights.check_schema(schema, Privileges::USAGE),
         Protected::Catalog(_) | Protected::Function(_) | Protected::Relation(..) => Ok(()),
     })
 }
 
-/// The relation whose grants decide about one of `catalog`. A relation of the past that is now dropped, or a view
-/// that is now another, has none; only `pg_read_all_data` reads it, for which the result is `None`.
-fn current_form(
-    catalog: &CatalogSnapshot,
+/// Fails unless a role has a privilege on a relation, or else on `columns`.
+pub(super) fn check_relation(
     rights: &Rights<'_>,
-    oid: Oid,
-) -> Result<Option<Securable>, SqlError> {
-    let relation = |catalog: &CatalogSnapshot| catalog.relation(oid).map(Securable::from);
-    let seen =
-        relation(catalog).ok_or_else(|| SqlError::internal("a bound relation is missing"))?;
-    if catalog.present.is_none() || seen.schema() == Some(TEMPORARY) {
-        return Ok(Some(seen));
-    }
-    let now = relation(rights.catalog).filter(|now| match (now, &seen) {
-        (Securable::Relation(now), Securable::Relation(then)) if now.view.is_some() => {
-            now.query() == then.query() && role_within(now) == role_within(then)
+    relation: &Securable,
+    privilege: Privileges,
+    columns: Option<&[i16]>,
+) -> Result<(), SqlError> {
+    match (relation, columns) {
+        (Securable::Relation(table), Some(columns)) => {
+            rights.check_columns(table, privilege, columns)
         }
-        _ => true,
-    });
-    match now {
-        None if !rights.has_privileges_of(READ_ALL_DATA) => Err(denied_for(&seen).with_detail(
-            "It has been dropped or redefined since the time that the transaction reads.",
-        )),
-        now => Ok(now),
+        _ => rights.check(relation, privilege),
     }
 }

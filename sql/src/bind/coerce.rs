@@ -374,7 +374,9 @@ impl Binder<'_> {
             oid => PgType::new(oid),
         };
         let value = match self.is_in_stored_sql {
-            true => io::in_default_styles(self.cx.eval, |cx| io::input(text, read_as, cx)),
+            true => io::in_default_styles(self.cx.eval, |cx| {
+                crate::types::regclass::stored_input(text, read_as, cx)
+            }),
             false => io::input(text, read_as, self.cx.eval),
         };
         let value = value.map_err(|e| e.at(position))?;

@@ -172,6 +172,9 @@ impl Binder<'_> {
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
         let value = self.expr(expr, level)?;
+        if let (Some(schema), _) = super::from::name_parts(name)? {
+            self.check_qualifier(schema)?;
+        }
         let collation = self
             .cx
             .catalog

@@ -132,7 +132,10 @@ impl Binder<'_> {
                         && t.is_valid_index(i)
                 });
                 match found {
-                    Some(i) => Ok(vec![Arc::clone(i)]),
+                    Some(i) => {
+                        to.note_key_read(&i.positions());
+                        Ok(vec![Arc::clone(i)])
+                    }
                     None => Err(SqlError::new(
                         SqlState::UNDEFINED_OBJECT,
                         format!(

@@ -101,7 +101,7 @@ pub struct Binder<'a> {
     /// Within a view, the role that needs them; `None` for the one that runs the statement.
     pub(super) view_role: Option<Oid>,
     /// Whether row-level security applies.
-    pub(super) applies_policies: bool,
+    pub(crate) applies_policies: bool,
     /// Set if the statement uses a table with row-level security.
     pub(crate) policy_scope: Option<super::policy::PolicyScope>,
     /// The tables whose policies are being bound, innermost last.
@@ -134,14 +134,18 @@ pub struct Binder<'a> {
 }
 
 impl TypeScope for Binder<'_> {
+    fn lookup_role(&self) -> Option<Oid> {
+        (!self.is_in_stored_sql).then(|| self.cx.eval.current_role())
+    }
+
     fn scope(&self) -> (&CatalogSnapshot, &[String]) {
         (self.cx.catalog, self.cx.search_path)
     }
 }
 
 impl<'a> Binder<'a> {
-    /// A binder for one statement.
-    pub fn new(cx: &BindContext<'a>) -> Self {
+    /// A binder for one statement. Other modules get one through [`super::entry`].
+    pub(super) fn new(cx: &BindContext<'a>) -> Self {
         let known = |oid: &Oid| match *oid {
             Oid::INVALID | Oid::UNKNOWN => None,
             oid => Some(base_of(oid, cx.eval.types()).map_or(oid, |base| base.oid)),

@@ -36,6 +36,13 @@ impl Binder<'_> {
         (schema.is_some() || !self.is_in_stored_sql) && self.finds_built_in(member, schema)
     }
 
+    /// Fails unless the role has USAGE on the schema of a possibly qualified name.
+    pub(super) fn check_schema_of(&self, name: &str) -> Result<(), SqlError> {
+        split(name)
+            .0
+            .map_or(Ok(()), |schema| self.check_qualifier(schema))
+    }
+
     /// The functions that a possibly qualified name can mean.
     pub(super) fn functions_named(&self, name: &str) -> Cow<'static, [&'static Function]> {
         // Only the binder may call these: one tells which keys a table has, and the others check no privileges.

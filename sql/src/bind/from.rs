@@ -507,6 +507,9 @@ impl Binder<'_> {
                 aliased_namespace(table.value.clone(), None, columns, alias, false)?,
             ));
         }
+        if let Some(schema) = schema.filter(|_| self.applies_policies) {
+            crate::types::UserTypes::check_qualifier(self, schema)?;
+        }
         let relation = self.relation(name)?;
         self.require_lookup(&relation);
         if let Relation::Table(t) = &relation

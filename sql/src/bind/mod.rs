@@ -2,6 +2,7 @@
 //! [`tree`]. A clause that parses but is not supported must be rejected, not ignored.
 //!
 //! * `access`: collects the privileges that a statement needs, and checks them. `policy`: row-level security.
+//! * `access_past`: that check for a read of the past. `entry`: how other modules bind SQL.
 //! * `conflict`: ON CONFLICT. `split_points`: the keys of SPLIT AT.
 //! * `steps`: statements that run as several, such as MERGE or one with writes in WITH. The constant `MERGE`
 //!   is the command name in the steps of a MERGE.
@@ -31,6 +32,7 @@
 //!   kinds of bound statements.
 
 pub(crate) mod access;
+mod access_past;
 mod aggregate;
 mod call;
 mod cast;
@@ -47,6 +49,7 @@ mod current_text;
 mod defined;
 mod deparse;
 pub(crate) mod domain;
+mod entry;
 mod expr;
 pub(crate) mod extension;
 mod fold;
@@ -103,6 +106,7 @@ pub(crate) use coerce::{element_of, is_polymorphic};
 pub use context::{BindContext, Binder};
 pub(crate) use current_text::current_text;
 pub use deparse::{deparse, identifier, literal};
+pub(crate) use entry::GuardedStatement;
 pub(crate) use fold::constant_error;
 pub(crate) use merge::MERGE;
 pub(crate) use resolve::type_list;

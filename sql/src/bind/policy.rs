@@ -111,7 +111,7 @@ pub(crate) fn validate_condition(
     let (_, row) = binder.scan(table, None, false);
     crate::parse::depth::with_stack(|| binder.condition_on_row(condition, table, &row))?;
     if binder.params.is_empty() {
-        return Ok(());
+        return binder.check_lookups();
     }
     let message = format!("there is no parameter ${}", binder.params.len());
     Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, message))

@@ -127,6 +127,7 @@ impl Binder<'_> {
         right: Oid,
     ) -> Result<Option<&'static Operator>, SqlError> {
         let prefix = left == Oid::INVALID;
+        self.check_schema_of(name)?;
         let all: Vec<&'static Operator> = self
             .operators_named(name, [left, right])
             .iter()
@@ -333,6 +334,7 @@ impl Binder<'_> {
         variadic: bool,
         position: usize,
     ) -> Result<ResolvedCall, SqlError> {
+        self.check_schema_of(name)?;
         let all = Self::candidates(&self.functions_named(name), types.len(), variadic);
         if let Some(exact) = all.iter().find(|f| f.declared == types) {
             return Ok(ResolvedCall::Function(exact.clone()));

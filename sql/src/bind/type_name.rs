@@ -111,7 +111,10 @@ pub(crate) fn type_named(name: &ObjectName, scope: &dyn UserTypes) -> Result<Oid
             let message = format!("schema \"{schema}\" does not exist");
             return Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message));
         }
-        [schema, name] => scope.user_type_named(Some(schema), name),
+        [schema, name] => {
+            scope.check_qualifier(schema)?;
+            scope.user_type_named(Some(schema), name)
+        }
         _ => None,
     };
     found.ok_or_else(|| {

@@ -93,6 +93,21 @@ struct SeenRow {
 }
 
 impl Destination {
+    /// Records that the statement reads the columns of `table` at these positions.
+    pub(super) fn note_key_read(&self, key: &[usize]) {
+        for position in key {
+            let shown = match self.is_view() {
+                true => self
+                    .positions
+                    .iter()
+                    .position(|own| *own == Some(*position)),
+                false => Some(*position),
+            };
+            let column = shown.and_then(|at| self.named().columns.get(at));
+            self.reads.note(column.map(|column| column.attnum));
+        }
+    }
+
     fn new(table: Arc<TableDesc>, only: bool, write: Write, layers: Vec<Layer>) -> Self {
         Self {
             table,

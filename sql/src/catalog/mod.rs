@@ -45,6 +45,7 @@ pub(crate) mod names;
 pub(crate) mod oids;
 pub(crate) mod partition_hash;
 pub(crate) mod partition_map;
+pub(crate) mod past;
 pub(crate) mod placement;
 pub mod policy;
 pub(crate) mod pretty;

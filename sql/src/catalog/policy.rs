@@ -118,12 +118,9 @@ impl Rights<'_> {
         [PolicyCommand::All, command].contains(&policy.command) && policy.roles.iter().any(is_own)
     }
 
-    /// Fails unless the policies of a table from the past show the role no more than the present ones would:
-    /// they are the same, and read no other relation.
+    /// Fails if the role is subject to the policies of a table from the past, and they have changed since.
     pub(crate) fn check_past_policies(&self, table: &TableDesc) -> Result<(), SqlError> {
-        let then = &table.row_security;
-        let reads_others = then.conditions().any(|own| own.depends != [table.oid]);
-        match reads_others || *then != self.table_now(table).row_security {
+        match table.row_security != self.table_now(table).row_security {
             true => self.check_reads_all_history(table),
             false => Ok(()),
         }

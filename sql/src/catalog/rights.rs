@@ -18,7 +18,7 @@ use super::virtual_tables::VirtualTable;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::Name;
 use crate::types::Oid;
-use crate::types::acl::{AclClass, HeldPrivileges, PUBLIC_ROLE, Privileges};
+use crate::types::acl::{AclClass, Grants, HeldPrivileges, PUBLIC_ROLE, Privileges};
 
 /// The catalogs that PUBLIC may not read, as in PostgreSQL.
 const RESTRICTED_CATALOGS: [&str; 11] = [
@@ -51,6 +51,8 @@ pub(crate) struct Rights<'a> {
     /// The snapshot that has the roles, owners and grants.
     pub(crate) catalog: &'a CatalogSnapshot,
     pub(crate) role: Oid,
+    /// The objects that it is asked about may be from an earlier snapshot than `catalog`.
+    reads_past: bool,
     /// The roles whose privileges it has.
     inherited: OnceCell<BTreeSet<Oid>>,
 }
@@ -61,6 +63,7 @@ impl CatalogSnapshot {
         Rights {
             catalog: self.present.as_deref().unwrap_or(self),
             role,
+            reads_past: self.present.is_some(),
             inherited: OnceCell::new(),
         }
     }
@@ -132,8 +135,23 @@ impl<'a> Rights<'a> {
         grantee == PUBLIC_ROLE || self.has_privileges_of(grantee)
     }
 
+    /// The present form of an object that may be from the past. A dropped one has lost its grants.
+    fn present_form(&self, object: &Securable) -> Securable {
+        self.catalog.form_of(object).unwrap_or_else(|| {
+            let mut dropped = object.clone();
+            if object.schema() != Some(TEMPORARY)
+                && let Some(grants) = dropped.grants_mut()
+            {
+                *grants = Grants::default();
+            }
+            dropped
+        })
+    }
+
     /// What it holds on a whole object.
     pub(crate) fn held(&self, object: &Securable) -> HeldPrivileges {
+        let present = self.reads_past.then(|| self.present_form(object));
+        let object = present.as_ref().unwrap_or(object);
         let Some((class, grants)) = object.grants() else {
             return HeldPrivileges::default();
         };
@@ -162,7 +180,11 @@ impl<'a> Rights<'a> {
 
     /// What it holds on a column, apart from its privileges on the whole table.
     pub(crate) fn held_on_column(&self, table: &TableDesc, attnum: i16) -> HeldPrivileges {
-        let acl = table.grants.columns.get(&attnum);
+        let table = match self.reads_past && table.schema != TEMPORARY {
+            true => self.catalog.tables.get(&table.oid).map(Arc::as_ref),
+            false => Some(table),
+        };
+        let acl = table.and_then(|table| table.grants.columns.get(&attnum));
         acl.map(|acl| acl.held(|role| self.is_counted(role)))
             .unwrap_or_default()
     }
@@ -265,17 +287,6 @@ impl<'a> Rights<'a> {
             "permission denied for {kind} {}",
             table.name
         )))
-    }
-
-    /// Fails unless it may read all that a table has ever held. Only `pg_read_all_data` reads a dropped one.
-    pub(crate) fn check_history(&self, table: Oid) -> Result<(), SqlError> {
-        match self.catalog.tables.get(&table) {
-            Some(table) => self.check(&Securable::Relation(Arc::clone(table)), Privileges::SELECT),
-            None if self.has_privileges_of(READ_ALL_DATA) => Ok(()),
-            None => Err(denied(
-                "permission denied for the history of a dropped table",
-            )),
-        }
     }
 
     /// Whether it may draw from the sequence of an identity column, which needs no privilege of its own: it may

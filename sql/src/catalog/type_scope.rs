@@ -16,8 +16,10 @@ use super::index::IndexSql;
 use super::names::path_schemas;
 use super::pretty::with_case_lines;
 use super::standard_domains::STANDARD_DOMAINS;
+use crate::error::SqlError;
 use crate::parse::keywords::quoted;
 use crate::parse::lexer::{Lexed, lex_beginning};
+use crate::types::acl::Privileges;
 use crate::types::catalog_text::{self, EXTENSION_SCHEMA, TYPE_SCHEMA, VALUE_SCHEMA};
 use crate::types::registry::{EvalContext, registry};
 use crate::types::{FunctionDesc, Oid, PgType, TypeDesc, UserTypes, format_type, io};
@@ -25,6 +27,9 @@ use crate::types::{FunctionDesc, Oid, PgType, TypeDesc, UserTypes, format_type, 
 /// A catalog with a search path, which together give types their names.
 pub(crate) trait TypeScope {
     fn scope(&self) -> (&CatalogSnapshot, &[String]);
+
+    /// The role that looks names up; `None` in stored SQL, whose names were looked up when it was defined.
+    fn lookup_role(&self) -> Option<Oid>;
 }
 
 impl<T: TypeScope> UserTypes for T {
@@ -119,6 +124,14 @@ impl<T: TypeScope> UserTypes for T {
                 .iter()
                 .all(|own| own.oid != function.oid);
         is_hidden.then_some(&self.scope().0.schemas.get(&function.schema)?.name)
+    }
+
+    fn check_qualifier(&self, schema: &str) -> Result<(), SqlError> {
+        let (catalog, _) = self.scope();
+        match self.lookup_role().zip(catalog.schema_named(schema)) {
+            Some((role, schema)) => catalog.rights(role).check_schema(schema, Privileges::USAGE),
+            None => Ok(()),
+        }
     }
 
     fn has_schema(&self, name: &str) -> bool {

@@ -9,9 +9,9 @@ use parking_lot::Mutex;
 use super::convert::{RowConverter, shown};
 use super::options::{CopyFormat, CopyOptions};
 use super::reader::{Batch, Reader};
+use crate::bind::BindContext;
 use crate::bind::stored::position_columns;
 use crate::bind::tree::Column;
-use crate::bind::{BindContext, Binder};
 use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
 use crate::catalog::names;
 use crate::ddl::column_default;
@@ -303,7 +303,7 @@ pub(crate) fn copy_in(
         virtual_table,
     };
 
-    let generated = Binder::new(&cx).generated_values(&table, &row)?;
+    let generated = cx.bind(|binder| binder.generated_values(&table, &row))?;
     let mut defaults = Vec::new();
     for (position, column) in table.live_columns() {
         if column.generated.is_none()
@@ -315,7 +315,9 @@ pub(crate) fn copy_in(
     }
     let filter = filter.map(|expr| {
         let clause = "COPY FROM WHERE conditions";
-        Binder::new(&cx).condition_over_columns(expr, &table.name, &visible, clause, "WHERE")
+        cx.bind(|binder| {
+            binder.condition_over_columns(expr, &table.name, &visible, clause, "WHERE")
+        })
     });
     let filter = filter.transpose()?;
     let mut context = runner.context(catalog, Arc::from([]));

@@ -15,14 +15,14 @@ use crate::catalog::desc::{Relation, TableDesc};
 use crate::catalog::names;
 use crate::catalog::rights::{Rights, denied};
 use crate::catalog::securable::Securable;
-use crate::error::SqlError;
+use crate::error::{SqlError, SqlState};
 use crate::parse::domain::AlterDomain;
 use crate::parse::index::{Reindex, ReindexScope};
 use crate::parse::inheritance::Relink;
 use crate::parse::policy::PolicyAction;
 use crate::parse::statement::{
-    AlterAction, AlterTable, CommentTarget, CreateTable, DatabaseCommand, Name, ObjectKind,
-    SchemaChange, TableElement,
+    AlterAction, AlterTable, CommentTarget, Constraint, ConstraintKind, CreateTable,
+    DatabaseCommand, Name, ObjectKind, SchemaChange, TableElement,
 };
 use crate::parse::user_type::AlterType;
 use crate::types::Oid;
@@ -60,8 +60,18 @@ pub(crate) fn authorize_database_command(
 }
 
 impl Ddl {
-    #[deny(clippy::wildcard_enum_match_arm)]
     pub(super) fn authorize(&self, statement: &SchemaChange) -> Result<(), SqlError> {
+        self.check_named_objects(statement)?;
+        // The session of a dropped role keeps the privileges of PUBLIC, but cannot own a new object.
+        if self.rights().roles().get(self.user()).is_none() {
+            let message = format!("role {} was concurrently dropped", self.user().0);
+            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+        }
+        Ok(())
+    }
+
+    #[deny(clippy::wildcard_enum_match_arm)]
+    fn check_named_objects(&self, statement: &SchemaChange) -> Result<(), SqlError> {
         let rights = self.rights();
         match statement {
             _ if rights.is_superuser() => Ok(()),
@@ -72,7 +82,7 @@ impl Ddl {
             SchemaChange::CreateEnum(name, _)
             | SchemaChange::CreateComposite(name, _)
             | SchemaChange::CreateDomain(name, _) => self.check_creates(name),
-            SchemaChange::CreateIndex(create) => self.check_owns_and_creates(&create.table),
+            SchemaChange::CreateIndex(create) => self.authorize_index(&create.table, create.only),
             SchemaChange::CreateSchema(_) => rights.check_database(Privileges::CREATE),
             SchemaChange::CreateExtension(create) => self.authorize_create_extension(&create.name),
             SchemaChange::Drop(drop) => drop
@@ -130,6 +140,12 @@ impl Ddl {
 
     /// The object that a statement names, if it exists and is not built in.
     fn named_object(&self, kind: ObjectKind, name: &Name) -> Result<Option<Securable>, SqlError> {
+        if matches!(
+            kind,
+            ObjectKind::Type | ObjectKind::Domain | ObjectKind::Collation
+        ) {
+            self.rights().check_qualifier(name)?;
+        }
         let text = || names::parts(name).join(".");
         Ok(match kind {
             ObjectKind::Schema => self.schema(&text()).ok().map(Securable::Schema),
@@ -172,7 +188,7 @@ impl Ddl {
         self.rights().check_schema(schema, Privileges::CREATE)
     }
 
-    fn check_creates_in(&self, schema: &str) -> Result<(), SqlError> {
+    pub(super) fn check_creates_in(&self, schema: &str) -> Result<(), SqlError> {
         let found = self.catalog().schema_named(schema);
         found.map_or(Ok(()), |schema| {
             self.rights().check_schema(schema, Privileges::CREATE)
@@ -187,6 +203,21 @@ impl Ddl {
             self.rights()
                 .check_schema(relation.schema(), Privileges::CREATE)
         })
+    }
+
+    /// A new index adds a name to the schema of its table and, unless `only`, to those of its partitions.
+    fn authorize_index(&self, table: &Name, only: bool) -> Result<(), SqlError> {
+        self.check_owns_and_creates(table)?;
+        if let Some(Relation::Table(table)) = self.find(table)?
+            && table.is_partitioned()
+            && !only
+        {
+            for partition in self.catalog().descendants(&table) {
+                self.rights()
+                    .check_schema(partition.schema, Privileges::CREATE)?;
+            }
+        }
+        Ok(())
     }
 
     fn authorize_create_table(&self, create: &CreateTable) -> Result<(), SqlError> {
@@ -238,6 +269,14 @@ impl Ddl {
         self.check_owns(ObjectKind::Table, &alter.name)?;
         alter.actions.iter().try_for_each(|action| match action {
             AlterAction::Rename(_) => self.check_owns_and_creates(&alter.name),
+            AlterAction::AddConstraint(new) if builds_index(new) => {
+                self.authorize_index(&alter.name, alter.only)
+            }
+            AlterAction::AddColumn { column, .. }
+                if column.constraints.iter().any(builds_index) =>
+            {
+                self.authorize_index(&alter.name, alter.only)
+            }
             AlterAction::SetSchema(schema) => self.check_creates_in(&schema.value),
             AlterAction::Relink(
                 Relink::Attach(other, _) | Relink::AttachIndex(other) | Relink::Inherit(other),
@@ -333,6 +372,15 @@ impl Ddl {
             .filter(is_new)
             .try_for_each(|ty| self.check_uses_type(ty))
     }
+}
+
+fn builds_index(constraint: &Constraint) -> bool {
+    matches!(
+        constraint.kind,
+        ConstraintKind::PrimaryKey { .. }
+            | ConstraintKind::Unique { .. }
+            | ConstraintKind::Exclude(_)
+    )
 }
 
 fn plain_name(name: &str) -> Name {

@@ -97,6 +97,7 @@ fn provider_of(attributes: &[(String, String)]) -> Result<Provider, SqlError> {
 
 impl Ddl {
     fn collation(&self, name: &Name) -> Result<&CollationDesc, SqlError> {
+        self.rights().check_qualifier(name)?;
         self.catalog().collation_named(self.search_path(), name)
     }
 

@@ -10,8 +10,9 @@ use super::execute::Ddl;
 use super::options;
 use super::temporary::on_commit_in;
 use crate::bind::access::check_lookups;
+use crate::bind::tree::OutputColumn;
 use crate::catalog::defined_names::StoredQuery;
-use crate::catalog::desc::{CatalogSnapshot, Relation, RelationKind, TableDesc};
+use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, Relation, RelationKind, TableDesc};
 use crate::catalog::temporary::storage_id;
 use crate::catalog::tuning::TableTuning;
 use crate::engine::run::{Runner, output_of, rows_of};
@@ -20,6 +21,7 @@ use crate::exec;
 use crate::parse::Statement;
 use crate::parse::statement::{CreateTableAs, Refresh};
 use crate::types::acl::AclClass;
+use crate::types::composite::has_domain;
 use crate::types::format_type;
 
 /// The runner (transaction and settings) and catalog snapshot with which the filling query reads.
@@ -51,7 +53,7 @@ impl Ddl {
         let source = self.query_source().await?;
         let (reader, source_catalog) = &source;
         let bound = reader.bind(source_catalog, &Statement::Query(create.query.clone()), &[])?;
-        check_lookups(&bound.statement.requirements, &self.rights())?;
+        check_lookups(bound.statement.requirements(), &self.rights())?;
         let output = output_of(&bound.statement).unwrap_or_default();
         if create.columns.len() > output.len() {
             return Err(SqlError::new(
@@ -60,10 +62,14 @@ impl Ddl {
             ));
         }
         let mut columns = query_columns(&output, &create.columns, RelationKind::Table)?;
+        if self.runner.source_as_of.is_some() {
+            self.check_past_output(source_catalog, &output)?;
+        }
         self.inherit_from_query(&mut columns, &output, |column| {
             let (name, ty) = (&column.name, format_type(column.ty, self));
             format!("no collation was derived for column \"{name}\" with collatable type {ty}")
         })?;
+        self.mark_nested_domains(&mut columns);
         columns.push(row_id_column());
         let oid = self.new_oid().await?;
         let mut table = TableDesc {
@@ -95,6 +101,33 @@ impl Ddl {
             .fill(&table, FillQuery::Written(create.query.clone()), &source)
             .await?;
         Ok(format!("SELECT {count}"))
+    }
+
+    /// Fails unless the types and collations of a query of the `past` still describe its values.
+    fn check_past_output(
+        &self,
+        past: &CatalogSnapshot,
+        output: &[OutputColumn],
+    ) -> Result<(), SqlError> {
+        let types = output
+            .iter()
+            .filter_map(|column| column.ty.oid.defining_object());
+        let collations = output
+            .iter()
+            .filter_map(|column| column.collation.resolved_or(past, String::new).ok()?);
+        let used = past.dependencies(types.chain(collations).collect());
+        let checked = self.catalog().check_reads_values_of(&used);
+        checked.map_err(|error| error.with_hint("Cast the column to text in the query."))
+    }
+
+    /// Makes writes test the domains within the values of composite columns.
+    fn mark_nested_domains(&self, columns: &mut [ColumnDesc]) {
+        for column in columns
+            .iter_mut()
+            .filter(|own| has_domain(own.ty.oid, self))
+        {
+            column.domain.get_or_insert(column.ty.oid);
+        }
     }
 
     /// Makes `table` a materialized view of the query `text`.
@@ -176,7 +209,9 @@ impl Ddl {
         let context = self
             .runner
             .context(&self.change.snapshot_so_far(), Arc::from([]));
-        let table = &super::rewrite::for_copied_rows(table, &[]);
+        // Rows of the past may not satisfy the present constraints of their domains.
+        let tested = self.runner.source_as_of.map_or(0, |_| table.columns.len());
+        let table = &super::rewrite::for_copied_rows(table, &Vec::from_iter(0..tested));
         let mut count = 0;
         while let Some(batch) = rows.next().await? {
             count +=

@@ -464,7 +464,13 @@ impl Ddl {
                 continue;
             };
             let name = match &want.options.name {
-                Some(name) => names::split(self.catalog(), name)?.1,
+                Some(name) => {
+                    let (schema, own) = names::split(self.catalog(), name)?;
+                    if let Some(schema) = schema {
+                        self.check_creates_in(&schema)?;
+                    }
+                    own
+                }
                 None => choose_relation_name(
                     &self.change,
                     table.schema,

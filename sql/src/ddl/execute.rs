@@ -132,6 +132,10 @@ pub(crate) async fn execute(
 }
 
 impl TypeScope for Ddl {
+    fn lookup_role(&self) -> Option<Oid> {
+        Some(self.user())
+    }
+
     fn scope(&self) -> (&CatalogSnapshot, &[String]) {
         (self.catalog(), self.search_path())
     }

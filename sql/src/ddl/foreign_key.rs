@@ -360,7 +360,16 @@ impl Ddl {
                     parent.indexes.iter().any(is_key)
                         && check_columns(old, parent, key, self).is_ok()
                 });
-            let outcome = if fits {
+            let may_reference = |parent: &Arc<TableDesc>| {
+                let columns =
+                    Vec::from_iter(parent.columns_at(&key.parent_columns).map(|c| c.attnum));
+                self.rights()
+                    .check_columns(parent, Privileges::REFERENCES, &columns)
+                    .is_ok()
+            };
+            let outcome = if fits && !may_reference(&self.table_now(key.parent)?) {
+                "is not restored without the REFERENCES privilege"
+            } else if fits {
                 let key = ForeignKeyDesc {
                     not_valid: true,
                     ..key.clone()

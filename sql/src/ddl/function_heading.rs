@@ -3,7 +3,7 @@
 use super::execute::Ddl;
 use crate::bind::user_function::variadic_element;
 use crate::bind::variable::DeclaredType;
-use crate::bind::{BindContext, Binder, StoredKind, canonical, is_polymorphic};
+use crate::bind::{BindContext, StoredKind, canonical, is_polymorphic};
 use crate::error::{SqlError, SqlState};
 use crate::parse::function::{CreateFunction, ParameterMode, WrittenParameter, WrittenType};
 use crate::types::format_type::without_typmod;
@@ -80,7 +80,7 @@ impl Ddl {
     }
 
     pub(super) fn written_type(&self, written: &WrittenType) -> Result<Oid, SqlError> {
-        self.bind(|cx| Binder::new(cx).declared_type(written))
+        self.bind(|cx| cx.bind(|binder| binder.declared_type(written)))
             .map(DeclaredType::oid)
     }
 

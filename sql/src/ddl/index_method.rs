@@ -5,7 +5,7 @@ use sqlparser::ast::Expr;
 
 use super::execute::Ddl;
 use super::options;
-use crate::bind::{BindContext, Binder};
+use crate::bind::BindContext;
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::catalog::names;
 use crate::engine::node::virtual_table;
@@ -151,17 +151,18 @@ impl Ddl {
         }
         let catalog = self.change.snapshot_so_far();
         let eval = self.runner.eval(&catalog);
-        let binder = Binder::new(&BindContext {
+        let cx = BindContext {
             catalog: &catalog,
             search_path: self.search_path(),
             params: &[],
             eval: eval.as_ref(),
             virtual_table,
-        });
+        };
         let mut operators = Vec::with_capacity(names.len());
         for (key, name) in index.columns.iter().zip(names) {
-            let operator =
-                binder.type_operator(name, key.ty(table).map_or(Oid::INVALID, |ty| ty.oid), 0)?;
+            let operator = cx.bind(|binder| {
+                binder.type_operator(name, key.ty(table).map_or(Oid::INVALID, |ty| ty.oid), 0)
+            })?;
             let (problem, detail) = match operator.name {
                 name if name == "=" && !crate::types::geometry::is_geometric(operator.left)
                     || index.is_inverted() && matches!(name, "<>" | "&&" | "-|-" | "~=") =>

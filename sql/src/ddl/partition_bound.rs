@@ -7,7 +7,7 @@ use super::inherit::mismatch;
 use crate::bind::collation::is_collatable;
 use crate::bind::output_name::of_index_key;
 use crate::bind::tree::Expr;
-use crate::bind::{Assignee, BindContext, Binder, position_of};
+use crate::bind::{Assignee, BindContext, position_of};
 use crate::catalog::desc::{IndexColumn, TableDesc};
 use crate::catalog::index::KeyExpression;
 use crate::catalog::inheritance::{PartitionBound, PartitionKey, RangeLimit, Strategy};
@@ -73,7 +73,10 @@ impl BoundValues<'_> {
             .at(position_of(e))
         };
         let target = Some((ty, Assignee::Column(name)));
-        let bound: Expr = match Binder::new(&self.cx).standalone(e, target, "partition bound") {
+        let bound: Expr = match self
+            .cx
+            .bind(|binder| binder.standalone(e, target, "partition bound"))
+        {
             Ok(bound) if bound.has_subquery() => {
                 return Err(unsupported("subquery in partition bound"));
             }

@@ -2,25 +2,36 @@
 //! MVCC history is retained.
 //!
 //! The deleted rows are read at a timestamp before the drop. Rows and index entries are copied unchanged
-//! under a new storage id (the table's key prefix): nothing is revalidated or rebuilt, and foreign keys
-//! return as NOT VALID.
+//! under a new storage id (the table's key prefix). Only domains that have changed are tested again, and
+//! foreign keys return as NOT VALID.
+//!
+//! Invariant: a role restores only what it owns, and no role gets more of the table than it had at the drop.
 
 use std::sync::Arc;
 
 use pontoon_kv::{Key, ScanOptions, Timestamp, Value, keys};
 
+use super::definitions::{DefinitionForm, converted};
 use super::execute::Ddl;
+use super::rewrite::{ColumnSource, ColumnSources};
+use crate::bind::stored_view_text;
 use crate::catalog::database::POSTGRES_DATABASE;
 use crate::catalog::desc::{CatalogSnapshot, TableDesc};
 use crate::catalog::inheritance::Inheritance;
 use crate::catalog::names;
+use crate::catalog::past::changed_since;
+use crate::catalog::policy::StoredCondition;
 use crate::catalog::rights::denied;
 use crate::catalog::rows::{self, DroppedName};
 use crate::catalog::securable::Securable;
+use crate::catalog::type_scope::types_in;
 use crate::engine::run::Runner;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::Name;
-use crate::types::acl::Privileges;
+use crate::types::Oid;
+use crate::types::acl::{Grants, Privileges};
+
+const COPY_INSTEAD: &str = "Copy its rows with CREATE TABLE AS SELECT ... AS OF SYSTEM TIME.";
 
 impl Ddl {
     pub(crate) async fn undrop(&mut self, name: &Name) -> Result<&'static str, SqlError> {
@@ -42,10 +53,14 @@ impl Ddl {
             return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message)
                 .with_detail(format!("Its name is \"{}\" now.", now.name)));
         }
-        self.authorize_undrop(&old)?;
+        let last = Box::pin(self.last_form(old.oid)).await?;
+        self.authorize_undrop(&old, last.as_deref())?;
         self.check_restorable_names(&old)?;
-        self.restore_types(&past, &old)?;
-        let mut table = TableDesc::clone(&old);
+        let mut table = match converted(&reader, &past, old.oid, DefinitionForm::Identities)? {
+            Some(Securable::Relation(table)) => Arc::unwrap_or_clone(table),
+            _ => TableDesc::clone(&old),
+        };
+        (table.owner, table.grants) = self.restored_rights(&old, last.as_deref());
         table.storage = self.new_oid().await?.0;
         table.foreign_keys.clear();
         table.of_type = self.surviving_type(&table);
@@ -59,22 +74,59 @@ impl Ddl {
         if let Some(schema) = self.catalog().schemas.get(&table.schema) {
             table.schema_name.clone_from(&schema.name);
         }
+        self.restore_dependencies(&reader, &past, &table)?;
         self.restore_sequences(&reader, &past, &table).await?;
+        self.drop_orphaned_defaults(&past, &mut table);
         let storage = table.storage;
         self.restore(Securable::Relation(table.into()))?;
+        for condition in self.table_now(old.oid)?.row_security.conditions() {
+            self.check_restored_condition(&past, condition)?;
+        }
         self.runner
             .txn
             .delete(rows::undrop_key(past.database, old.oid))?;
         self.copy_keys(&reader, old.storage, storage).await?;
+        Box::pin(self.test_changed_domains(&past, old.oid)).await?;
         self.restore_foreign_keys(&old).await?;
         Ok("UNDROP TABLE")
     }
 
+    /// The descriptor of a table just before its drop; `None` if the record of the drop is gone.
+    async fn last_form(&self, table: Oid) -> Result<Option<Arc<TableDesc>>, SqlError> {
+        let record = rows::undrop_key(self.catalog().database, table);
+        let Some(at) = self.runner.txn.written_at(&record).await? else {
+            return Ok(None);
+        };
+        let (_, catalog) = self.runner.as_of(Timestamp(at.0.saturating_sub(1))).await?;
+        Ok(catalog.tables.get(&table).cloned())
+    }
+
+    /// The owner and the grants of the `last` form of a table. An earlier form that shows more than that did goes
+    /// to the current role alone.
+    fn restored_rights(&mut self, table: &TableDesc, last: Option<&TableDesc>) -> (Oid, Grants) {
+        match last.filter(|last| table.shows_no_more_than(last)) {
+            Some(last) => (last.owner, last.grants.clone()),
+            None => {
+                let message = format!(
+                    "table \"{}\" is restored without its owner and privileges because its columns or policies changed later",
+                    table.name
+                );
+                self.notice(SqlState::SUCCESSFUL_COMPLETION, message);
+                (self.user(), Grants::default())
+            }
+        }
+    }
+
     /// The last owner may restore a table. At another time it may have had another owner, so naming one takes a
     /// superuser.
-    fn authorize_undrop(&self, table: &Arc<TableDesc>) -> Result<(), SqlError> {
+    fn authorize_undrop(
+        &self,
+        table: &Arc<TableDesc>,
+        last: Option<&TableDesc>,
+    ) -> Result<(), SqlError> {
         let rights = self.rights();
-        if self.runner.source_as_of.is_some() && !rights.is_superuser() {
+        let is_last = self.runner.source_as_of.is_none() && last == Some(&**table);
+        if !is_last && !rights.is_superuser() {
             return Err(denied(
                 "must be superuser to restore a table as of a given time",
             ));
@@ -125,8 +177,9 @@ impl Ddl {
     fn check_restorable_names(&self, table: &TableDesc) -> Result<(), SqlError> {
         if !self.catalog().schemas.contains_key(&table.schema) {
             let message = format!("schema \"{}\" does not exist", table.schema_name);
-            return Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message)
-                .with_hint("Copy its rows with CREATE TABLE AS SELECT ... AS OF SYSTEM TIME."));
+            return Err(
+                SqlError::new(SqlState::INVALID_SCHEMA_NAME, message).with_hint(COPY_INSTEAD)
+            );
         }
         for index in &table.indexes {
             self.change.check_free(table.schema, &index.name)?;
@@ -134,51 +187,161 @@ impl Ddl {
         Ok(())
     }
 
-    /// Restores the extensions, collations, functions and types of the table that were dropped since `past`.
-    fn restore_types(&mut self, past: &CatalogSnapshot, table: &TableDesc) -> Result<(), SqlError> {
-        let used = past.with_used_types(table.used_types());
-        for extension in used.iter().filter_map(|oid| past.extensions.get(oid)) {
-            let mut extension = extension.as_ref().clone();
-            if !self.catalog().schemas.contains_key(&extension.schema) {
-                extension.schema = table.schema;
-            }
-            if !self.catalog().extensions.contains_key(&extension.oid) {
-                self.put_extension(extension.clone())?;
-                self.restore(Securable::Extension(extension.into()))?;
-            }
-        }
-        for collation in used.iter().filter_map(|oid| past.collations.get(oid)) {
-            let mut collation = collation.as_ref().clone();
-            if !self.catalog().schemas.contains_key(&collation.schema) {
-                collation.schema = table.schema;
-            }
-            if !self.catalog().collations.contains_key(&collation.oid) {
-                self.put_collation(collation.clone())?;
-                self.restore(Securable::Collation(collation.into()))?;
+    /// Restores the extensions, collations, functions and types of the table that were dropped since `past`. Fails
+    /// if one that still exists no longer fits the table's values.
+    fn restore_dependencies(
+        &mut self,
+        reader: &Runner,
+        past: &Arc<CatalogSnapshot>,
+        table: &TableDesc,
+    ) -> Result<(), SqlError> {
+        let mut used = past.dependencies(table.used_types());
+        used.retain(|object| object.oid() != table.oid);
+        for object in &used {
+            if self.catalog().form_of(object).is_none() {
+                let bound = converted(reader, past, object.oid(), DefinitionForm::Identities)?;
+                self.restore_dependency(bound.unwrap_or_else(|| object.clone()), table.schema)?;
             }
         }
-        for function in used.iter().filter_map(|oid| past.functions.get(oid)) {
-            let mut function = function.as_ref().clone();
-            if !self.catalog().schemas.contains_key(&function.schema) {
-                function.schema = table.schema;
+        let checked = self.catalog().check_reads_values_of(&used);
+        checked.map_err(|error| error.with_hint(COPY_INSTEAD))
+    }
+
+    /// Restores a dropped object of the role into its schema, or into `fallback` if that is dropped too.
+    fn restore_dependency(&mut self, mut object: Securable, fallback: Oid) -> Result<(), SqlError> {
+        let detail = "The table depends on it, and it has been dropped.";
+        self.rights()
+            .check_owner(&object)
+            .map_err(|error| error.with_detail(detail))?;
+        let has_owner = self.catalog().roles.get(object.owner()).is_some();
+        let unrestorable = changed_since(&object).with_hint(COPY_INSTEAD);
+        let old_schema = match &object {
+            Securable::Extension(extension) => Some(extension.schema),
+            other => other.schema(),
+        };
+        let schema = old_schema
+            .filter(|own| self.catalog().schemas.contains_key(own))
+            .unwrap_or(fallback);
+        self.rights().check_schema(schema, Privileges::CREATE)?;
+        match &mut object {
+            Securable::Extension(extension) => {
+                self.rights().check_database(Privileges::CREATE)?;
+                Arc::make_mut(extension).schema = schema;
+                self.put_extension((**extension).clone())?;
             }
-            if !self.catalog().functions.contains_key(&function.oid) {
-                let function = self.put_function(function)?;
-                self.restore(Securable::Function(function))?;
+            Securable::Collation(collation) => {
+                Arc::make_mut(collation).schema = schema;
+                self.put_collation((**collation).clone())?;
+            }
+            // Under a new owner, the body of a SECURITY DEFINER function would gain that role's rights.
+            Securable::Function(function) if has_owner || !function.is_security_definer => {
+                Arc::make_mut(function).schema = schema;
+                self.put_function((**function).clone())?;
+            }
+            Securable::Type(ty) => {
+                Arc::make_mut(ty).schema = schema;
+                self.check_free_type(schema, &ty.name)?;
+            }
+            Securable::Relation(ty) if ty.is_composite() => {
+                self.change.check_free(schema, &ty.name)?;
+                let name = self
+                    .catalog()
+                    .schemas
+                    .get(&schema)
+                    .map(|own| own.name.clone());
+                let ty = Arc::make_mut(ty);
+                (ty.schema, ty.schema_name) = (schema, name.unwrap_or_default());
+            }
+            _ => return Err(unrestorable),
+        }
+        self.restore(object)
+    }
+
+    /// Fails unless the condition of a policy uses the same relations and columns as in the `past`.
+    fn check_restored_condition(
+        &mut self,
+        past: &Arc<CatalogSnapshot>,
+        condition: &StoredCondition,
+    ) -> Result<(), SqlError> {
+        let present = self.change.snapshot_so_far();
+        let uses = |catalog: &Arc<CatalogSnapshot>| {
+            let text = self
+                .runner
+                .with_bind_context(catalog, |cx| stored_view_text(cx, condition.query()))
+                .ok()?;
+            let typed = text.used_columns.iter().map(|(oid, attnum)| {
+                let mut columns = catalog.tables.get(oid)?.columns.iter();
+                Some((
+                    *oid,
+                    *attnum,
+                    columns.find(|own| own.attnum == *attnum)?.ty.oid,
+                ))
+            });
+            Some((Vec::from_iter(typed), text.depends))
+        };
+        if uses(past) == uses(&present)
+            && condition
+                .depends
+                .iter()
+                .all(|oid| present.relation(*oid).is_some())
+        {
+            return Ok(());
+        }
+        let message =
+            "a relation or column that a policy of the table uses has been dropped or changed";
+        Err(
+            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_hint("Restore the tables that the policy reads first."),
+        )
+    }
+
+    /// Tests the restored values of the domains whose definitions have changed since `past`.
+    async fn test_changed_domains(
+        &mut self,
+        past: &CatalogSnapshot,
+        table: Oid,
+    ) -> Result<(), SqlError> {
+        let (table, present) = (self.table_now(table)?, self.change.snapshot_so_far());
+        let mut sources = ColumnSources::new();
+        for (position, column) in table.live_columns() {
+            let declared = column.domain.and_then(Oid::underlying_user_type);
+            let used = past.with_used_types(declared.into_iter().collect());
+            if used
+                .iter()
+                .any(|ty| past.domain(*ty) != present.domain(*ty))
+            {
+                sources.insert(
+                    position,
+                    ColumnSource::OldRow(names::always_quoted(&column.name)),
+                );
             }
         }
-        for ty in used.iter().filter_map(|oid| past.types.get(oid)) {
-            if self.catalog().types.contains_key(&ty.oid) {
-                continue;
-            }
-            let mut ty = ty.as_ref().clone();
-            if !self.catalog().schemas.contains_key(&ty.schema) {
-                ty.schema = table.schema;
-            }
-            self.check_free_type(ty.schema, &ty.name)?;
-            self.restore(Securable::Type(ty.into()))?;
+        if sources.is_empty() {
+            return Ok(());
         }
-        Ok(())
+        self.rewrite_from(&present, Arc::unwrap_or_clone(table), &sources, None)
+            .await
+    }
+
+    /// Removes the defaults whose sequences have been dropped since `past`, as CASCADE would have.
+    fn drop_orphaned_defaults(&mut self, past: &CatalogSnapshot, table: &mut TableDesc) {
+        for column in &mut table.columns {
+            let is_gone =
+                |oid| past.sequences.contains_key(&oid) && !self.catalog().has_object(oid);
+            if column
+                .default
+                .iter()
+                .flat_map(|sql| types_in(sql))
+                .any(is_gone)
+            {
+                (column.default, column.sequence) = (None, None);
+                let message = format!(
+                    "default of column \"{}\" is not restored because its sequence is gone",
+                    column.name
+                );
+                self.notice(SqlState::SUCCESSFUL_COMPLETION, message);
+            }
+        }
     }
 
     /// Restores the sequences that the table's columns own. `reader` and `past` see the state before the
@@ -202,7 +365,9 @@ impl Ddl {
                 let key = rows::sequence_key(sequence.storage);
                 self.runner.txn.put(key, position)?;
             }
-            self.restore(Securable::Sequence(sequence.into()))?;
+            let mut sequence = Securable::Sequence(sequence.into());
+            sequence.set_owner(table.owner);
+            self.restore(sequence)?;
         }
         Ok(())
     }

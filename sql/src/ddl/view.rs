@@ -36,7 +36,7 @@ impl Ddl {
             ..
         } = self.runner.view_text(&catalog, &create.query_text)?;
         let (schema, schema_name, name) = self.view_creation_target(&create.name, &reads)?;
-        check_lookups(&bound.requirements, &self.rights())?;
+        check_lookups(bound.requirements(), &self.rights())?;
         let replaced = self.replaced_view(create, schema, &name)?;
         let output = output_of(&bound).unwrap_or_else(|| Arc::from([]));
         if create.columns.len() > output.len() {

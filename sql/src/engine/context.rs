@@ -24,8 +24,8 @@ use super::set_config::SettingsChanged;
 use super::state::{RetryFlags, SessionState};
 use super::table_lock::MarkedTables;
 use super::termination::Termination;
+use crate::bind::BindContext;
 use crate::bind::tree::Expr;
-use crate::bind::{BindContext, Binder};
 use crate::catalog::CatalogCache;
 use crate::catalog::desc::{CatalogSnapshot, Relation, SequenceDesc};
 use crate::catalog::rights::{Rights, denied, denied_for};
@@ -388,7 +388,7 @@ impl EvalContext for StatementContext {
             eval: self,
             virtual_table: |_, _| None,
         };
-        let test = Binder::new(&cx).cast_to_domain(Expr::Param(0, PgType::new(ty)), ty)?;
+        let test = cx.bind(|binder| binder.cast_to_domain(Expr::Param(0, PgType::new(ty)), ty))?;
         values
             .chunks(1)
             .try_for_each(|value| eval(&test, &NoRow, self, value).map(drop))
@@ -690,6 +690,10 @@ impl EvalContext for StatementContext {
 }
 
 impl TypeScope for StatementContext {
+    fn lookup_role(&self) -> Option<Oid> {
+        Some(self.current_role())
+    }
+
     fn scope(&self) -> (&CatalogSnapshot, &[String]) {
         (&self.catalog, &self.values.search_path)
     }

@@ -134,9 +134,6 @@ impl SharedSession {
         }
         let present = async { self.catalog.load(&self.engine.begin_reading().await?).await };
         let present = present.boxed().await?;
-        if present.version == catalog.version {
-            return Ok(catalog);
-        }
         Ok(Arc::new(CatalogSnapshot {
             roles: Arc::clone(&present.roles),
             present: Some(present),

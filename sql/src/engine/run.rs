@@ -1,6 +1,7 @@
 //! Binds a statement and builds its execution context. Also runs the internal statements that schema changes,
 //! COPY and EXECUTE issue in the same transaction, and defines simple [`RowSource`]s.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use crate::bind::policy::PolicyScope;
 use crate::bind::tree::{BoundStatement, OutputColumn};
 use crate::bind::user_function::FunctionCalls;
 use crate::bind::variable::Variables;
-use crate::bind::{BindContext, Binder, ViewText};
+use crate::bind::{BindContext, Binder, GuardedStatement, ViewText};
 use crate::catalog::defined_names::StoredQuery;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::rights::Rights;
@@ -147,22 +148,32 @@ impl Runner {
         as_of: Option<&sqlparser::ast::Expr>,
         params: &[Oid],
     ) -> Result<BoundExecutable, SqlError> {
-        self.with_bind_context(catalog, |cx| {
-            let bind = |excludes_readers| {
-                let mut binder = Binder::new(&BindContext { params, ..*cx });
+        let needs_calls = Cell::new(false);
+        let bind = |excludes_readers| {
+            self.bind_with(catalog, params, |binder| {
                 binder.variables.clone_from(&self.variables);
                 binder.inlining.excludes_readers = excludes_readers;
-                binder.statement(statement).map(|bound| (bound, binder))
-            };
-            let (mut bound, mut binder) = bind(false)?;
-            if binder.has_inlined_under_changing_role() {
-                (bound, binder) = bind(true)?;
-            }
-            if let Some(when) = as_of {
-                // Bound only to infer its parameter types.
-                binder.standalone(when, None, AS_OF_CLAUSE)?;
-            }
-            BoundExecutable::new(bound, binder)
+                let bound = binder.statement(statement)?;
+                needs_calls.set(binder.has_inlined_under_changing_role());
+                if let Some(when) = as_of {
+                    // Bound only to infer its parameter types.
+                    binder.standalone(when, None, AS_OF_CLAUSE)?;
+                }
+                Ok(bound)
+            })
+        };
+        let bound = bind(false);
+        if needs_calls.get() { bind(true) } else { bound }
+    }
+
+    fn bind_with(
+        &self,
+        catalog: &Arc<CatalogSnapshot>,
+        params: &[Oid],
+        bind: impl FnOnce(&mut Binder<'_>) -> Result<BoundStatement, SqlError>,
+    ) -> Result<BoundExecutable, SqlError> {
+        self.with_bind_context(catalog, |cx| {
+            BindContext { params, ..*cx }.bind_statement(bind, BoundExecutable::new)
         })
     }
 
@@ -172,9 +183,9 @@ impl Runner {
         catalog: &Arc<CatalogSnapshot>,
         statement: &Statement,
     ) -> Result<BoundExecutable, SqlError> {
-        self.with_bind_context(catalog, |cx| {
-            let mut binder = Binder::new(cx).without_policies();
-            BoundExecutable::new(binder.statement(statement)?, binder)
+        self.bind_with(catalog, &[], |binder| {
+            binder.applies_policies = false;
+            binder.statement(statement)
         })
     }
 
@@ -229,17 +240,13 @@ impl Runner {
         let Some(first) = parsed.first() else {
             return Err(SqlError::internal("empty internal statement"));
         };
-        let mut bound = self
-            .with_bind_context(catalog, |cx| {
-                let mut binder = Binder::new(cx).without_policies();
-                let bound = binder.in_stored_sql(|binder| binder.statement(&first.statement))?;
-                BoundExecutable::new(bound, binder)
-            })?
-            .statement;
-        Arc::get_mut(&mut bound)
-            .into_iter()
-            .for_each(|own| own.requirements.clear());
-        self.stream_bound(catalog, &bound).await
+        let bound = self.bind_with(catalog, &[], |binder| {
+            binder.applies_policies = false;
+            let bound = binder.in_stored_sql(|binder| binder.statement(&first.statement))?;
+            binder.waive_relation_privileges();
+            Ok(bound)
+        })?;
+        self.stream_bound(catalog, &bound.statement).await
     }
 
     /// Runs a query of the client within another statement, and streams its rows.
@@ -258,9 +265,8 @@ impl Runner {
         catalog: &Arc<CatalogSnapshot>,
         query: StoredQuery<'_>,
     ) -> Result<(Box<dyn RowSource>, Arc<[OutputColumn]>), SqlError> {
-        let bound = self.with_bind_context(catalog, |cx| {
-            let mut binder = Binder::new(cx);
-            BoundExecutable::new(BoundStatement::Query(binder.stored_query(query)?), binder)
+        let bound = self.bind_with(catalog, &[], |binder| {
+            binder.stored_query(query).map(BoundStatement::Query)
         })?;
         self.stream_bound(catalog, &bound.statement).await
     }
@@ -297,16 +303,17 @@ pub(crate) struct BoundExecutable {
 
 impl BoundExecutable {
     /// A statement with what its binder has collected.
-    fn new(bound: BoundStatement, mut binder: Binder<'_>) -> Result<Self, SqlError> {
-        let extensions = binder
-            .member_uses
-            .get_mut()
-            .iter()
-            .map(|used| used.extension);
-        binder.named_types.extend(extensions);
+    fn new(bound: GuardedStatement, binder: &Binder<'_>) -> Result<Self, SqlError> {
+        let mut types = binder.named_types.clone();
+        types.extend(
+            binder
+                .member_uses
+                .borrow()
+                .iter()
+                .map(|used| used.extension),
+        );
         let (named, catalog) = (binder.referenced_tables.take(), binder.cx.catalog);
-        let mut executable = Executable::from(bound);
-        executable.requirements = binder.take_requirements();
+        let mut executable = Executable::new(bound);
         executable.constant_error = executable
             .statement
             .source_mut()
@@ -317,8 +324,7 @@ impl BoundExecutable {
             params: binder.parameter_types()?,
             policy_scope: binder.policy_scope,
             statement: Arc::new(executable),
-            dependencies: named
-                .map(|named| dependency_rows(catalog, &named, binder.named_types).collect()),
+            dependencies: named.map(|named| dependency_rows(catalog, &named, types).collect()),
         })
     }
 }

@@ -3,7 +3,8 @@
 
 use std::sync::{Arc, OnceLock};
 
-use crate::bind::access::{self, Requirement};
+use crate::bind::GuardedStatement;
+use crate::bind::access::{self, Requirement, Requirements};
 use crate::bind::tree::{BoundStatement, Column, Expr, Rel};
 use crate::bind::walk::{any_expr, every_expr_mut, is_volatile};
 use crate::catalog::desc::{CatalogSnapshot, TableDesc};
@@ -26,8 +27,8 @@ const LONG_LIST: usize = 100;
 pub struct Executable {
     /// The statement.
     pub statement: BoundStatement,
-    /// The privileges that it needs.
-    pub(crate) requirements: Vec<Requirement>,
+    /// The privileges that it needs; `None` for a step of another statement.
+    requirements: Option<Requirements>,
     /// The error with which each execution fails; see [`crate::bind::constant_error`].
     pub(crate) constant_error: Option<SqlError>,
     point: OnceLock<Option<PointPlan>>,
@@ -36,27 +37,44 @@ pub struct Executable {
     has_arrays: OnceLock<bool>,
 }
 
+#[cfg(test)]
 impl From<BoundStatement> for Executable {
     fn from(statement: BoundStatement) -> Self {
+        Self::of_step(statement)
+    }
+}
+
+impl Executable {
+    pub(crate) fn new(bound: GuardedStatement) -> Self {
+        Self {
+            requirements: Some(bound.requirements),
+            ..Self::of_step(bound.statement)
+        }
+    }
+
+    /// A step of a statement that has been checked as a whole.
+    pub(super) fn of_step(statement: BoundStatement) -> Self {
         Self {
             statement,
-            requirements: Vec::new(),
+            requirements: None,
             constant_error: None,
             point: OnceLock::new(),
             plan: OnceLock::new(),
             has_arrays: OnceLock::new(),
         }
     }
-}
 
-impl Executable {
+    pub(crate) fn requirements(&self) -> &[Requirement] {
+        self.requirements.as_deref().unwrap_or_default()
+    }
+
     /// Fails unless the current role may run it, and its constants have values.
     pub(crate) fn check_runnable(
         &self,
         catalog: &CatalogSnapshot,
         eval: &dyn EvalContext,
     ) -> Result<(), SqlError> {
-        access::check(&self.requirements, catalog, eval.current_role())?;
+        access::check(self.requirements(), catalog, eval.current_role())?;
         self.constant_error.clone().map_or(Ok(()), Err)
     }
 

@@ -179,7 +179,7 @@ async fn run_each(
         if let Some(table) = step.statement.target_table() {
             cx.collect_events(table);
         }
-        let executable = Executable::from(with_stack(|| state.with_constants(&step.statement)));
+        let executable = Executable::of_step(with_stack(|| state.with_constants(&step.statement)));
         let returned = super::run_to_end(&executable, &cx).await?;
         // The actions of MERGE are checked last to first: a row that one makes reference a deleted row must
         // fail its foreign key check before ON DELETE CASCADE can delete it.

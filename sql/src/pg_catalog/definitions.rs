@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use crate::bind::tree::OutputColumn;
-use crate::bind::{BindContext, Binder, current_text, laid_out};
+use crate::bind::{BindContext, current_text, laid_out};
 use crate::catalog::column_reference::columns_in;
 use crate::catalog::defined_names::StoredQuery;
 use crate::catalog::desc::Relation;
@@ -108,10 +108,7 @@ fn output_of(
     catalog: &CatalogSnapshot,
     eval: &dyn EvalContext,
 ) -> Option<Arc<[OutputColumn]>> {
-    with_bind_context(catalog, eval, |cx| {
-        let mut binder = Binder::new(cx).without_policies().without_folding();
-        Some(binder.stored_query(query).ok()?.output)
-    })
+    with_bind_context(catalog, eval, |cx| cx.output_of_view(query))
 }
 
 /// `pg_rewrite.ev_action`. Of PostgreSQL's query tree it has the source of each column, from which PostgREST infers

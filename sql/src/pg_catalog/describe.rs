@@ -108,7 +108,8 @@ pub fn describe(
             super::inquiry::has_privilege(s, cx, search_path, name, args)?
         }
         "row_security_active" => {
-            let found = text(0).map_or(Ok(oid(0)), |name| relation_named(s, search_path, name))?;
+            let found =
+                text(0).map_or(Ok(oid(0)), |name| relation_named(s, cx, search_path, name))?;
             let rights = s.rights(cx.current_role());
             Datum::Bool(table(s, found).is_some_and(|table| rights.is_subject_to_policies(table)))
         }
@@ -128,14 +129,15 @@ pub fn describe(
         }
         "pg_get_constraintdef" => text_or_null(constraintdef(s, cx, search_path, oid(0), flag(1))),
         "pg_get_viewdef" => {
-            let found = text(0).map_or(Ok(oid(0)), |name| relation_named(s, search_path, name))?;
+            let found =
+                text(0).map_or(Ok(oid(0)), |name| relation_named(s, cx, search_path, name))?;
             // A width to wrap at implies the pretty form.
             let is_pretty = flag(1) || matches!(args.get(1), Some(Datum::Int4(_)));
             text_or_null(view(s, found).map(|view| view_definition(view, is_pretty, s, cx)))
         }
         "pg_get_ruledef" => text_or_null(ruledef(s, cx, search_path, oid(0), flag(1))),
         "pg_get_serial_sequence" => {
-            let table = relation_named(s, search_path, text(0).unwrap_or(""))?;
+            let table = relation_named(s, cx, search_path, text(0).unwrap_or(""))?;
             serial_sequence(s, table, text(1).unwrap_or(""))?
         }
         "obj_description" => text_or_null(comments::of_object(s, oid(0), text(1))),
@@ -313,11 +315,15 @@ fn constraintdef(
 /// Resolves a relation name given as text.
 pub(super) fn relation_named(
     s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
     search_path: &[String],
     text: &str,
 ) -> Result<Oid, SqlError> {
     let mut parts = name_parts(text);
     let (name, schema) = (parts.pop().unwrap_or_default(), parts.pop());
+    if let Some(schema) = &schema {
+        cx.types().check_qualifier(schema)?;
+    }
     let found = names::find(s, search_path, schema.as_deref(), &name).map(|found| found.oid());
     let found = found
         .or_else(|| super::system_relation_oid(schema.as_deref().unwrap_or("pg_catalog"), &name));

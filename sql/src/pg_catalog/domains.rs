@@ -1,9 +1,10 @@
 //! The views of information_schema that list domains.
 
-use super::information_schema::{catalog, type_schema_and_name};
+use super::information_schema::{catalog, is_accessible, type_schema_and_name};
 use super::row::*;
 use super::type_shape::shape;
 use crate::catalog::desc::CatalogSnapshot;
+use crate::catalog::rights::Rights;
 use crate::catalog::type_scope::shown_sql;
 use crate::error::SqlError;
 use crate::types::registry::EvalContext;
@@ -15,38 +16,48 @@ pub(super) fn full_name(s: &CatalogSnapshot, ty: Oid) -> [Datum; 3] {
     [catalog(s), schema, name]
 }
 
+fn is_usable(s: &CatalogSnapshot, rights: &Rights<'_>, ty: Oid) -> bool {
+    s.securable_of_type(ty)
+        .is_none_or(|ty| is_accessible(rights, &ty))
+}
+
 pub(super) fn domains(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Result<Vec<Row>, SqlError> {
-    let rows = s.domains().map(|(ty, domain)| {
-        let (mut row, base) = (
-            Vec::from(full_name(s, ty.oid)),
-            shape(domain.declared_base()),
-        );
-        row.extend([Datum::text(base.data_type), base.length, base.octets]);
-        row.extend(std::iter::repeat_n(NULL, 6));
-        row.extend([
-            base.precision,
-            base.radix,
-            base.scale,
-            base.datetime,
-            NULL,
-            NULL,
-        ]);
-        row.push(text_or_null(
-            domain.default.as_ref().map(|sql| shown_sql(sql, cx)),
-        ));
-        row.extend(full_name(s, domain.declared_base().oid));
-        row.extend([NULL, NULL, NULL, NULL, Datum::text("1")]);
-        row
-    });
+    let rights = s.rights(cx.current_role());
+    let rows = s
+        .domains()
+        .filter(|(ty, _)| is_usable(s, &rights, ty.oid))
+        .map(|(ty, domain)| {
+            let (mut row, base) = (
+                Vec::from(full_name(s, ty.oid)),
+                shape(domain.declared_base()),
+            );
+            row.extend([Datum::text(base.data_type), base.length, base.octets]);
+            row.extend(std::iter::repeat_n(NULL, 6));
+            row.extend([
+                base.precision,
+                base.radix,
+                base.scale,
+                base.datetime,
+                NULL,
+                NULL,
+            ]);
+            row.push(text_or_null(
+                domain.default.as_ref().map(|sql| shown_sql(sql, cx)),
+            ));
+            row.extend(full_name(s, domain.declared_base().oid));
+            row.extend([NULL, NULL, NULL, NULL, Datum::text("1")]);
+            row
+        });
     Ok(rows.collect())
 }
 
 pub(super) fn domain_constraints(
     s: &CatalogSnapshot,
-    _: &dyn EvalContext,
+    cx: &dyn EvalContext,
 ) -> Result<Vec<Row>, SqlError> {
+    let rights = s.rights(cx.current_role());
     let mut rows = Vec::new();
-    for (ty, domain) in s.domains() {
+    for (ty, domain) in s.domains().filter(|(ty, _)| is_usable(s, &rights, ty.oid)) {
         for check in &domain.checks {
             let [database, schema, _] = full_name(s, ty.oid);
             let mut row = vec![database, schema, Datum::text(&*check.name)];
@@ -60,12 +71,17 @@ pub(super) fn domain_constraints(
 
 pub(super) fn column_domain_usage(
     s: &CatalogSnapshot,
-    _: &dyn EvalContext,
+    cx: &dyn EvalContext,
 ) -> Result<Vec<Row>, SqlError> {
+    let rights = s.rights(cx.current_role());
+    let is_own = |oid: &Oid| {
+        s.type_desc(*oid)
+            .is_some_and(|ty| ty.as_domain().is_some() && rights.has_privileges_of(ty.owner))
+    };
     let mut rows = Vec::new();
     for table in s.tables.values() {
         for column in &table.columns {
-            if let Some(domain) = column.domain.filter(|oid| s.domain(*oid).is_some()) {
+            if let Some(domain) = column.domain.filter(is_own) {
                 let names = [
                     s.database_name(),
                     &table.schema_name,

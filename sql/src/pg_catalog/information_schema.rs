@@ -1,7 +1,6 @@
 //! The views of information_schema.
 //!
-//! `schemata`, `tables` and `columns` show what the current role has a privilege on. The others show all objects,
-//! as pg_catalog does.
+//! Unlike pg_catalog, they show only what the current role owns or has a privilege on.
 
 use std::sync::Arc;
 
@@ -27,7 +26,7 @@ use crate::catalog::virtual_tables::CatalogRowsFn;
 use crate::error::SqlError;
 use crate::parse::is_temporary;
 use crate::parse::statement::Deferral;
-use crate::types::acl::HeldPrivileges;
+use crate::types::acl::{HeldPrivileges, Privileges};
 use crate::types::registry::{EvalContext, registry};
 use crate::types::{Datum, Oid, PgType};
 
@@ -97,6 +96,21 @@ pub(super) fn standard_tables<'a>(
             && rights.held_on_any_column(x) != HeldPrivileges::default()
     });
     listed
+}
+
+/// The tables that a role owns, or on which it has a privilege other than SELECT.
+fn changeable_tables<'a>(s: &'a CatalogSnapshot, rights: &Rights<'_>) -> Vec<&'a Arc<TableDesc>> {
+    let is_shown = |table: &&Arc<TableDesc>| {
+        let held = rights.held_on_any_column(table).usable;
+        rights.has_privileges_of(table.owner)
+            || ![Privileges::NONE, Privileges::SELECT].contains(&held)
+    };
+    s.tables.values().filter(is_shown).collect()
+}
+
+/// Whether a role owns an object or has a privilege on it.
+pub(super) fn is_accessible(rights: &Rights<'_>, object: &Securable) -> bool {
+    rights.held(object) != HeldPrivileges::default()
 }
 
 fn schemata(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
@@ -226,9 +240,14 @@ pub(super) fn columns(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalConte
 }
 
 /// The attributes of composite types.
-fn attributes(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+fn attributes(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+    let rights = s.rights(cx.current_role());
     let mut rows = Vec::new();
-    for ty in s.tables.values().filter(|x| x.is_composite()) {
+    for ty in s
+        .tables
+        .values()
+        .filter(|x| x.is_composite() && is_accessible(&rights, &Securable::Relation(Arc::clone(x))))
+    {
         for (_, column) in ty.live_columns() {
             let (declared, ordinal) = (column.declared_type(), i32::from(column.attnum));
             let x = shape(declared);
@@ -339,13 +358,17 @@ fn column_row(s: &CatalogSnapshot, cx: &dyn EvalContext, d: &RelationColumn<'_>)
 }
 
 fn views(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+    let rights = s.rights(cx.current_role());
     let row = |schema: &str, name: &str, view: Option<&TableDesc>| {
         let writable = yes_or_no(view.is_some_and(|view| is_writable(view, s, cx)));
         let mut row = vec![
             catalog(s),
             Datum::text(schema),
             Datum::text(name),
-            text_or_null(view.map(|view| view_definition(view, false, s, cx))),
+            text_or_null(
+                view.filter(|view| rights.has_privileges_of(view.owner))
+                    .map(|view| view_definition(view, false, s, cx)),
+            ),
             Datum::text(
                 view.and_then(TableDesc::check_option)
                     .map_or("NONE", |option| option.keyword()),
@@ -360,12 +383,15 @@ fn views(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
         .iter()
         .filter(|v| v.kind == 'v' && s.lists_virtual(v));
     let mut rows: Vec<Row> = computed.map(|v| row(v.schema, v.name, None)).collect();
-    let own = s.tables.values().filter(|x| x.kind == RelationKind::View);
+    let own = standard_tables(s, &Listing::default(), &rights)
+        .into_iter()
+        .filter(|x| x.kind == RelationKind::View);
     rows.extend(own.map(|x| row(&x.schema_name, &x.name, Some(x))));
     Ok(rows)
 }
 
-fn sequences(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+fn sequences(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+    let rights = s.rights(cx.current_role());
     // The sequence of an identity column is internal to that column.
     let internal = |q: &SequenceDesc| {
         let table = q
@@ -394,7 +420,7 @@ fn sequences(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     };
     Ok(s.sequences
         .values()
-        .filter(|q| !internal(q))
+        .filter(|q| !internal(q) && is_accessible(&rights, &Securable::Sequence(Arc::clone(q))))
         .map(|q| row(q))
         .collect())
 }
@@ -429,9 +455,10 @@ fn not_nulls(table: &TableDesc) -> impl Iterator<Item = &ColumnDesc> {
     table.live_columns().map(|(_, c)| c).filter(|c| c.not_null)
 }
 
-fn table_constraints(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+fn table_constraints(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+    let rights = s.rights(cx.current_role());
     let mut rows = Vec::new();
-    for table in s.tables.values() {
+    for table in changeable_tables(s, &rights) {
         let mut add = |name: &str, kind: &str, deferral: Deferral, distinct: Datum| {
             let mut row = constraint_and_table_names(s, table, name);
             let deferred = yes_or_no(deferral == Deferral::InitiallyDeferred);
@@ -483,12 +510,21 @@ fn column_names(table: &TableDesc, attnums: &[i16]) -> Vec<String> {
     attnums.iter().filter_map(name).collect()
 }
 
-fn key_column_usage(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+fn key_column_usage(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+    let rights = s.rights(cx.current_role());
     let mut rows = Vec::new();
     for table in s.tables.values() {
+        let is_whole = is_accessible(&rights, &Securable::Relation(Arc::clone(table)));
+        let is_shown = |name: &str| {
+            let mut named = table.columns.iter().filter(|column| column.name == name);
+            is_whole
+                || named.any(|column| {
+                    rights.held_on_column(table, column.attnum) != HeldPrivileges::default()
+                })
+        };
         for (index, _) in key_constraints(table) {
             let names = column_names(table, &key_attnums(table, index));
-            for (ordinal, column) in (1..).zip(names) {
+            for (ordinal, column) in (1..).zip(names).filter(|(_, name)| is_shown(name)) {
                 let mut row = constraint_and_table_names(s, table, &index.name);
                 row.extend([Datum::text(column), Datum::Int4(ordinal), NULL]);
                 rows.push(row);
@@ -498,7 +534,9 @@ fn key_column_usage(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             let index = parent.indexes.iter().find(|i| i.oid == key.parent_index);
             let unique = index.map(|index| index.positions()).unwrap_or_default();
             let pairs = table.columns_at(&key.columns).zip(&key.parent_columns);
-            for (ordinal, (column, referenced)) in (1..).zip(pairs) {
+            for (ordinal, (column, referenced)) in
+                (1..).zip(pairs).filter(|(_, (own, _))| is_shown(&own.name))
+            {
                 let place = (1..).zip(&unique).find(|(_, c)| *c == referenced);
                 let mut row = constraint_and_table_names(s, table, &key.name);
                 row.extend([
@@ -513,7 +551,8 @@ fn key_column_usage(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(rows)
 }
 
-fn constraint_column_usage(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+fn constraint_column_usage(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+    let rights = s.rights(cx.current_role());
     let mut rows = Vec::new();
     for table in s.tables.values() {
         let keys = key_constraints(table).map(|(i, _)| (i.name.as_str(), key_attnums(table, i)));
@@ -533,7 +572,10 @@ fn constraint_column_usage(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 attnums(parent, key.parent_columns.clone()),
             )
         });
-        for (constraint, used, columns) in own.chain(foreign) {
+        for (constraint, used, columns) in own
+            .chain(foreign)
+            .filter(|(_, used, _)| rights.has_privileges_of(used.owner))
+        {
             for column in column_names(used, &columns) {
                 let schema = table.schema_name.as_str();
                 rows.push(vec![
@@ -551,15 +593,18 @@ fn constraint_column_usage(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(rows)
 }
 
-fn constraint_table_usage(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+fn constraint_table_usage(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+    let rights = s.rights(cx.current_role());
     let mut rows = Vec::new();
     for table in s.tables.values() {
-        for (index, _) in key_constraints(table) {
+        for (index, _) in key_constraints(table).filter(|_| rights.has_privileges_of(table.owner)) {
             let mut row = constraint_and_table_names(s, table, &index.name);
             row.rotate_left(3);
             rows.push(row);
         }
-        for (key, parent) in foreign_keys(s, table) {
+        for (key, parent) in
+            foreign_keys(s, table).filter(|(_, parent)| rights.has_privileges_of(parent.owner))
+        {
             rows.push(
                 [
                     qualified_name(s, parent, &parent.name),
@@ -572,9 +617,10 @@ fn constraint_table_usage(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(rows)
 }
 
-fn referential_constraints(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+fn referential_constraints(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+    let rights = s.rights(cx.current_role());
     let mut rows = Vec::new();
-    for table in s.tables.values() {
+    for table in changeable_tables(s, &rights) {
         for (key, parent) in foreign_keys(s, table) {
             let unique = key_constraints(parent).find(|(index, _)| index.oid == key.parent_index);
             let unique = unique.map_or([NULL; 3], |(index, _)| {
@@ -589,11 +635,15 @@ fn referential_constraints(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 }
 
 fn check_constraints(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+    let rights = s.rights(cx.current_role());
     let check_clause = |check, no_inherit| {
         check_constraint(check, no_inherit, false, cx).replacen("CHECK ", "", 1)
     };
     let mut rows = Vec::new();
-    for (ty, domain) in s.domains() {
+    for (ty, domain) in s
+        .domains()
+        .filter(|(ty, _)| rights.has_privileges_of(ty.owner))
+    {
         for check in &domain.checks {
             let [database, schema, _] = domains::full_name(s, ty.oid);
             let clause = check_clause(check, false);
@@ -605,7 +655,11 @@ fn check_constraints(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
             ]);
         }
     }
-    for table in s.tables.values() {
+    for table in s
+        .tables
+        .values()
+        .filter(|table| rights.has_privileges_of(table.owner))
+    {
         let schema = table.schema_name.as_str();
         for check in &table.checks {
             let clause = check_clause(check, !table.passes_on_check(&check.name));

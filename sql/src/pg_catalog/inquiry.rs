@@ -68,7 +68,7 @@ impl Inquiry<'_> {
     }
 
     fn relation_oid(&self) -> Result<Oid, SqlError> {
-        self.oid(|name| relation_named(self.s, self.search_path, name))
+        self.oid(|name| relation_named(self.s, self.cx, self.search_path, name))
     }
 
     /// What is held on an object without a list: `of_public`, or everything by a superuser.

@@ -173,7 +173,9 @@ impl Environment {
             return Ok(value);
         }
         eval(
-            &self.binder().converted(Expr::Param(0, from), to)?,
+            &self
+                .bind_context()
+                .bind(|binder| binder.converted(Expr::Param(0, from), to))?,
             &NoRow,
             &*self.eval,
             &[value],

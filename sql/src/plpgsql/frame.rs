@@ -188,8 +188,8 @@ impl<'a> Frame<'a> {
             TypeOfVariable::SameAs(other) => self.variable(*other)?.declared,
             TypeOfVariable::Written(ty) => self
                 .env
-                .binder()
-                .declared_type(ty)
+                .bind_context()
+                .bind(|binder| binder.declared_type(ty))
                 .map_err(|error| error.within(&self.routine.function.body))?,
         };
         self.reset(slot, declared, Datum::Null)?;

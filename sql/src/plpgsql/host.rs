@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use crate::bind::BindContext;
 use crate::bind::tree::OutputColumn;
-use crate::bind::{BindContext, Binder};
 use crate::catalog::desc::CatalogSnapshot;
 use crate::engine::binding::EmbeddedBinding;
 use crate::engine::node::virtual_table;
@@ -29,14 +29,14 @@ impl Environment {
         }
     }
 
-    pub(super) fn binder(&self) -> Binder<'_> {
-        Binder::new(&BindContext {
+    pub(super) fn bind_context(&self) -> BindContext<'_> {
+        BindContext {
             catalog: &self.catalog,
             search_path: &self.runner.values.search_path,
             params: &[],
             eval: &*self.eval,
             virtual_table,
-        })
+        }
     }
 }
 

@@ -97,13 +97,15 @@ impl ResultType {
         columns: Option<&[OutputColumn]>,
         env: &Environment,
     ) -> Result<bool, SqlError> {
-        let (binder, name) = (env.binder(), |ty| without_typmod(ty, env.eval.types()));
+        let (cx, name) = (env.bind_context(), |ty| {
+            without_typmod(ty, env.eval.types())
+        });
         let detail = match (columns, self.column_types()) {
             (None, _) => {
                 "Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING."
                     .to_owned()
             }
-            (Some([one]), _) if binder.is_assignable(one.ty.oid, self.declared.base.oid) => {
+            (Some([one]), _) if cx.is_assignable(one.ty.oid, self.declared.base.oid) => {
                 return Ok(false);
             }
             (Some([one]), _) if !self.is_row() => {
@@ -117,7 +119,7 @@ impl ResultType {
                     .map(|column| column.ty.oid)
                     .zip(&expected)
                     .zip(1..);
-                match pairs.find(|((own, wanted), _)| !binder.is_assignable(*own, **wanted)) {
+                match pairs.find(|((own, wanted), _)| !cx.is_assignable(*own, **wanted)) {
                     Some(((own, wanted), number)) => format!(
                         "Final statement returns {} instead of {} at column {number}.",
                         name(own),

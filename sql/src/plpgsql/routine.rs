@@ -114,8 +114,8 @@ impl Routine {
         let function = &self.function;
         for variable in &self.program.variables {
             if let Some(TypeOfVariable::Written(ty)) = &variable.ty {
-                env.binder()
-                    .declared_type(ty)
+                env.bind_context()
+                    .bind(|binder| binder.declared_type(ty))
                     .map_err(|error| error.within(&function.body))?;
             }
         }
@@ -146,13 +146,11 @@ impl Routine {
                     ty: DeclaredType::of(*ty, env.eval.types()).base,
                     fields: None,
                 });
-                let mut binder = env.binder().without_policies().without_folding();
-                binder.variables = Some(Arc::new(self.variables(sql, types.collect())));
-                let bound = binder.statement(&sql.parsed.statement);
-                columns = bound
-                    .map_err(|error| error.within(&sql.parsed.text))?
-                    .output()
-                    .cloned();
+                let variables = Arc::new(self.variables(sql, types.collect()));
+                let output = env
+                    .bind_context()
+                    .output_of(&sql.parsed.statement, Some(variables));
+                columns = output.map_err(|error| error.within(&sql.parsed.text))?;
             }
         }
         let outputs = Vec::from_iter(function.outputs.iter().map(|(_, ty)| *ty));

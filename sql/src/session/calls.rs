@@ -102,7 +102,7 @@ impl Nesting {
         if self
             .pending_tables
             .iter()
-            .any(|table| bound.requirements.iter().any(|own| own.is_on(*table)))
+            .any(|table| bound.requirements().iter().any(|own| own.is_on(*table)))
         {
             return Err(SqlError::unsupported(
                 "a write that repeatedly calls a volatile function that uses the written table",

@@ -7,7 +7,7 @@ use sqlparser::ast::Expr;
 
 use super::state::Session;
 use super::transaction::before_any_query;
-use crate::bind::{BindContext, Binder};
+use crate::bind::BindContext;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::engine::context::snapshot_named;
 use crate::engine::run::{AS_OF_CLAUSE, Runner};
@@ -192,7 +192,7 @@ impl Session {
             eval: eval.as_ref(),
             virtual_table: crate::engine::node::virtual_table,
         };
-        let when = Binder::new(&cx).standalone(when, None, AS_OF_CLAUSE)?;
+        let when = cx.bind(|binder| binder.standalone(when, None, AS_OF_CLAUSE))?;
         let value = eval::eval(&when, &NoRow, eval.as_ref(), params)?;
         as_of_timestamp(&value, now, eval.as_ref())
     }

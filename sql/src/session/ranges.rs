@@ -9,7 +9,7 @@ use pontoon_kv::{Db, Key, Span};
 use super::state::Session;
 use super::statement::done;
 use crate::bind::tree::BoundStatement;
-use crate::bind::{BindContext, Binder, KeyColumn};
+use crate::bind::{BindContext, KeyColumn};
 use crate::catalog::desc::{CatalogSnapshot, IndexDesc, Relation, TableDesc};
 use crate::catalog::names;
 use crate::catalog::rights::denied;
@@ -226,10 +226,16 @@ async fn points(
             eval: eval.as_ref(),
             virtual_table,
         };
-        Binder::new(&cx).split_points(query, &columns)?
+        cx.bind_statement(
+            |binder| {
+                binder
+                    .split_points(query, &columns)
+                    .map(BoundStatement::Query)
+            },
+            |bound, _| Ok(exec::Executable::new(bound)),
+        )?
     };
     let context = runner.context(catalog, Arc::from([]));
-    let bound = exec::Executable::from(BoundStatement::Query(bound));
     let Outcome::Rows {
         columns: output_columns,
         mut source,

@@ -353,11 +353,13 @@ impl Session {
         };
         let mut values = Vec::with_capacity(args.len());
         for (number, (arg, oid)) in (1..).zip(args.iter().zip(&prepared.params)) {
-            let expr = crate::bind::Binder::new(&cx).standalone(
-                arg,
-                Some((PgType::new(*oid), crate::bind::Assignee::Parameter(number))),
-                "EXECUTE parameters",
-            )?;
+            let expr = cx.bind(|binder| {
+                binder.standalone(
+                    arg,
+                    Some((PgType::new(*oid), crate::bind::Assignee::Parameter(number))),
+                    "EXECUTE parameters",
+                )
+            })?;
             // A replay reuses the value, whatever the function would read then.
             if crate::bind::user_function::calls_user_function(&expr) {
                 self.shared.prevent_replay();

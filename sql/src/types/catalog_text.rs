@@ -165,7 +165,7 @@ pub(crate) fn value_text(value: &Datum, ty: PgType, cx: &dyn EvalContext) -> Str
 pub(crate) fn parse_value(text: &str, ty: PgType, cx: &dyn EvalContext) -> Result<Datum, SqlError> {
     match ty.oid.underlying_user_type() {
         Some(element) => Ok(convert(&io::input(text, key_type(ty.oid), cx)?, element)),
-        None => io::input(text, ty, cx),
+        None => super::regclass::stored_input(text, ty, cx),
     }
 }
 

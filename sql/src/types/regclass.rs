@@ -1,10 +1,11 @@
 //! Input and output of the OID alias types (regclass, regtype, regproc ...): from names to OIDs and back.
 
+use super::array::ArrayValue;
 use super::datum::Datum;
 use super::extension::unaccent;
 use super::io::quote_identifier;
 use super::load::{SUPPORT_FUNCTIONS, cataloged_function};
-use super::oid::Oid;
+use super::oid::{Oid, PgType};
 use super::registry::{EvalContext, Operator, registry};
 use super::search::Configuration;
 use crate::error::{SqlError, SqlState};
@@ -125,8 +126,68 @@ fn built_in_type(text: &str) -> Option<Oid> {
     }
 }
 
+/// Fails unless the current role has USAGE on the schemas in the name of an object, and in its list of types.
+pub(crate) fn check_schemas(text: &str, cx: &dyn EvalContext) -> Result<(), SqlError> {
+    if !text.contains('.') {
+        return Ok(());
+    }
+    let mut is_quoted = false;
+    let names = text.split(|c| {
+        is_quoted ^= c == '"';
+        !is_quoted && matches!(c, '(' | ',' | ')' | '[')
+    });
+    for name in names {
+        if let [.., schema, _] = split_name(name).unwrap_or_default().as_slice() {
+            cx.types().check_qualifier(schema)?;
+        }
+    }
+    Ok(())
+}
+
+/// Input of any type, for a text from the catalog: the names in it need no privilege on their schemas.
+pub(crate) fn stored_input(
+    text: &str,
+    ty: PgType,
+    cx: &dyn EvalContext,
+) -> Result<Datum, SqlError> {
+    let error = match super::io::input(text, ty, cx) {
+        Err(error)
+            if error.state == SqlState::INSUFFICIENT_PRIVILEGE
+                && ty.oid.underlying_user_type().is_none() =>
+        {
+            error
+        }
+        read => return read,
+    };
+    let Some(element) = registry().element_of(ty.oid) else {
+        return unchecked_input(text, ty.oid, cx);
+    };
+    let Datum::Array(names) = super::io::input(text, PgType::new(Oid::TEXT_ARRAY), cx)? else {
+        return Err(error);
+    };
+    let item = |name: &Datum| {
+        name.as_str()
+            .map_or(Ok(Datum::Null), |name| unchecked_input(name, element, cx))
+    };
+    let items = names.items.iter().map(item).collect::<Result<_, _>>()?;
+    let dims = names.dims.clone();
+    Ok(Datum::Array(
+        ArrayValue {
+            element,
+            dims,
+            items,
+        }
+        .into(),
+    ))
+}
+
 /// Input of the reg types: a number, "-", or a name.
 pub(super) fn input(text: &str, ty: Oid, cx: &dyn EvalContext) -> Result<Datum, SqlError> {
+    check_schemas(text, cx)?;
+    unchecked_input(text, ty, cx)
+}
+
+fn unchecked_input(text: &str, ty: Oid, cx: &dyn EvalContext) -> Result<Datum, SqlError> {
     if text == "-" {
         return Ok(Datum::Oid(Oid::INVALID));
     }

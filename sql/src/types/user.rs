@@ -18,6 +18,7 @@ use super::enumeration::EnumValues;
 use super::oid::Oid;
 use super::registry::TypeInfo;
 use super::user_function::FunctionDesc;
+use crate::error::SqlError;
 use crate::parse::keywords::quoted;
 
 /// The high byte of the OID of a user-defined type and of its array type.
@@ -70,6 +71,11 @@ pub trait UserTypes {
     /// The name of the column or attribute of a relation that has an attnum.
     fn attribute_name(&self, _: (Oid, i16)) -> Option<&str> {
         None
+    }
+
+    /// Fails unless the current role has USAGE on the schema that qualifies a name, if that exists.
+    fn check_qualifier(&self, _schema: &str) -> Result<(), SqlError> {
+        Ok(())
     }
 
     /// The descriptor of a function.

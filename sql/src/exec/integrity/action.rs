@@ -5,7 +5,6 @@ use std::sync::Arc;
 use super::children::action_of;
 use super::events::{Cause, Event};
 use super::link::Link;
-use crate::bind::Binder;
 use crate::bind::stored::position_columns;
 use crate::bind::tree::Expr;
 use crate::error::SqlError;
@@ -37,21 +36,27 @@ impl ChildChange {
             (Cause::ParentDeleted, _) if !desc.delete_sets.is_empty() => &desc.delete_sets,
             _ => &desc.columns,
         };
-        let mut binder = Binder::new(&cx.for_stored_expressions());
+        let stored = cx.for_stored_expressions();
         let pairs = table
             .columns_at(positions)
             .zip(link.parent.columns_at(&desc.parent_columns));
         let mut set = Vec::with_capacity(positions.len());
         for (position, (column, parent)) in positions.iter().zip(pairs) {
             let value = match action {
-                ReferentialAction::Cascade => binder.assigned_parameter(parent.ty, column.ty)?,
-                ReferentialAction::SetDefault => binder.default_of(table, *position)?,
+                ReferentialAction::Cascade => {
+                    stored.bind(|binder| binder.assigned_parameter(parent.ty, column.ty))?
+                }
+                ReferentialAction::SetDefault => {
+                    stored.bind(|binder| binder.default_of(table, *position))?
+                }
                 _ => Expr::Const(Datum::Null, column.ty),
             };
             set.push((*position, value));
         }
         if !positions.is_empty() {
-            set.extend(binder.generated_values(table, &position_columns(table))?);
+            set.extend(
+                stored.bind(|binder| binder.generated_values(table, &position_columns(table)))?,
+            );
         }
         let mut unique = table.indexes.iter().filter(|index| index.is_unique());
         let as_owner = set.first().and_then(|_| cx.eval.acting_as(table.owner));

@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use pontoon_kv::{ForeignKeyMarkerPrefixes, Key, ScanOptions, Span};
 
-use crate::bind::Binder;
 use crate::bind::tree::Expr;
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::catalog::foreign_key::{ForeignKeyDesc, INTEGERS, casts_implicitly, indexed_as};
@@ -35,8 +34,10 @@ impl Casts {
         if indexed_as(child) == indexed_as(parent) {
             return Ok(None);
         }
-        let mut binder = Binder::new(&cx.for_stored_expressions());
-        let mut cast = |from, to| binder.assigned_parameter(PgType::new(from), PgType::new(to));
+        let stored = cx.for_stored_expressions();
+        let cast = |from, to| {
+            stored.bind(|binder| binder.assigned_parameter(PgType::new(from), PgType::new(to)))
+        };
         Ok(Some(Self {
             child,
             parent,

@@ -7,8 +7,9 @@ use std::sync::Arc;
 use pontoon_kv::{Db, KvBatch, Scan, ScanOptions, Timestamp, TxnOptions, keys};
 
 use crate::catalog::Catalogs;
-use crate::catalog::desc::TableDesc;
+use crate::catalog::desc::{RelationKind, TableDesc};
 use crate::error::{SqlError, SqlState};
+use crate::exec::ExecContext;
 use crate::table::{Layout, key};
 use crate::types::json::parse_value;
 use crate::types::registry::EvalContext;
@@ -20,6 +21,8 @@ use super::executor::Executor;
 /// A scan of a table as of a timestamp, in key order.
 struct HistoricalScan {
     table: Arc<TableDesc>,
+    /// The positions of the columns that the role may read.
+    shown: Vec<usize>,
     layout: Layout,
     /// Length of the table's key prefix, which is left out when the keys of two scans are compared.
     prefix: usize,
@@ -33,16 +36,19 @@ impl HistoricalScan {
     /// `None` if the table did not exist at that time.
     async fn open(
         store: &Db,
-        (database, table): (Oid, Oid),
+        table: Oid,
         at: Timestamp,
-        eval: &dyn EvalContext,
+        cx: &ExecContext,
     ) -> Result<Option<Self>, SqlError> {
         let options = TxnOptions {
             as_of: Some(at),
             ..TxnOptions::default()
         };
         let txn = store.begin(options).await?;
-        let catalog = Catalogs::default().of(database).load(&txn).await?;
+        let catalog = Catalogs::default()
+            .of(cx.catalog.database)
+            .load(&txn)
+            .await?;
         let Some(table) = catalog.tables.get(&table).map(Arc::clone) else {
             return Ok(None);
         };
@@ -50,9 +56,26 @@ impl HistoricalScan {
             return Err(SqlError::unsupported("pontoon_diff of a partitioned table")
                 .with_hint("Compare its partitions."));
         }
+        if table.kind != RelationKind::Table {
+            let message = format!("\"{}\" is not a table", table.name);
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+        let rights = cx.catalog.rights(cx.eval.current_role());
+        rights.check_reads_all_history(&table)?;
+        let shown = table
+            .live_columns()
+            .filter(|(_, column)| !rights.is_column_withdrawn(&table, column.attnum));
+        let shown = Vec::from_iter(shown.map(|(position, _)| position));
+        // The values are printed by the types of the statement's catalog.
+        let types = table
+            .columns_at(&shown)
+            .filter_map(|column| column.ty.oid.underlying_user_type());
+        cx.catalog
+            .check_reads_values_of(&catalog.dependencies(types.collect()))?;
         let span = key::index_span(table.storage, key::PRIMARY);
         Ok(Some(Self {
-            layout: Layout::new(&table, eval)?,
+            shown,
+            layout: Layout::new(&table, &*cx.eval)?,
             prefix: keys::table_span(table.storage).start.len(),
             table,
             scan: txn.scan(span, ScanOptions::default()),
@@ -84,11 +107,11 @@ impl HistoricalScan {
         };
         let row = self.layout.datums(value)?;
         let mut text = String::from("{");
-        for (position, column) in self.table.live_columns() {
+        for (position, column) in self.shown.iter().zip(self.table.columns_at(&self.shown)) {
             if text.len() > 1 {
                 text.push(',');
             }
-            let value = row.get(position).unwrap_or(&Datum::Null);
+            let value = row.get(*position).unwrap_or(&Datum::Null);
             let _ = write!(text, "{}:", quoted(&column.name));
             text.push_str(&json_of(value, column.ty, eval));
         }
@@ -156,17 +179,11 @@ impl Executor {
             .catalog
             .rights(eval.current_role())
             .check_history(table)?;
-        let mut old =
-            HistoricalScan::open(store, (self.cx.catalog.database, table), from, eval).await?;
-        let mut new =
-            HistoricalScan::open(store, (self.cx.catalog.database, table), to, eval).await?;
+        let mut old = HistoricalScan::open(store, table, from, &self.cx).await?;
+        let mut new = HistoricalScan::open(store, table, to, &self.cx).await?;
         if old.is_none() && new.is_none() {
             let message = "pontoon_diff: the table did not exist at either timestamp";
             return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message));
-        }
-        for side in old.iter().chain(&new) {
-            let rights = self.cx.catalog.rights(eval.current_role());
-            rights.check_reads_all_history(&side.table)?;
         }
         let mut rows = Vec::new();
         let mut compared = 0_u64;

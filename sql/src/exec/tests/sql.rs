@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
+use crate::bind::BindContext;
 use crate::bind::tree::BoundStatement;
-use crate::bind::{BindContext, Binder};
 use crate::catalog::desc::{CatalogSnapshot, PUBLIC, SchemaDesc};
 use crate::error::SqlError;
 use crate::exec::query::collect_by_rows;
@@ -48,7 +48,10 @@ fn bound(sql: &str) -> Result<Executable, SqlError> {
     };
     let parsed = crate::parse::split(sql)?;
     let statement = &parsed.first().expect("one statement").statement;
-    Ok(Binder::new(&cx).statement(statement)?.into())
+    cx.bind_statement(
+        |binder| binder.statement(statement),
+        |bound, _| Ok(bound.statement.into()),
+    )
 }
 
 async fn database() -> Database {

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use crate::bind::bind_stored_expression;
 use crate::bind::stored::table_columns;
 use crate::bind::tree::{ColId, Expr};
-use crate::bind::{Binder, bind_stored_expression};
 use crate::catalog::desc::TableDesc;
 use crate::error::{SqlError, SqlState};
 use crate::eval::{Row, eval};
@@ -24,12 +24,14 @@ impl Row for ByPosition<'_> {
 
 /// Binds the domains of a table's columns, and its CHECK constraints.
 pub fn bind_checks(table: &Arc<TableDesc>, cx: &ExecContext) -> Result<Vec<BoundCheck>, SqlError> {
-    let (mut binder, mut checks) = (Binder::new(&cx.for_stored_expressions()), Vec::new());
+    let (stored, mut checks) = (cx.for_stored_expressions(), Vec::new());
     for (position, column) in (0..).zip(&table.columns) {
         if let Some(domain) = column.domain {
             // The cast raises its own error on a violation. It is wrapped in `ROW(...)` so that the value
             // `false` of a boolean domain does not count as a failed check.
-            let cast = binder.cast_to_domain(Expr::Column(ColId(position), column.ty), domain)?;
+            let cast = stored.bind(|binder| {
+                binder.cast_to_domain(Expr::Column(ColId(position), column.ty), domain)
+            })?;
             checks.push(BoundCheck {
                 name: String::new(),
                 condition: Expr::Row(vec![cast], None),

@@ -15,7 +15,6 @@ use super::partition::{Routed, grouped, route};
 use super::returning::Returned;
 use super::row_id::RowIds;
 use super::update::{ChangedRows, assign, changes_unique_key, evaluated, return_updated, row_of};
-use crate::bind::Binder;
 use crate::bind::stored::position_columns;
 use crate::bind::table_tree::{Member, TableTree};
 use crate::bind::tree::{BoundDelete, BoundInsert, BoundUpdate, Expr, Rel};
@@ -171,8 +170,9 @@ async fn complete(
     cx: &ExecContext,
 ) -> Result<(), SqlError> {
     let table = &member.table;
-    let mut generated = Binder::new(&cx.for_stored_expressions())
-        .generated_values(table, &position_columns(table))?;
+    let mut generated = cx
+        .for_stored_expressions()
+        .bind(|binder| binder.generated_values(table, &position_columns(table)))?;
     generated.retain(|(position, _)| {
         let in_root = member
             .tree_positions

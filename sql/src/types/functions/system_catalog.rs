@@ -203,6 +203,7 @@ fn collation_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 macro_rules! lookup_by_name {
     ($($body:ident $ty:ident;)*) => {$(
         fn $body(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+            regclass::check_schemas(a.text(0)?, cx)?;
             Ok(regclass::lookup(a.text(0)?, Oid::$ty, cx)?.map_or(Datum::Null, Datum::Oid))
         }
     )*};
