@@ -67,11 +67,11 @@ async fn concurrent_calls_see_each_other_after_a_lock_and_handlers_hide_no_confl
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replay_repeats_calls_only_under_their_settings() {
+async fn a_replay_repeats_calls_under_their_settings() {
     let body = "BEGIN INSERT INTO log SELECT v FROM t; RETURN 1; END";
     for (last, commit, logged) in [
         ("DO 'BEGIN PERFORM f(); END'", "COMMIT", "5\n5\nSELECT 2"),
-        ("SET ROLE pg_monitor", "40001", "SELECT 0"),
+        ("SET ROLE pg_monitor", "COMMIT", "5\nSELECT 1"),
         ("DO 'BEGIN LISTEN c; END'", "40001", "SELECT 0"),
     ] {
         let engine = engine().await;
