@@ -77,6 +77,10 @@ pub(crate) enum Fault {
     UnreplicatedCatalogChange,
     /// A metadata watch subscribes to changes only after its read.
     SubscribesLate,
+    /// Locking a table has no effect.
+    SkipsTableLock,
+    /// The reads of a locked table are not validated, although the lock can be lost.
+    TrustsTableLock,
 }
 
 /// The bug planted in a component, if any.

@@ -58,7 +58,7 @@ pub mod timestamp;
 pub mod txn;
 
 pub use cluster::{ClusterVersion, Feature};
-pub use concurrency::{LockStrength, LockWait};
+pub use concurrency::{LockMode, LockStrength, LockWait};
 pub use config::DbConfig;
 pub use db::{DataStats, Db};
 pub use error::{ConflictReason, Error};
@@ -69,9 +69,9 @@ pub use storage::DiskStats;
 pub use timestamp::Timestamp;
 pub use txn::{
     AllocatedRowIds, CatalogCacheEntry, CommitInfo, FIRST_PRIVATE_TABLE_ID,
-    ForeignKeyMarkerPrefixes, IsolationLevel, KvBatch, LeaderSpan, LongWait, ParentLookup,
-    PrivateRows, RequestStats, Savepoint, Scan, ScanOptions, SessionLock, SpanGuard, Txn,
-    TxnOptions, WaitObserver,
+    ForeignKeyMarkerPrefixes, IsolationLevel, KvBatch, LeaderSpan, LongWait, ObjectLocks,
+    ParentLookup, PrivateRows, RequestStats, Savepoint, Scan, ScanOptions, SessionLock, SpanGuard,
+    Txn, TxnOptions, WaitObserver,
 };
 
 /// The result of an operation of this crate.

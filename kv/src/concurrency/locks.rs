@@ -1,4 +1,4 @@
-//! Row locks: four strengths, fair queues.
+//! Row locks: holders and fair queues.
 //!
 //! A request is granted when it conflicts with no holder and no earlier waiter. A transaction never conflicts
 //! with itself, and an upgrade goes to the front of the queue. The table only reports wait-for edges
@@ -27,6 +27,7 @@ use smallvec::SmallVec;
 use tokio::sync::oneshot;
 
 use crate::concurrency::compressed::{CompressedLocks, RUN_MIN};
+use crate::concurrency::strength::LockStrength;
 use crate::error::Error;
 use crate::timestamp::Timestamp;
 
@@ -196,17 +197,6 @@ impl std::fmt::Debug for LockTable {
     }
 }
 
-/// PostgreSQL's table of conflicts between row locks.
-fn conflict(a: LockStrength, b: LockStrength) -> bool {
-    use LockStrength::{KeyShare, NoKeyUpdate, Share, Update};
-    match (a, b) {
-        (Update, _) | (_, Update) | (NoKeyUpdate, NoKeyUpdate | Share) | (Share, NoKeyUpdate) => {
-            true
-        }
-        (KeyShare, _) | (_, KeyShare) | (Share, Share) => false,
-    }
-}
-
 /// The owners of the `locks` that block a request of `txn`.
 fn blocking(
     locks: impl Iterator<Item = (Owner, LockStrength)>,
@@ -214,7 +204,7 @@ fn blocking(
     strength: LockStrength,
 ) -> impl Iterator<Item = Owner> {
     locks
-        .filter(move |(other, held)| other.txn != txn && conflict(*held, strength))
+        .filter(move |(other, held)| other.txn != txn && held.conflicts_with(strength))
         .map(|(other, _)| other)
 }
 
@@ -247,8 +237,7 @@ impl Row {
     fn hold(&mut self, owner: Owner, strength: LockStrength) {
         let mut holders = self.holders.iter_mut();
         match holders.find(|(holder, _)| holder.txn == owner.txn) {
-            // Keep the stronger mode: its conflicts include those of the weaker one.
-            Some((_, held)) => *held = (*held).max(strength),
+            Some((_, held)) => *held = held.union(strength),
             None => self.holders.push((owner, strength)),
         }
     }
@@ -347,7 +336,7 @@ impl LockTable {
             row.hold(holder, strength);
         }
         let held = row.held_by(txn);
-        if held.is_some_and(|held| held >= strength) {
+        if held.is_some_and(|held| held.union(strength) == held) {
             return Ok(LockOutcome::Held);
         }
         let position = row.queue_position(txn);
@@ -374,7 +363,7 @@ impl LockTable {
         match row.queue.get_mut(ahead).filter(|_| position.is_some()) {
             Some(waiter) => {
                 waiter.wake = Some(wake);
-                waiter.strength = waiter.strength.max(strength);
+                waiter.strength = waiter.strength.union(strength);
             }
             None => {
                 let wake = Some(wake);
@@ -409,7 +398,7 @@ impl LockTable {
         let (Some(first), Some(last)) = (keys.first(), keys.last()) else {
             return 0;
         };
-        if keys.len() < RUN_MIN {
+        if keys.len() < RUN_MIN || matches!(strength, LockStrength::Object(_)) {
             return 0;
         }
         let mut rows = self.rows.lock();
@@ -544,6 +533,22 @@ impl LockTable {
         }
     }
 
+    /// Reduces the lock of `txn` on `key` to `strength`, if the lock has all conflicts of that.
+    pub fn weaken(&self, txn: TxnId, key: &Bytes, strength: LockStrength) {
+        let mut rows = self.rows.lock();
+        let mut holders = rows
+            .rows
+            .get_mut(key)
+            .into_iter()
+            .flat_map(|row| &mut row.holders);
+        if let Some((_, held)) = holders.find(|(holder, _)| holder.txn == txn)
+            && held.union(strength) == *held
+        {
+            *held = strength;
+        }
+        self.promote(&mut rows, key);
+    }
+
     /// Releases all locks and queue positions of a remote transaction.
     pub fn release_remote(&self, txn: TxnId) {
         self.release_compressed(txn);
@@ -638,19 +643,6 @@ impl LockTable {
     pub fn is_empty(&self) -> bool {
         self.len() == 0 && self.rows.lock().key_runs.is_empty()
     }
-}
-
-/// Strength of a row lock, as in `SELECT ... FOR`.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub enum LockStrength {
-    /// FOR KEY SHARE.
-    KeyShare,
-    /// FOR SHARE.
-    Share,
-    /// FOR NO KEY UPDATE, and writes that remove no key.
-    NoKeyUpdate,
-    /// FOR UPDATE, and writes that remove a key.
-    Update,
 }
 
 /// The policy on a lock conflict.

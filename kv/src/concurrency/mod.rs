@@ -18,14 +18,15 @@
 mod compressed;
 mod latches;
 mod locks;
+mod strength;
 mod waits;
 
 pub(crate) use compressed::RUN_MIN;
 pub use latches::{LatchGuard, LatchRequest, Latches, ReadSpan};
 pub use locks::{
-    LockInfo, LockOutcome, LockStrength, LockTable, LockTicket, LockWait, MovedLocks, Owner,
-    blocking_sessions,
+    LockInfo, LockOutcome, LockTable, LockTicket, LockWait, MovedLocks, Owner, blocking_sessions,
 };
+pub use strength::{LockMode, LockStrength};
 pub use waits::{WaitGuard, Waits, WaitsFor};
 
 #[cfg(test)]

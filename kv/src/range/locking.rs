@@ -113,6 +113,8 @@ pub enum Unlock {
     Keys(Vec<Bytes>),
     /// Its place in the queue for a row.
     Waiter(Bytes),
+    /// The part of a lock that exceeds this strength. Needs [`crate::Feature::ObjectLocks`].
+    DownTo(Bytes, LockStrength),
 }
 
 impl Replica {
@@ -303,6 +305,7 @@ impl Replica {
         match what {
             Unlock::All => locks.release_remote(txn),
             Unlock::Keys(keys) => locks.release(txn, keys),
+            Unlock::DownTo(key, strength) => locks.weaken(txn, key, *strength),
             Unlock::Waiter(key) => {
                 locks.leave(key, txn);
             }

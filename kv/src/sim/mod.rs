@@ -29,6 +29,7 @@
 //! Each test named `..._found` injects a bug and asserts that the checks detect it.
 //!
 //! * `bounds` tests that ranges never overlap, `past` historical reads, and `references` foreign keys.
+//! * `table_locks` tests that a migration under a table lock loses no row.
 //! * `watcher` checks metadata watches, which deliver the changes of the cluster metadata.
 //! * `cached_span` checks span watches, which record the keys written in a span.
 //! * `deadline` tests that a request's retries share one deadline, and `session_locks` advisory locks.
@@ -51,6 +52,7 @@ mod past;
 mod references;
 mod run;
 mod session_locks;
+mod table_locks;
 mod watcher;
 
 use crate::fault::Fault;

@@ -31,7 +31,7 @@ impl Txn {
             .collect();
         if keys.len() < BATCH_KEYS_MIN || !taken.is_empty() {
             self.note_gets(keys, &read.is_own_write, read.at);
-        } else if self.records_reads() {
+        } else if self.is_validated && self.inner.records_all_reads() {
             let index = |key: &Key| decode_table_prefix(&mut key.as_ref()).ok();
             let reads = &mut self.inner.state.lock().reads;
             for keys in keys.chunk_by(|a, b| index(a) == index(b)) {

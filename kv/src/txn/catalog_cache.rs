@@ -37,8 +37,16 @@ impl<T> Default for CatalogCacheEntry<T> {
 }
 
 impl<T> CatalogCacheEntry<T> {
-    /// The cached value, if valid for the transaction. Where reads are validated, the commit then checks
-    /// that the catalog is unchanged.
+    /// The cached value, if it was read at `at` or later.
+    pub fn since(&self, at: Timestamp) -> Option<Arc<T>> {
+        let newest = self.newest.read();
+        newest
+            .as_ref()
+            .filter(|entry| entry.upto >= at)
+            .map(|entry| Arc::clone(&entry.value))
+    }
+
+    /// The cached value, if valid for the transaction.
     pub fn get(&self, txn: &Txn) -> Option<Arc<T>> {
         self.at(txn.catalog_reading()?)
     }

@@ -34,6 +34,7 @@ impl State {
         base: impl Fn(&[u8]) -> Option<Timestamp>,
     ) -> (Vec<ReadEntry>, Option<CatalogDependencies>) {
         let mut reads = self.reads.take_for_commit(|key| base(key));
+        reads.extend(self.locked_table_reads.take());
         let mut dependencies = self.dependencies.take();
         if let Some(version) = base(keys::CATALOG_VERSION) {
             // The transaction changes the catalog, so it writes the version key, as every such change does.

@@ -2,7 +2,7 @@
 //! counters, and runs the periodic sweep for abandoned intents and row locks.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -28,9 +28,8 @@ pub struct TxnContext {
     pub(crate) weak_self: Weak<Self>,
     pub(crate) runtime: Runtime,
     pub(crate) router: Arc<Router>,
-    /// The timestamp of the newest catalog change that the timestamp oracle has announced to a local
-    /// transaction.
-    pub(crate) catalog_changed_at: AtomicU64,
+    /// See [`Self::last_catalog_change`].
+    catalog_changed_at: AtomicU64,
     /// The open transactions that hold back garbage collection.
     pub(crate) active: ActiveTxns,
     /// Lock owners that do not hold back garbage collection: lock-only transactions, and the first attempts
@@ -70,6 +69,19 @@ impl TxnContext {
             scratch,
             engine,
         })
+    }
+
+    /// The timestamp of the newest catalog change that this node knows of, from the timestamp oracle or from
+    /// [`Self::note_catalog_change`].
+    pub fn last_catalog_change(&self) -> Timestamp {
+        Timestamp(self.catalog_changed_at.load(Ordering::SeqCst))
+    }
+
+    /// Records the timestamp of a catalog change; [`Timestamp::MAX`] stands for an unknown one.
+    pub fn note_catalog_change(&self, at: Timestamp) {
+        if at < Timestamp::MAX && at > self.last_catalog_change() {
+            self.catalog_changed_at.fetch_max(at.0, Ordering::SeqCst);
+        }
     }
 
     /// The registry for open transactions with these options.

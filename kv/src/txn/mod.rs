@@ -9,7 +9,7 @@
 //!
 //! Isolation: SERIALIZABLE validates reads; REPEATABLE READ does not; READ COMMITTED advances its read
 //! timestamp with every statement. Every level detects write conflicts and changes to dependencies that the
-//! caller declares ([`Txn::require_unchanged_catalog`], [`Txn::validate_reads`], [`references`]).
+//! caller declares ([`Txn::require_unchanged`], [`Txn::validate_reads_of`], [`references`]).
 //!
 //! * `backlog`: delays large transactions while compaction is behind.
 //! * `bulk`: checks and buffers batches of writes.
@@ -19,6 +19,7 @@
 //! * `ForeignKeyMarkerPrefixes`, `ParentLookup`: enforce foreign keys between concurrent transactions.
 //! * `SpanGuard`: spans that a constraint check reads; they are validated at commit, not locked.
 //! * `SessionLock`: an advisory lock, which expires with the `NodeLease` when its node's heartbeats stop.
+//! * `ObjectLocks`: locks on tables and other objects, in the modes of LOCK TABLE.
 //! * `LongWait`: a long lock wait, reported to a `WaitObserver`.
 //! * `LeaderSpan`: the part of a span that lies in one range.
 //! * `large`: commits transactions that are too large for memory or for one Raft command.
@@ -47,6 +48,7 @@ mod multi_range;
 mod multi_range_tests;
 mod newest;
 mod node_lease;
+mod object_locks;
 mod prefetch;
 mod private;
 mod probe;
@@ -72,6 +74,7 @@ pub(crate) use context::sweep_abandoned;
 pub(crate) use deadlock::remove_stale_session_locks;
 pub use long_wait::{LongWait, WaitObserver};
 pub(crate) use node_lease::{NodeLease, as_millis};
+pub use object_locks::ObjectLocks;
 pub use private::{FIRST_PRIVATE_TABLE_ID, PrivateRows};
 pub use references::{ForeignKeyMarkerPrefixes, ParentLookup, SpanGuard};
 pub use request_stats::RequestStats;

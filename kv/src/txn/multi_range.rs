@@ -24,6 +24,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+#[cfg(test)]
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
@@ -193,8 +194,7 @@ impl Commit {
         let changes_catalog = written.changes_catalog()?;
         // A known catalog change needs validation, which rules out an async commit. A change that this node
         // has not seen yet makes the async commit fail with a conflict.
-        let catalog_changed_at =
-            Timestamp(self.txn_context.catalog_changed_at.load(Ordering::Relaxed));
+        let catalog_changed_at = self.txn_context.last_catalog_change();
         let is_catalog_unchanged = dependencies
             .as_ref()
             .is_none_or(|dependencies| catalog_changed_at <= dependencies.at);

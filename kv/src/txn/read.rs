@@ -14,6 +14,7 @@ use crate::routing::{Route, ScannedRows};
 use crate::timestamp::Timestamp;
 use crate::txn::api::{LeaderSpan, ScanOptions};
 use crate::txn::private::private_index;
+use crate::txn::reads::start_key;
 use crate::txn::request_stats::RequestStats;
 use crate::txn::scan::Scan;
 use crate::txn::state::KnownValue;
@@ -39,8 +40,10 @@ impl Txn {
             Some(value) => value,
             None => self.get_stored(key, read).await?,
         };
-        if self.records_reads() {
-            self.inner.state.lock().reads.add_point(key, read);
+        if self.records_reads()
+            && let Some(reads) = self.read_set(&mut self.inner.state.lock(), key)
+        {
+            reads.add_point(key, read);
         }
         Ok(value)
     }
@@ -179,7 +182,11 @@ impl Txn {
         if state.finished {
             return Err(Error::Finished);
         }
-        state.reads.add(entries);
+        for entry in entries {
+            if let Some(reads) = self.read_set(&mut state, start_key(&entry)) {
+                reads.add(entry);
+            }
+        }
         Ok(())
     }
 
@@ -216,7 +223,9 @@ impl Txn {
         }
         let mut state = self.inner.state.lock();
         for (key, _) in keys.iter().zip(own).filter(|(_, own)| !**own) {
-            state.reads.add_point(key, read);
+            if let Some(reads) = self.read_set(&mut state, key) {
+                reads.add_point(key, read);
+            }
         }
     }
 
@@ -374,7 +383,9 @@ impl Txn {
             if state.finished {
                 return Err(Error::Finished);
             }
-            state.reads.add_range(span, at);
+            if let Some(reads) = self.read_set(&mut state, &span.start) {
+                reads.add_range(span, at);
+            }
         }
         Ok(())
     }

@@ -23,7 +23,7 @@ pub(crate) struct ReadSet {
     is_sole_statement: bool,
 }
 
-fn start_key(entry: &ReadEntry) -> &Bytes {
+pub(super) fn start_key(entry: &ReadEntry) -> &Bytes {
     match &entry.span {
         ReadSpan::Point(key) => key,
         ReadSpan::Range(span) => &span.start,
@@ -78,9 +78,9 @@ impl ReadSet {
         self.bound();
     }
 
-    /// Adds to the current statement's reads those that its distributed plan fragments made.
-    pub(crate) fn add(&mut self, mut entries: Vec<ReadEntry>) {
-        self.statement.append(&mut entries);
+    /// Adds to the current statement's reads one that a distributed plan fragment made.
+    pub(crate) fn add(&mut self, entry: ReadEntry) {
+        self.statement.push(entry);
         self.bound();
     }
 

@@ -19,6 +19,7 @@ use crate::txn::api::TxnOptions;
 use crate::txn::buffer::{WriteBuffer, WriteView};
 use crate::txn::catalog_dependencies::CatalogDependencies;
 use crate::txn::long_wait::WaitObserver;
+use crate::txn::object_locks::LockedTableReads;
 use crate::txn::prefetch::Prefetched;
 use crate::txn::private::{PrivateBuffers, PrivateRows};
 use crate::txn::reads::ReadSet;
@@ -59,6 +60,7 @@ pub(super) struct State {
     /// The id of the last savepoint created; 0 before the first.
     pub(super) next_savepoint: u64,
     pub(super) reads: ReadSet,
+    pub(super) locked_table_reads: LockedTableReads,
     /// Keys locked at local leaders, in order of acquisition.
     pub(super) locks: Vec<Bytes>,
     /// It holds compressed locks (bulk row locks, not listed in `locks`) at local leaders.
@@ -117,15 +119,6 @@ impl State {
             self.remote.push(route.clone());
         }
     }
-
-    /// Records a dependency on the catalog as of the read timestamp.
-    pub(super) fn depend_on_catalog(&mut self) {
-        let read = self.read;
-        let dependencies = self
-            .dependencies
-            .get_or_insert_with(|| CatalogDependencies::new(read));
-        dependencies.note_use(read);
-    }
 }
 
 /// What all handles of one transaction share.
@@ -140,8 +133,10 @@ pub(super) struct Inner {
     pub(super) registered_at: Timestamp,
     /// Whether all reads are recorded for validation: the transaction is SERIALIZABLE and may write.
     pub(super) validates: bool,
-    /// Whether reads are temporarily validated regardless of the isolation level.
+    /// Whether all reads are recorded for another transaction to validate.
     pub(super) validates_now: AtomicBool,
+    /// False only if [`State::locked_table_reads`] is empty.
+    pub(super) has_locked_tables: AtomicBool,
     /// The read timestamp is old enough for follower reads.
     pub(super) allows_follower_reads: bool,
     pub(super) request_stats: RequestCounters,
@@ -150,7 +145,7 @@ pub(super) struct Inner {
 }
 
 impl Inner {
-    pub(super) fn records_reads(&self) -> bool {
+    pub(super) fn records_all_reads(&self) -> bool {
         self.validates || self.validates_now.load(Ordering::Relaxed)
     }
 

@@ -199,8 +199,7 @@ async fn catalog_dependencies_are_validated_at_every_level() {
         // Nor does a change to catalog rows that the writer does not use.
         for (row, conflicts) in [("mine", true), ("other", false)] {
             let writer = begin_at(&db, level).await;
-            writer.require_unchanged_catalog();
-            writer.narrow_catalog_dependencies(&[key("mine")]);
+            writer.require_unchanged(&[key("mine")], writer.read_timestamp());
             writer.put(key("row"), row.into()).unwrap();
             let change = begin(&db).await;
             change
@@ -217,9 +216,8 @@ async fn catalog_dependencies_are_validated_at_every_level() {
 
         // A phantom in a span that was scanned with validation on.
         let builder = begin_at(&db, level).await;
-        builder.validate_reads(true);
+        builder.validate_reads_of(7);
         let seen = rows(&builder, ScanOptions::default()).await.len();
-        builder.validate_reads(false);
         assert_eq!(seen, 3);
         builder.put(key("index"), "3".into()).unwrap();
         put(&db, "late", "x").await;
@@ -256,6 +254,8 @@ async fn a_catalog_read_is_cached_until_a_change() {
     assert!(cache_entry.get(&old).is_some());
 
     // Older transactions that depend on the catalog can commit only if they write nothing.
+    old.require_unchanged_catalog();
+    reader.require_unchanged_catalog();
     old.put(key("row"), "y".into()).unwrap();
     assert!(is_conflict(old.commit().await));
     assert!(reader.commit().await.is_ok());
@@ -269,6 +269,7 @@ async fn a_catalog_read_is_cached_until_a_change() {
     put(&db, "other", "x").await;
     assert!(is_conflict(loser.commit().await));
     assert_eq!(cached_value(&db, &cache_entry).await, None);
+    bystander.require_unchanged_catalog();
     bystander.put(key("row"), "y".into()).unwrap();
     assert!(bystander.commit().await.is_ok());
 }

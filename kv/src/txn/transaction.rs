@@ -20,6 +20,8 @@ use crate::txn::TxnContext;
 use crate::txn::absent::AbsentKeys;
 use crate::txn::api::{IsolationLevel, Savepoint, TxnOptions};
 use crate::txn::buffer::{WriteBuffer, WriteView};
+use crate::txn::catalog_dependencies::CatalogDependencies;
+use crate::txn::object_locks::LockedTableReads;
 use crate::txn::prefetch::Prefetched;
 use crate::txn::private::{PrivateBuffers, PrivateRows, private_index, private_write};
 use crate::txn::reads::ReadSet;
@@ -158,13 +160,7 @@ impl Txn {
         allows_follower_reads: bool,
     ) -> Self {
         let (start, catalog_changed_at) = (reading.at, reading.catalog_changed_at);
-        if catalog_changed_at < Timestamp::MAX
-            && catalog_changed_at.0 > txn_context.catalog_changed_at.load(Ordering::Relaxed)
-        {
-            txn_context
-                .catalog_changed_at
-                .fetch_max(catalog_changed_at.0, Ordering::Relaxed);
-        }
+        txn_context.note_catalog_change(catalog_changed_at);
         let read_only = options.read_only || options.as_of.is_some();
         let validates = !read_only && options.isolation == IsolationLevel::Serializable;
         let state = State {
@@ -178,6 +174,7 @@ impl Txn {
             savepoints: Vec::new(),
             next_savepoint: 0,
             reads: ReadSet::of_first_statement(),
+            locked_table_reads: LockedTableReads::default(),
             locks: Vec::new(),
             has_compressed_locks: false,
             remote: Vec::new(),
@@ -195,6 +192,7 @@ impl Txn {
             registered_at: start,
             validates,
             validates_now: AtomicBool::new(false),
+            has_locked_tables: AtomicBool::new(false),
             allows_follower_reads,
             request_stats: RequestCounters::default(),
             wait_observer: OnceLock::new(),
@@ -291,9 +289,7 @@ impl Txn {
         }
         state.reads.begin_statement(!has_earlier_readers);
         state.row_ids.begin_statement();
-        if let Some(dependencies) = &mut state.dependencies {
-            dependencies.begin_statement();
-        }
+
         if let Some(now) = now {
             state.move_to(now);
         }
@@ -333,15 +329,28 @@ impl Txn {
         }
     }
 
-    /// The timestamp for catalog cache lookups ([`super::CatalogCacheEntry`]); counts as a catalog read. `None` if
-    /// the transaction itself has changed the catalog.
+    /// Moves the read timestamp to now, at any isolation level, unless the snapshot is historical or imported. The
+    /// caller must have used nothing that the transaction has read.
+    pub async fn renew_snapshot(&self) -> Result<(), Error> {
+        if self
+            .inner
+            .options
+            .as_of
+            .or(self.inner.options.snapshot)
+            .is_none()
+        {
+            let now = self.txn_context().router.timestamps.next_reading().await?;
+            self.inner.state.lock().move_to(now);
+        }
+        Ok(())
+    }
+
+    /// The timestamp for catalog cache lookups ([`super::CatalogCacheEntry`]). `None` if the transaction itself has
+    /// changed the catalog.
     pub(super) fn catalog_reading(&self) -> Option<OracleReading> {
-        let mut state = self.inner.state.lock();
+        let state = self.inner.state.lock();
         if state.finished || !matches!(state.writes.get(keys::CATALOG_VERSION), Ok(None)) {
             return None;
-        }
-        if self.inner.records_reads() {
-            state.depend_on_catalog();
         }
         Some(OracleReading {
             at: state.read,
@@ -349,23 +358,21 @@ impl Txn {
         })
     }
 
-    /// Makes the commit depend on the catalog: at any isolation level it fails with [`Error::Conflict`] if
-    /// the catalog changes after the current read timestamp. Writes depend on the schema even though the read
-    /// set does not show that.
-    pub fn require_unchanged_catalog(&self) {
-        if !self.inner.is_read_only() {
-            self.inner.state.lock().depend_on_catalog();
+    /// Makes the commit depend on catalog rows: at any isolation level it fails with [`Error::Conflict`] if one
+    /// of them changes after `at`. Writes depend on the schema even though the read set does not show that.
+    pub fn require_unchanged(&self, rows: &[Key], at: Timestamp) {
+        if !self.inner.is_read_only() && !rows.is_empty() {
+            let dependencies = &mut self.inner.state.lock().dependencies;
+            dependencies
+                .get_or_insert_with(|| CatalogDependencies::new(at))
+                .add(rows, at);
         }
     }
 
-    /// Declares the catalog rows that the current statement depends on; changes to other rows then do not
-    /// conflict.
-    ///
-    /// Invariant: these rows describe everything that the statement reads or writes.
-    pub fn narrow_catalog_dependencies(&self, rows: &[Key]) {
-        if let Some(dependencies) = &mut self.inner.state.lock().dependencies {
-            dependencies.declare(rows);
-        }
+    /// Makes the commit depend on the whole catalog as of the read timestamp.
+    #[cfg(test)]
+    pub(crate) fn require_unchanged_catalog(&self) {
+        self.require_unchanged(&[keys::CATALOG_VERSION.into()], self.read_timestamp());
     }
 
     /// A read-only transaction at the same read timestamp, without this one's writes. Its reads are not
@@ -374,16 +381,11 @@ impl Txn {
         Self::begin_at(self.txn_context(), self.read_timestamp(), false)
     }
 
-    /// While on, all reads are validated at commit, at any isolation level. For reads that constraints and
-    /// indexes depend on.
-    pub fn validate_reads(&self, on: bool) {
-        let on = on && !self.inner.is_read_only();
-        self.inner.validates_now.store(on, Ordering::Relaxed);
-    }
-
-    /// Whether reads are recorded for validation at commit.
+    /// Whether any reads are recorded for validation at commit.
     pub fn records_reads(&self) -> bool {
-        self.is_validated && self.inner.records_reads()
+        self.is_validated
+            && (self.inner.records_all_reads()
+                || self.inner.has_locked_tables.load(Ordering::Relaxed))
     }
 
     /// The owner of its locks.
@@ -420,6 +422,28 @@ impl Txn {
             keys::check_key_length(&key)?;
         }
         self.write(key, None)
+    }
+
+    /// Buffers a write, or a deletion, of a key that the caller has read at `base` through another transaction. It
+    /// conflicts only with versions after that.
+    pub fn write_as_of(
+        &self,
+        key: Key,
+        value: Option<Value>,
+        base: Timestamp,
+    ) -> Result<(), Error> {
+        value.iter().try_for_each(|value| check_put(&key, value))?;
+        let mut state = self.inner.state.lock();
+        self.check_can_buffer(&state, WriteBuffer::cost(&key, value.as_ref()))?;
+        state.writes.put(
+            key,
+            WriteEntry {
+                value,
+                base,
+                is_new_key: false,
+            },
+        );
+        Ok(())
     }
 
     fn write(&self, key: Key, value: Option<Value>) -> Result<(), Error> {
@@ -491,6 +515,7 @@ impl Txn {
         state.private.restore(&saved.private);
         state.reads.uncover(saved.covered_reads);
         state.referenced.clear();
+        state.locked_table_reads.roll_back_to(savepoint);
         let released = state.locks.split_off(saved.locks.min(state.locks.len()));
         drop(guard);
         self.inner.release(&released);

@@ -94,8 +94,8 @@ pub struct Binder<'a> {
     pub(crate) table_oids: TableOids,
     /// Marker columns that show whether an outer join matched a row.
     pub(crate) match_markers: MatchMarkers,
-    /// Tables and views referenced, directly or indirectly; `None` if one is a virtual catalog table.
-    pub(crate) referenced_tables: RefCell<Option<BTreeSet<Oid>>>,
+    /// Tables and views referenced, directly or indirectly.
+    pub(crate) referenced_tables: RefCell<BTreeSet<Oid>>,
     /// The privileges that the statement needs.
     pub(super) requirements: Vec<super::access::OpenRequirement>,
     /// Within a view, the role that needs them; `None` for the one that runs the statement.
@@ -193,7 +193,7 @@ impl<'a> Binder<'a> {
             collations: HashMap::new(),
             table_oids: TableOids::default(),
             match_markers: MatchMarkers::default(),
-            referenced_tables: RefCell::new(Some(BTreeSet::new())),
+            referenced_tables: RefCell::default(),
         }
     }
 

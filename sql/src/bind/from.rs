@@ -434,7 +434,6 @@ impl Binder<'_> {
         }
         let lookup = |schema: &str| -> Option<Result<Relation, SqlError>> {
             if let Some(v) = (self.cx.virtual_table)(schema, &table.value) {
-                *self.referenced_tables.borrow_mut() = None;
                 return Some(Ok(Relation::Virtual(v)));
             }
             let oid = self.relation_oid(schema, &table.value)?;
@@ -445,9 +444,7 @@ impl Binder<'_> {
                         SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(first_at)
                     ));
                 }
-                if let Some(named) = self.referenced_tables.borrow_mut().as_mut() {
-                    named.insert(oid);
-                }
+                self.referenced_tables.borrow_mut().insert(oid);
                 return Some(Ok(Relation::Table(Arc::clone(t))));
             }
             if let Some(sequence) = catalog.sequences.get(&oid) {

@@ -189,7 +189,6 @@ impl Binder<'_> {
         (table, omitted): (&'static VirtualTable, &str),
         alias: Option<&TableAlias>,
     ) -> Result<BoundFromItem, SqlError> {
-        *self.referenced_tables.borrow_mut() = None;
         let kept = table
             .columns
             .iter()

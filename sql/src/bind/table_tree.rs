@@ -240,9 +240,9 @@ impl Binder<'_> {
             return Ok(None);
         }
         let tree = TableTree::of(&self.cx, table)?;
-        if let Some(referenced) = self.referenced_tables.borrow_mut().as_mut() {
-            referenced.extend(tree.numbers.keys());
-        }
+        self.referenced_tables
+            .borrow_mut()
+            .extend(tree.numbers.keys());
         Ok(Some(tree))
     }
 

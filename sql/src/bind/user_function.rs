@@ -274,8 +274,6 @@ impl<'a> Binder<'a> {
         name: &ObjectName,
     ) -> Result<(), SqlError> {
         self.require_call(function);
-        // The statement depends on the whole catalog.
-        self.referenced_tables.take();
         let (_, last) = name_parts(name)?;
         if let Some(edits) = &mut self.view_edits {
             if function.schema == TEMPORARY {
@@ -444,7 +442,6 @@ impl<'a> Binder<'a> {
 
     /// DO, as the query that calls a function without an OID. Its body takes the place of the stored name.
     pub(super) fn code_block(&mut self, body: &str) -> Result<BoundQuery, SqlError> {
-        self.referenced_tables.take();
         let (function, args) = self.handed_over(UserCall {
             function: Arc::new(FunctionDesc::code_block(body)),
             arguments: Vec::new(),

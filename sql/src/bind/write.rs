@@ -94,10 +94,10 @@ impl Binder<'_> {
                 Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
             }
             Relation::Table(t) if t.kind == RelationKind::Table => {
-                if let Some(referenced) = self.referenced_tables.borrow_mut().as_mut()
-                    && (t.has_checks_after_write() || t.is_in_tree())
-                {
-                    referenced.extend(self.cx.catalog.tables_of_write(&t));
+                if t.has_checks_after_write() || t.is_in_tree() {
+                    self.referenced_tables
+                        .borrow_mut()
+                        .extend(self.cx.catalog.tables_of_write(&t));
                 }
                 Ok(t)
             }

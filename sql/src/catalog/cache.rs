@@ -1,9 +1,5 @@
 //! Caches catalog snapshots by version, and bootstraps the catalog of a new store.
 //!
-//! A transaction depends on the descriptors of the tables that its statements reference: a concurrent change
-//! to one of them invalidates its reads. [`CatalogCache::require_unchanged`] extends this to writers at
-//! isolation levels without read validation.
-//!
 //! With each timestamp, the timestamp oracle reports when the catalog last changed. If it has not changed
 //! since the cached snapshot was loaded, nothing is read. Otherwise the *version row*, a counter that every
 //! change of a permanent object increments, is read, and descriptors are read only if the version
@@ -14,7 +10,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use parking_lot::{Mutex, RwLock};
-use pontoon_kv::{CatalogCacheEntry, Db, Txn, TxnOptions};
+use pontoon_kv::{CatalogCacheEntry, Db, Timestamp, Txn, TxnOptions};
 
 use super::database::{Databases, POSTGRES_DATABASE, TEMPLATE0};
 use super::desc::{
@@ -147,7 +143,9 @@ impl CatalogCache {
         if cached.version == version {
             return Ok(cached);
         }
-        let snapshot = Arc::new(self.updated(&cached, txn, version).boxed().await?);
+        let mut snapshot = self.updated(&cached, txn, version).boxed().await?;
+        snapshot.read_at = txn.read_timestamp();
+        let snapshot = Arc::new(snapshot);
         let mut current = self.current.write();
         if current.version < version {
             *current = Arc::clone(&snapshot);
@@ -155,11 +153,16 @@ impl CatalogCache {
         Ok(snapshot)
     }
 
-    /// Called before a transaction writes rows: its commit fails if the catalog has changed since its
-    /// snapshot. Otherwise a READ COMMITTED writer, whose reads are not validated, would leave rows without
-    /// entries in a concurrently created index.
-    pub fn require_unchanged(&self, txn: &Txn) {
-        txn.require_unchanged_catalog();
+    /// [`Self::load`] for a transaction that has just begun, after which [`Self::since`] its timestamp has a result.
+    pub(crate) async fn load_newest(&self, txn: &Txn) -> Result<Arc<CatalogSnapshot>, SqlError> {
+        let snapshot = self.load(txn).await?;
+        self.valid_snapshot.note(txn, Arc::clone(&snapshot));
+        Ok(snapshot)
+    }
+
+    /// A snapshot with all changes up to `at`, if one is cached.
+    pub(crate) fn since(&self, at: Timestamp) -> Option<Arc<CatalogSnapshot>> {
+        self.valid_snapshot.since(at)
     }
 
     /// The most recently loaded snapshot; it may be stale.

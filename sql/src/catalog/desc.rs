@@ -465,6 +465,10 @@ pub struct CatalogSnapshot {
     pub version: u64,
     /// Version of the session's temporary objects; 0 until the first is created.
     pub temporary_version: u64,
+    /// A timestamp at which the store had its committed part.
+    pub read_at: pontoon_kv::Timestamp,
+    /// The changes of its transaction.
+    pub uncommitted: Option<Arc<super::uncommitted::UncommittedChanges>>,
     /// The database.
     pub database: Oid,
     /// All databases; excludes this one once it is dropped.
@@ -569,6 +573,8 @@ impl CatalogSnapshot {
         Self {
             version: 0,
             temporary_version: 0,
+            read_at: pontoon_kv::Timestamp::ZERO,
+            uncommitted: None,
             database,
             databases,
             roles: Roles::built_in(),

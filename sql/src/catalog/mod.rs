@@ -17,6 +17,7 @@
 //! * `names`: resolves relation names, and generates default ones. `oids`: allocates OIDs.
 //! * `virtual_tables`: tables that are computed when they are read, such as those of pg_catalog.
 //! * `rows`: the keys and the encoding of the stored rows. `recent`: the row that lists the latest changes.
+//! * `uncommitted`: the changes of an open transaction. `locks`: the locks that they need. `object`: compares snapshots.
 //! * `shared_map`: a map whose unchanged parts are shared between snapshots.
 //! * `pretty`: removes redundant parentheses from printed expressions.
 //! * `placement`: derives the number and location of a table's replicas from its storage parameters.
@@ -40,8 +41,10 @@ pub mod host_rules;
 pub mod index;
 pub mod inheritance;
 pub mod listing;
+pub(crate) mod locks;
 pub(crate) mod named_relations;
 pub(crate) mod names;
+pub(crate) mod object;
 pub(crate) mod oids;
 pub(crate) mod partition_hash;
 pub(crate) mod partition_map;
@@ -62,6 +65,7 @@ mod stored_only;
 pub mod temporary;
 pub(crate) mod tuning;
 pub(crate) mod type_scope;
+pub mod uncommitted;
 mod users;
 pub mod verifier;
 pub mod view_options;

@@ -47,22 +47,19 @@ impl RecentChanges {
             }))
     }
 
-    /// Continues the list for the next version.
-    pub(crate) fn advance(&mut self) {
+    /// Continues the list with the next version, which changes these tables and sequences.
+    pub(crate) fn advance(&mut self, database: Oid, relations: impl Iterator<Item = Oid>) {
         self.through += 1;
-    }
-
-    /// Records the change of a table or sequence.
-    pub(crate) fn write(&mut self, txn: &Txn, database: Oid, oid: Oid) -> Result<(), SqlError> {
-        self.changes
-            .retain(|change| (change.1, change.2) != (database, oid));
-        self.changes.push_back((self.through, database, oid));
-        if self.changes.len() > CHANGES_MAX
-            && let Some((forgotten, ..)) = self.changes.pop_front()
-        {
-            self.since = self.since.max(forgotten);
+        for oid in relations {
+            self.changes
+                .retain(|change| (change.1, change.2) != (database, oid));
+            self.changes.push_back((self.through, database, oid));
+            if self.changes.len() > CHANGES_MAX
+                && let Some((forgotten, ..)) = self.changes.pop_front()
+            {
+                self.since = self.since.max(forgotten);
+            }
         }
-        Ok(txn.put(rows::recent_changes_key(), rows::encode(self)?)?)
     }
 
     /// The snapshot that `txn` sees, made from an earlier one; `None` if the list does not reach back to that.

@@ -64,7 +64,7 @@ pub(crate) const HISTORY_KEPT: &[u8] = &[1];
 pub(crate) const HISTORY_DISCARDED: &[u8] = &[2];
 
 /// A kind of descriptor rows.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum RowKind {
     /// Databases; these rows are shared by all databases.
     Database,
@@ -104,9 +104,18 @@ impl RowKind {
         }
     }
 
+    /// Whether all databases share the objects.
+    pub(crate) fn is_shared(self) -> bool {
+        matches!(self, Self::Database | Self::Role)
+    }
+
+    pub(crate) fn is_relation(self) -> bool {
+        matches!(self, Self::Table | Self::Sequence)
+    }
+
     fn prefix(self, database: Oid) -> Vec<u8> {
         let mut prefix = keys::catalog_prefix();
-        if database != POSTGRES_DATABASE && !matches!(self, Self::Database | Self::Role) {
+        if database != POSTGRES_DATABASE && !self.is_shared() {
             prefix.push(b'D');
             prefix.extend_from_slice(&database.0.to_be_bytes());
         }

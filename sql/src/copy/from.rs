@@ -1,6 +1,5 @@
 //! COPY ... FROM STDIN: resolves the table, and inserts the decoded rows in batches.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -17,7 +16,7 @@ use crate::catalog::names;
 use crate::ddl::column_default;
 use crate::engine::cancel::Interrupts;
 use crate::engine::node::virtual_table;
-use crate::engine::run::{Runner, dependency_rows};
+use crate::engine::run::Runner;
 use crate::error::{SqlError, SqlState};
 use crate::exec::write::RowChange;
 use crate::exec::{self, ExecContext};
@@ -322,10 +321,6 @@ pub(crate) fn copy_in(
     let filter = filter.transpose()?;
     let mut context = runner.context(catalog, Arc::from([]));
     context.collect_events(&table);
-    runner.shared.catalog.require_unchanged(&context.txn);
-    let related = catalog.tables_of_write(&table);
-    let descriptor_keys = Vec::from_iter(dependency_rows(catalog, &related, BTreeSet::new()));
-    context.txn.narrow_catalog_dependencies(&descriptor_keys);
     let shape = (positions.len(), options.format == CopyFormat::Binary);
     let reader = Reader::new(RowConverter {
         table: Arc::clone(&table),

@@ -1,9 +1,8 @@
-//! The catalog changes of one statement: descriptors are written both to the transaction and to the
-//! statement's own copy of the catalog snapshot. Also chooses the schema and name of new relations.
+//! The catalog changes of one statement: descriptors are written to the statement's own copy of the catalog
+//! snapshot, which keeps their rows until the [commit](super::publish). Also chooses the schema and name of new
+//! relations.
 //!
-//! Invariant: every change of a permanent object also writes the *version row*, which holds the catalog's
-//! version number. So two transactions that change the catalog conflict, and a transaction that depends on
-//! the older catalog can detect the change.
+//! Invariant: a statement's changes take effect only through [`CatalogChange::finish`], which takes their locks.
 //!
 //! A `storage` is the id under which the keys of a table or sequence are stored; unlike the OID, it changes
 //! when the data is replaced, as by TRUNCATE. Ids from `FIRST_PRIVATE_TABLE_ID` on belong to temporary objects, whose
@@ -11,12 +10,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
-use pontoon_kv::{FIRST_PRIVATE_TABLE_ID, Key, LockStrength, LockWait, Txn, keys};
+use pontoon_kv::{FIRST_PRIVATE_TABLE_ID, Key, Txn, Value, keys};
 
 use super::constraint::PRIMARY_INDEX_ID;
-use crate::catalog::cache::UNCOMMITTED_VERSIONS;
+use super::publish::is_outdated;
 use crate::catalog::database::{DatabaseDesc, POSTGRES_DATABASE};
 use crate::catalog::desc::{
     CatalogSnapshot, FIRST_USER_OID, PG_CATALOG, PG_TOAST, PONTOON_INTERNAL, PUBLIC, Relation,
@@ -24,34 +22,32 @@ use crate::catalog::desc::{
 };
 use crate::catalog::descriptor::Descriptor;
 use crate::catalog::index::BoundCache;
+use crate::catalog::locks::LockSet;
 use crate::catalog::names;
+use crate::catalog::object::{LOGIN, ObjectId};
 use crate::catalog::placement::rule_of;
-use crate::catalog::recent::RecentChanges;
 use crate::catalog::role::{LoginDesc, RoleDesc};
 use crate::catalog::rows::{self, DroppedName, RowKind};
 use crate::catalog::securable::Securable;
 use crate::catalog::temporary::{self, TEMPORARY};
+use crate::catalog::uncommitted::{UncommittedChanges, unique_version};
+use crate::engine::run::Runner;
+use crate::engine::table_lock::Queueing;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::Name;
 use crate::parse::{TEMPORARY_SCHEMA_NAME, is_temporary};
 use crate::types::Oid;
 
-/// The next version for a snapshot with uncommitted changes. Committed versions are below
-/// `UNCOMMITTED_VERSIONS`, so a version from there on shows that the transaction has changed the catalog.
-static NEXT_UNCOMMITTED_VERSION: AtomicU64 = AtomicU64::new(UNCOMMITTED_VERSIONS);
-
 /// The catalog while a statement changes it.
 pub(crate) struct CatalogChange {
     txn: Txn,
     snapshot: CatalogSnapshot,
-    /// The catalog version to write at the first change; `None` once the transaction has written it.
-    next_version: Option<u64>,
-    /// A permanent object has changed.
-    dirty: bool,
-    /// The stored list of recently changed tables and sequences, by which nodes reload only those descriptors.
-    /// `None` once the statement has changed another kind of object, and in a change of temporary objects or of
-    /// another database.
-    recent: Option<RecentChanges>,
+    /// The catalog before the statement.
+    before: Arc<CatalogSnapshot>,
+    /// The permanent objects that the statement has written.
+    changed: BTreeSet<ObjectId>,
+    /// The changes of the transaction. `None` for a database that is created or dropped, whose rows are written at once.
+    uncommitted: Option<UncommittedChanges>,
     /// The relations that are new or dropped, or whose columns have changed, each with its descriptor before.
     changed_row_types: BTreeMap<Oid, Option<Arc<TableDesc>>>,
     /// The objects that the statement has written or removed.
@@ -59,68 +55,22 @@ pub(crate) struct CatalogChange {
 }
 
 impl CatalogChange {
-    /// Locks the version row, which serializes schema changes. Returns true if that advanced the read
-    /// timestamp past a concurrent change, so that `base` is stale. Such a change is a conflict only if
-    /// earlier statements of this transaction used the changed objects.
-    pub(crate) async fn lock(
-        txn: &Txn,
-        base: &CatalogSnapshot,
-        wait: LockWait,
-    ) -> Result<bool, SqlError> {
-        if base.version >= UNCOMMITTED_VERSIONS {
-            return Ok(false);
-        }
-        let before = txn.read_timestamp();
-        // This statement has not used the catalog yet.
-        txn.narrow_catalog_dependencies(&[]);
-        txn.lock(&[rows::version_key()], LockStrength::Update, wait)
-            .await?;
-        Ok(txn.read_timestamp() != before)
-    }
-
-    /// Begins to change the catalog, under [`Self::lock`].
-    pub(crate) async fn begin(txn: &Txn, base: &CatalogSnapshot) -> Result<Self, SqlError> {
-        let key = rows::version_key();
-        // Every isolation level must detect rows inserted during an index backfill or constraint validation.
-        txn.validate_reads(true);
-        txn.require_unchanged_catalog();
-        let stored = match txn.get(&key).await? {
-            Some(bytes) => rows::decode_u64(&bytes)?,
-            None => return Err(rows::damaged("there is no version row")),
-        };
-        if base.version < UNCOMMITTED_VERSIONS && stored != base.version {
-            // At REPEATABLE READ the transaction keeps its first catalog snapshot, which is now stale.
-            let reason = pontoon_kv::ConflictReason::ConcurrentUpdate;
-            return Err(pontoon_kv::Error::Conflict { reason }.into());
-        }
-        Ok(Self {
-            txn: txn.clone(),
-            snapshot: base.clone(),
-            next_version: (base.version < UNCOMMITTED_VERSIONS).then_some(stored + 1),
-            recent: Some(RecentChanges::read(txn, stored).await?),
-            changed_row_types: BTreeMap::new(),
-            written: BTreeSet::new(),
-            dirty: false,
-        })
-    }
-
-    /// Begins a change of temporary objects, which waits for no other transaction.
-    pub(crate) fn begin_temporary(txn: &Txn, base: &CatalogSnapshot) -> Self {
+    /// Begins to change the catalog.
+    pub(crate) fn begin(txn: &Txn, base: &Arc<CatalogSnapshot>) -> Self {
         Self {
             txn: txn.clone(),
-            snapshot: base.clone(),
-            next_version: (base.version < UNCOMMITTED_VERSIONS).then(|| base.version + 1),
-            recent: None,
+            snapshot: CatalogSnapshot::clone(base),
+            before: Arc::clone(base),
+            changed: BTreeSet::new(),
+            uncommitted: Some(UncommittedChanges::of(base)),
             changed_row_types: BTreeMap::new(),
             written: BTreeSet::new(),
-            dirty: false,
         }
     }
 
     /// Writes a new or changed object. For relations use [`Self::put_table`] or [`Self::put_sequence`].
     pub(crate) fn put<D: Descriptor>(&mut self, object: D) -> Result<Arc<D>, SqlError> {
-        let row = self.key_for_write(D::KIND, object.schema(), object.oid())?;
-        self.txn.put(row, rows::encode(&object)?)?;
+        self.write_descriptor(&object, Some(rows::encode(&object)?))?;
         let object = Arc::new(object);
         D::set(&mut self.snapshot, object.oid(), Some(Arc::clone(&object)));
         Ok(object)
@@ -128,51 +78,74 @@ impl CatalogChange {
 
     /// Removes an object.
     pub(crate) fn remove<D: Descriptor>(&mut self, object: &D) -> Result<(), SqlError> {
-        let row = self.key_for_write(D::KIND, object.schema(), object.oid())?;
         D::set(&mut self.snapshot, object.oid(), None);
-        Ok(self.txn.delete(row)?)
+        self.write_descriptor(object, None)
     }
 
-    /// Returns the key of a descriptor about to be written, and updates the version row; temporary objects
-    /// have their own, in the session.
-    fn key_for_write(&mut self, kind: RowKind, schema: Oid, oid: Oid) -> Result<Key, SqlError> {
-        self.written.insert(oid);
-        if schema != TEMPORARY {
-            self.touch_relation(matches!(kind, RowKind::Table | RowKind::Sequence).then_some(oid))?;
-            return Ok(self.key(kind, oid));
+    /// Writes or deletes the row of an object. Temporary objects have their own version row, in the session.
+    fn write_descriptor<D: Descriptor>(
+        &mut self,
+        object: &D,
+        row: Option<Value>,
+    ) -> Result<(), SqlError> {
+        self.written.insert(object.oid());
+        if object.schema() != TEMPORARY {
+            return self.write_object((D::KIND, object.oid()), row);
         }
-        let version = NEXT_UNCOMMITTED_VERSION
-            .fetch_add(1, Ordering::Relaxed)
-            .to_be_bytes();
-        self.txn
-            .put(temporary::version_key(), version.to_vec().into())?;
+        self.txn.put(
+            temporary::version_key(),
+            unique_version().to_be_bytes().to_vec().into(),
+        )?;
         temporary::add_schema(&mut self.snapshot);
-        Ok(temporary::key(kind, oid))
+        self.write_at_once(temporary::key(D::KIND, object.oid()), row)
     }
 
-    fn key(&self, kind: RowKind, oid: Oid) -> Key {
-        kind.key(self.snapshot.database, oid)
+    fn write_object(&mut self, (kind, oid): ObjectId, row: Option<Value>) -> Result<(), SqlError> {
+        self.changed.insert((kind, oid));
+        self.write_row(kind.key(self.snapshot.database, oid), row)
     }
 
-    /// Begins a nested change of another database's objects.
-    pub(crate) fn of_database(&mut self, snapshot: CatalogSnapshot) -> Result<Self, SqlError> {
-        self.touch()?;
-        Ok(Self {
-            txn: self.txn.clone(),
-            snapshot,
-            next_version: None,
-            recent: None,
-            changed_row_types: BTreeMap::new(),
-            written: BTreeSet::new(),
-            dirty: true,
-        })
+    fn write_row(&mut self, key: Key, row: Option<Value>) -> Result<(), SqlError> {
+        let Some(uncommitted) = &mut self.uncommitted else {
+            return self.write_at_once(key, row);
+        };
+        uncommitted.rows.insert(key, row);
+        Ok(())
+    }
+
+    fn write_at_once(&self, key: Key, row: Option<Value>) -> Result<(), SqlError> {
+        match row {
+            Some(row) => Ok(self.txn.put(key, row)?),
+            None => Ok(self.txn.delete(key)?),
+        }
+    }
+
+    /// Begins a nested change of the objects of a database that the statement creates or drops.
+    pub(crate) fn of_database(&self, snapshot: &Arc<CatalogSnapshot>) -> Self {
+        Self {
+            uncommitted: None,
+            ..Self::begin(&self.txn, snapshot)
+        }
+    }
+
+    /// Records that the statement relies on the objects of another database.
+    pub(crate) fn rely_on(&mut self, objects: &Arc<CatalogSnapshot>) {
+        if let Some(own) = self
+            .uncommitted
+            .as_mut()
+            .filter(|own| !own.other_databases.contains_key(&objects.database))
+        {
+            own.other_databases
+                .insert(objects.database, Arc::clone(objects));
+        }
     }
 
     /// Writes a database, new or changed.
     pub(crate) fn put_database(&mut self, database: DatabaseDesc) -> Result<(), SqlError> {
-        self.touch()?;
-        let key = self.key(RowKind::Database, database.oid);
-        self.txn.put(key, rows::encode(&database)?)?;
+        self.write_object(
+            (RowKind::Database, database.oid),
+            Some(rows::encode(&database)?),
+        )?;
         let databases = Arc::make_mut(&mut self.snapshot.databases);
         databases.0.insert(database.oid, Arc::new(database));
         Ok(())
@@ -180,9 +153,7 @@ impl CatalogChange {
 
     /// Writes a role, new or changed.
     pub(crate) fn put_role(&mut self, role: RoleDesc) -> Result<(), SqlError> {
-        self.touch()?;
-        self.txn
-            .put(self.key(RowKind::Role, role.oid), rows::encode(&role)?)?;
+        self.write_object((RowKind::Role, role.oid), Some(rows::encode(&role)?))?;
         Arc::make_mut(&mut self.snapshot.roles)
             .by_oid
             .insert(role.oid, Arc::new(role));
@@ -190,14 +161,13 @@ impl CatalogChange {
     }
 
     pub(crate) fn remove_role(&mut self, role: Oid) -> Result<(), SqlError> {
-        self.touch()?;
         Arc::make_mut(&mut self.snapshot.roles).by_oid.remove(&role);
-        Ok(self.txn.delete(self.key(RowKind::Role, role))?)
+        self.write_object((RowKind::Role, role), None)
     }
 
     pub(crate) fn put_login(&mut self, login: LoginDesc) -> Result<(), SqlError> {
-        self.touch()?;
-        self.txn.put(rows::login_key(), rows::encode(&login)?)?;
+        self.changed.insert(LOGIN);
+        self.write_row(rows::login_key(), Some(rows::encode(&login)?))?;
         Arc::make_mut(&mut self.snapshot.roles).login = login;
         Ok(())
     }
@@ -217,8 +187,12 @@ impl CatalogChange {
     }
 
     /// Removes a database with all of its objects; their storage is deleted after the commit.
-    pub(crate) fn remove_database(&mut self, objects: &CatalogSnapshot) -> Result<(), SqlError> {
-        let mut nested = self.of_database(objects.clone())?;
+    pub(crate) fn remove_database(
+        &mut self,
+        objects: &Arc<CatalogSnapshot>,
+    ) -> Result<(), SqlError> {
+        self.rely_on(objects);
+        let mut nested = self.of_database(objects);
         for table in objects.tables.values() {
             nested.erase_table(table)?;
         }
@@ -241,46 +215,47 @@ impl CatalogChange {
             nested.remove(&**ty)?;
         }
         for schema in objects.schemas.keys().chain([&PUBLIC]) {
-            self.txn.delete(nested.key(RowKind::Schema, *schema))?;
+            nested.write_object((RowKind::Schema, *schema), None)?;
         }
         let oid = objects.database;
         Arc::make_mut(&mut self.snapshot.databases).0.remove(&oid);
-        self.remove_row(self.key(RowKind::Database, oid), oid.0 < FIRST_USER_OID)
+        self.remove_row((RowKind::Database, oid), oid.0 < FIRST_USER_OID)
     }
 
     /// Deletes a descriptor row. A built-in object, which exists without a row, gets a `null` row instead.
-    fn remove_row(&self, key: Key, is_built_in: bool) -> Result<(), SqlError> {
-        match is_built_in {
-            true => Ok(self.txn.put(key, rows::encode(&None::<()>)?)?),
-            false => Ok(self.txn.delete(key)?),
-        }
+    fn remove_row(&mut self, id: ObjectId, is_built_in: bool) -> Result<(), SqlError> {
+        self.write_object(
+            id,
+            is_built_in.then(|| rows::encode(&None::<()>)).transpose()?,
+        )
     }
 
-    /// Called before each write of anything but a table or sequence.
-    fn touch(&mut self) -> Result<(), SqlError> {
-        self.touch_relation(None)
+    /// Takes the locks of the changes, and returns the changed catalog; `None` if no permanent object changed.
+    ///
+    /// # Errors
+    /// [`rerun`](crate::exec::rerun) if a conflicting change has committed meanwhile.
+    pub(crate) async fn finish(
+        mut self,
+        runner: &Runner,
+        queueing: Queueing,
+    ) -> Result<Option<Arc<CatalogSnapshot>>, SqlError> {
+        let Some(mut own) = self.uncommitted.take().filter(|_| !self.changed.is_empty()) else {
+            return Ok(None);
+        };
+        let locks = LockSet::of_change(&self.before, &self.snapshot, &self.changed);
+        runner.lock_objects(&locks, &self.before, queueing).await?;
+        own.add(&self.changed, locks);
+        let (reader, newest) = runner.shared.refresh_catalog().await?;
+        if is_outdated(&own, &runner.shared, &reader, &newest).await? {
+            return Err(crate::exec::rerun());
+        }
+        self.snapshot.uncommitted = Some(Arc::new(own));
+        Ok(Some(self.snapshot_so_far()))
     }
 
-    /// Marks the catalog as changed and writes the version row once. Adds `relation`, a table or sequence, to
-    /// the stored list of recent changes; without a relation or without `recent`, deletes that list.
-    fn touch_relation(&mut self, relation: Option<Oid>) -> Result<(), SqlError> {
-        if let Some(version) = self.next_version.take() {
-            self.txn
-                .put(rows::version_key(), version.to_be_bytes().to_vec().into())?;
-            self.recent.iter_mut().for_each(RecentChanges::advance);
-        }
-        self.dirty = true;
-        if let Some((recent, oid)) = self.recent.as_mut().zip(relation) {
-            return recent.write(&self.txn, self.snapshot.database, oid);
-        }
-        self.recent = None;
-        Ok(self.txn.delete(rows::recent_changes_key())?)
-    }
-
-    /// Returns the changed catalog; `None` if no permanent object changed.
-    pub(crate) fn finish(mut self) -> Option<Arc<CatalogSnapshot>> {
-        self.txn.validate_reads(false);
-        self.dirty.then(|| self.snapshot_so_far())
+    /// The catalog before the statement.
+    pub(super) fn before(&self) -> &CatalogSnapshot {
+        &self.before
     }
 
     /// The catalog as changed so far.
@@ -290,7 +265,7 @@ impl CatalogChange {
 
     /// Returns the catalog as changed so far under a unique version, for running statements on it.
     pub(crate) fn snapshot_so_far(&mut self) -> Arc<CatalogSnapshot> {
-        self.snapshot.version = NEXT_UNCOMMITTED_VERSION.fetch_add(1, Ordering::Relaxed);
+        self.snapshot.version = unique_version();
         Arc::new(self.snapshot.clone())
     }
 
@@ -411,11 +386,11 @@ impl CatalogChange {
             return Err(SqlError::unsupported("placement of a temporary table"));
         }
         if let Some((storage, _)) = old {
-            self.txn.delete(keys::placement_rule_key(storage).into())?;
+            self.write_row(keys::placement_rule_key(storage).into(), None)?;
         }
         if let Some((storage, rule)) = new {
             let key = keys::placement_rule_key(storage);
-            self.txn.put(key.into(), rule.encode()?)?;
+            self.write_row(key.into(), Some(rule.encode()?))?;
         }
         Ok(())
     }
@@ -537,7 +512,6 @@ impl CatalogChange {
 
     /// Removes a schema.
     pub(crate) fn remove_schema(&mut self, schema: Oid) -> Result<(), SqlError> {
-        self.touch()?;
         let own = self
             .snapshot
             .default_acls
@@ -548,7 +522,7 @@ impl CatalogChange {
             .try_for_each(|own| self.remove(&**own))?;
         // `public` exists without a row in every database but `postgres`.
         let is_built_in = schema == PUBLIC && self.snapshot.database != POSTGRES_DATABASE;
-        self.remove_row(self.key(RowKind::Schema, schema), is_built_in)?;
+        self.remove_row((RowKind::Schema, schema), is_built_in)?;
         self.snapshot.schemas.remove(&schema);
         Ok(())
     }

@@ -373,7 +373,11 @@ impl Ddl {
             names::quote_qualified(&table.schema_name, &table.name),
             check.expr
         );
-        if self.any_row(table.oid, &sql).await? {
+        let is_enforced = table
+            .checks
+            .iter()
+            .any(|own| own.oid == check.oid && own.not_valid);
+        if self.any_violation(table.oid, &sql, is_enforced).await? {
             return Err(violated_check(table, &check.name));
         }
         Ok(())

@@ -195,9 +195,6 @@ impl Ddl {
         query: FillQuery<'_>,
         (reader, catalog): &QuerySource,
     ) -> Result<u64, SqlError> {
-        // DDL normally validates all its reads at commit. No constraint depends on these reads, so only the
-        // isolation level applies, as for INSERT ... SELECT.
-        self.runner.txn.validate_reads(false);
         let (mut rows, output_columns) = match query {
             FillQuery::Written(query) => {
                 reader

@@ -261,7 +261,7 @@ impl Ddl {
 
     async fn copy_objects(&mut self, from: &CatalogSnapshot, to: Oid) -> Result<(), SqlError> {
         let empty = CatalogSnapshot::empty(to, Arc::clone(&from.databases));
-        let mut copy = self.change.of_database(empty)?;
+        let mut copy = self.change.of_database(&Arc::new(empty));
         if !from.schemas.contains_key(&PUBLIC) {
             copy.remove_schema(PUBLIC)?;
         }

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use futures::FutureExt;
+
 use super::alter_passes::ColumnChanges;
 use super::change::CatalogChange;
 use super::index_build::IndexBuild;
-use super::temporary::changes_only_temporary;
 use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
 use crate::catalog::names;
 use crate::catalog::rights::Rights;
@@ -13,7 +14,6 @@ use crate::catalog::securable::Securable;
 use crate::catalog::type_scope::TypeScope;
 use crate::engine::node::Engine;
 use crate::engine::run::Runner;
-use crate::engine::table_lock::Queueing;
 use crate::error::{Severity, SqlError, SqlState};
 use crate::parse::statement::{Name, SchemaChange};
 use crate::types::Oid;
@@ -42,30 +42,17 @@ pub(crate) struct Ddl {
     pub(super) column_changes: Option<ColumnChanges>,
 }
 
-/// Takes the lock that serializes schema changes, unless the statement changes only temporary objects.
-/// Returns true if the read timestamp advanced past another transaction's change, so that `catalog` is stale.
-pub(crate) async fn lock_catalog(
-    statement: &SchemaChange,
-    runner: &Runner,
-    catalog: &CatalogSnapshot,
-) -> Result<bool, SqlError> {
-    if changes_only_temporary(statement, catalog, &runner.values.search_path) {
-        return Ok(false);
-    }
-    CatalogChange::lock(&runner.txn, catalog, runner.lock_wait()).await
-}
-
-/// Runs a schema change, after [`lock_catalog`].
+/// Runs a schema change.
+///
+/// # Errors
+/// [`rerun`](crate::exec::rerun) if `catalog` may be out of date. The caller undoes the writes and keeps the locks.
 pub(crate) async fn execute(
     statement: &SchemaChange,
     runner: Runner,
     catalog: Arc<CatalogSnapshot>,
     is_whole_txn: bool,
 ) -> Result<DdlResult, SqlError> {
-    let change = match changes_only_temporary(statement, &catalog, &runner.values.search_path) {
-        true => CatalogChange::begin_temporary(&runner.txn, &catalog),
-        false => CatalogChange::begin(&runner.txn, &catalog).await?,
-    };
+    let change = CatalogChange::begin(&runner.txn, &catalog);
     let mut ddl = Ddl {
         runner,
         change,
@@ -75,6 +62,7 @@ pub(crate) async fn execute(
         column_changes: None,
     };
     ddl.authorize(statement)?;
+    ddl.lock_named(statement).boxed().await?;
     let own_name = |()| statement.name().to_owned();
     let tag = match statement {
         SchemaChange::CreateTable(s) => ddl.create_table(s).await?.to_owned(),
@@ -123,9 +111,10 @@ pub(crate) async fn execute(
     };
     ddl.follow_row_types().await?;
     ddl.store_definitions().await?;
+    let queueing = ddl.queueing(statement);
     Ok(DdlResult {
         tag,
-        catalog: ddl.change.finish(),
+        catalog: ddl.change.finish(&ddl.runner, queueing).boxed().await?,
         notices: ddl.notices,
         index_build: ddl.index_build,
     })
@@ -239,9 +228,24 @@ impl Ddl {
         )
     }
 
-    /// Keeps writers out of a table whose rows the statement is about to read, until the transaction ends.
-    pub(super) async fn lock_out_writers(&self, table: Oid) -> Result<(), SqlError> {
-        Box::pin(self.runner.lock_out_writers(table, Queueing::Blocking)).await
+    /// [`Self::any_row`] for the rows that violate a constraint. Writers go on if it `is_enforced` as NOT VALID.
+    pub(super) async fn any_violation(
+        &mut self,
+        table: Oid,
+        sql: &str,
+        is_enforced: bool,
+    ) -> Result<bool, SqlError> {
+        if !is_enforced || !self.are_constraints_enforced(table) {
+            return self.any_row(table, sql).await;
+        }
+        let reader = Runner {
+            txn: self.runner.txn.unvalidated(),
+            ..self.runner.clone()
+        };
+        Ok(!reader
+            .query(&self.change.snapshot_so_far(), sql)
+            .await?
+            .is_empty())
     }
 
     /// Whether an internal query of `table`, against the modified catalog, returns a row.

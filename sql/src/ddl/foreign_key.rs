@@ -243,7 +243,8 @@ impl Ddl {
         check_columns(&child, &*self.table_now(key.parent)?, &key, self)?;
         let existing = child.foreign_keys.iter_mut().find(|k| k.oid == key.oid);
         if !key.not_valid {
-            let is_enforced = existing.as_ref().is_some_and(|existing| existing.not_valid);
+            let is_enforced = existing.as_ref().is_some_and(|existing| existing.not_valid)
+                && self.are_constraints_enforced(table);
             for scanned in [table, key.parent].into_iter().filter(|_| !is_enforced) {
                 for member in self.with_descendants(scanned)? {
                     self.lock_out_writers(member.oid).await?;

@@ -11,16 +11,20 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use pontoon_kv::{IsolationLevel, Key, LockStrength, LockWait, ScanOptions, Span, Txn, TxnOptions};
+use pontoon_kv::{
+    IsolationLevel, Key, LockMode, LockStrength, LockWait, ScanOptions, Span, Txn, TxnOptions,
+};
 use serde::{Deserialize, Serialize};
 
 use super::change::CatalogChange;
 use super::execute::Ddl;
 use crate::bind::index::BoundIndex;
 use crate::catalog::desc::{CatalogSnapshot, IndexDesc, Relation, TableDesc};
+use crate::catalog::locks::LockSet;
 use crate::catalog::rows;
 use crate::engine::Engine;
-use crate::engine::run::{Runner, dependency_rows};
+use crate::engine::dependencies::Dependencies;
+use crate::engine::run::Runner;
 use crate::engine::table_lock::Queueing;
 use crate::error::{SqlError, SqlState};
 use crate::exec::write::{backfill_rows, rows_per_batch};
@@ -82,8 +86,6 @@ impl Ddl {
             .runner
             .context(&self.change.snapshot_so_far(), Arc::from([]));
         BoundIndex::of(&cx.for_stored_expressions(), &table, &index)?;
-        // Open writers would conflict with the new descriptor.
-        Box::pin(self.runner.lock_out_writers(table.oid, Queueing::Yielding)).await?;
         let job = IndexJob {
             database: self.catalog().database,
             index: index.oid,
@@ -228,14 +230,14 @@ impl IndexBuild {
                 let done = match step {
                     Step::Backfill(keys) => self.backfill(&runner, keys).await?,
                     Step::Save => self.save(&runner.txn).await.map(|()| Vec::new())?,
-                    Step::Publish => self.end(&runner, true).await.map(|()| Vec::new())?,
-                    Step::Abandon => self.end(&runner, false).await.map(|()| Vec::new())?,
+                    Step::Publish => return self.end(&runner, true).await.map(|()| Vec::new()),
+                    Step::Abandon => return self.end(&runner, false).await.map(|()| Vec::new()),
                 };
                 runner.txn.commit().await?;
                 Ok(done)
             };
             let committed: Result<_, SqlError> = Box::pin(committed).await;
-            runner.shared.marked_tables.clear();
+            runner.shared.release_locks();
             attempt += 1;
             match committed {
                 Err(error) if is_transient(&error) && attempt < ATTEMPTS_MAX => {}
@@ -261,9 +263,7 @@ impl IndexBuild {
         let Some((table, index)) = self.job.target(&catalog).filter(is_stored) else {
             return Ok(keys.to_vec());
         };
-        runner.shared.catalog.require_unchanged(txn);
-        let descriptors = Vec::from_iter(dependency_rows(&catalog, &[table.oid].into(), [].into()));
-        txn.narrow_catalog_dependencies(&descriptors);
+        Dependencies::of_load(&catalog, &table).require_unchanged(txn, txn.read_timestamp());
         let cx = runner.context(&catalog, Arc::from([]));
         backfill_rows(&table, &index, &locked, &cx).await?;
         Ok(locked)
@@ -276,25 +276,32 @@ impl IndexBuild {
         Ok(())
     }
 
-    /// Removes the job row, and marks the index as valid or drops it.
+    /// Removes the job row, marks the index as valid or drops it, and commits.
     async fn end(&self, runner: &Runner, is_built: bool) -> Result<(), SqlError> {
-        let (txn, cache) = (&runner.txn, &runner.shared.catalog);
-        let wait = LockWait::Wait((!is_built).then_some(DROP_WAIT_MS));
-        CatalogChange::lock(txn, &cache.latest(), wait).await?;
-        let catalog = cache.load(txn).await?;
-        txn.delete(self.job.key())?;
-        let Some((table, index)) = self.job.target(&catalog) else {
-            txn.narrow_catalog_dependencies(&[]);
-            return Ok(());
+        let (mode, queueing) = match is_built {
+            true => (LockMode::ShareRowExclusive, Queueing::Yielding),
+            false => (
+                LockMode::ShareUpdateExclusive,
+                Queueing::Blocking(LockWait::Wait(Some(DROP_WAIT_MS))),
+            ),
         };
-        let (mut change, mut new) = (
-            CatalogChange::begin(txn, &catalog).await?,
-            TableDesc::clone(&table),
-        );
+        let (_, catalog) = runner.shared.refresh_catalog().await?;
+        let table = self.job.target(&catalog).map(|(table, _)| table.oid);
+        runner
+            .lock_objects(
+                &LockSet::of_objects(catalog.database, table, mode),
+                &catalog,
+                queueing,
+            )
+            .await?;
+        let (_, catalog) = runner.shared.refresh_catalog().await?;
+        let mut change = CatalogChange::begin(&runner.txn, &catalog);
+        runner.txn.delete(self.job.key())?;
+        let Some((table, index)) = self.job.target(&catalog) else {
+            return change.commit(runner, queueing).await;
+        };
+        let mut new = TableDesc::clone(&table);
         if is_built {
-            runner
-                .lock_out_writers(table.oid, Queueing::Yielding)
-                .await?;
             new.replace_index(IndexDesc {
                 is_building: false,
                 ..IndexDesc::clone(&index)
@@ -303,7 +310,8 @@ impl IndexBuild {
             new.indexes.retain(|other| other.oid != index.oid);
             change.drop_index_storage(table.storage, index.id)?;
         }
-        change.put_table(new).map(drop)
+        change.put_table(new)?;
+        change.commit(runner, queueing).await
     }
 }
 

@@ -6,7 +6,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use pontoon_kv::{Feature, IsolationLevel, LockWait, TxnOptions};
+use pontoon_kv::{Feature, IsolationLevel, TxnOptions};
 
 use super::change::CatalogChange;
 use super::definitions::{DefinitionForm, converted};
@@ -78,18 +78,13 @@ impl Engine {
 }
 
 async fn migrate_object(runner: Runner, oid: Oid) -> Result<(), SqlError> {
-    let (txn, cache) = (&runner.txn, &runner.shared.catalog);
-    CatalogChange::lock(txn, &cache.latest(), LockWait::Wait(None)).await?;
-    let catalog = cache.load(txn).await?;
+    let (_, catalog) = runner.shared.refresh_catalog().await?;
     let Some(object) = converted(&runner, &catalog, oid, DefinitionForm::Identities)? else {
         return Ok(());
     };
-    let mut change = CatalogChange::begin(txn, &catalog).await?;
-    // Open writers would conflict with the new descriptor.
-    runner.lock_out_writers(oid, Queueing::Yielding).await?;
+    let mut change = CatalogChange::begin(&runner.txn, &catalog);
     change.put_securable(object)?;
-    txn.commit().await?;
-    Ok(())
+    change.commit(&runner, Queueing::Yielding).await
 }
 
 async fn run(engine: Weak<Engine>) {

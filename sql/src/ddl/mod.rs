@@ -5,6 +5,7 @@
 //! rewritten tables and indexes is marked for deletion in the same transaction and deleted after the commit.
 //!
 //! * `change`: the catalog writes of one statement. `options`: storage parameters.
+//! * `locks`: the table locks of a statement. `publish`: writes a transaction's changes at its commit.
 //! * `inherit`, `partition`: link a table to a parent. `alter_tree`: carries a change down to its children.
 //! * `alter_passes`: the order in which the actions of one ALTER TABLE run.
 //! * `authorize`: whether the current role may run a statement. `role`, `grant`, `ownership`: change that.
@@ -48,12 +49,14 @@ mod index;
 mod index_build;
 mod index_method;
 mod inherit;
+mod locks;
 mod migration;
 mod options;
 mod ownership;
 mod partition;
 mod partition_bound;
 mod policy;
+mod publish;
 mod reindex;
 mod rename;
 mod rewrite;
@@ -71,6 +74,7 @@ mod view_use;
 
 pub(crate) use authorize::authorize_database_command;
 pub(crate) use database::template_name;
-pub(crate) use execute::{execute, lock_catalog};
+pub(crate) use execute::execute;
 pub(crate) use expression::column_default;
-pub(crate) use temporary::{apply_on_commit, is_repeatable};
+pub(crate) use publish::publish;
+pub(crate) use temporary::{apply_on_commit, changes_only_temporary, is_repeatable};

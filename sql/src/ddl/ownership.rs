@@ -182,6 +182,7 @@ impl Ddl {
         self.drop_relations(&relations, cascade)?;
         self.drop_with_dependents(&types, cascade).await?;
         let schemas = Drop {
+            concurrently: false,
             kind: ObjectKind::Schema,
             names: schemas,
             if_exists: false,
@@ -268,7 +269,7 @@ impl Ddl {
     }
 
     /// Fails if an object in any database belongs to the role or grants it something.
-    pub(super) async fn check_role_unused(&self, role: &RoleDesc) -> Result<(), SqlError> {
+    pub(super) async fn check_role_unused(&mut self, role: &RoleDesc) -> Result<(), SqlError> {
         let mut uses = self.catalog().shared_role_uses();
         uses.extend(self.catalog().role_uses());
         uses.retain(|used| used.role == role.oid);
@@ -277,21 +278,17 @@ impl Ddl {
         let mut lines =
             Vec::from_iter(uses.iter().take(LISTED_MAX).map(|used| self.use_text(used)));
         lines.extend((unlisted > 0).then(|| format!("and {unlisted} other objects")));
-        // This transaction may have changed the catalog, which other sessions must not see. It holds the catalog's
-        // lock, so the committed state of the other databases stays as it is.
+        let own = self.catalog().database;
         let committed = self.engine().begin_reading().await?;
         let databases = Arc::clone(&self.catalog().databases);
-        for database in databases
-            .0
-            .values()
-            .filter(|database| database.oid != self.catalog().database)
-        {
+        for database in databases.0.values().filter(|database| database.oid != own) {
             let objects = self
                 .engine()
                 .catalogs
                 .of(database.oid)
                 .load(&committed)
                 .await?;
+            self.change.rely_on(&objects);
             match objects
                 .role_uses()
                 .iter()

@@ -341,7 +341,7 @@ impl Ddl {
         Ok(())
     }
 
-    async fn check_droppable(&self, role: &RoleDesc) -> Result<(), SqlError> {
+    async fn check_droppable(&mut self, role: &RoleDesc) -> Result<(), SqlError> {
         let identity = &self.runner.values.identity;
         for (own, which) in [
             (identity.current(), "current"),

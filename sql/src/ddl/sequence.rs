@@ -291,7 +291,7 @@ impl Ddl {
         Ok(TAG)
     }
 
-    /// Alters a sequence. Its counter moves to a new storage id, the id in the counter's key. Nodes cache
+    /// Alters a sequence. With new options its counter moves to a new storage id, the id in its key. Nodes cache
     /// blocks of values by that id, so blocks reserved under the old options are no longer used.
     pub(crate) async fn change_sequence(
         &mut self,
@@ -311,7 +311,12 @@ impl Ddl {
         if let Some(owned_by) = &options.owned_by {
             new.owned_by = self.owner_column(owned_by.as_ref(), new.owner)?;
         }
+        let keeps_values = SequenceDesc {
+            owned_by: old.owned_by,
+            ..new.clone()
+        } == *old;
         let position = match options.restart {
+            None if keeps_values => return self.change.put_sequence(new),
             Some(Some(value)) => Position {
                 last: value,
                 called: false,
@@ -321,8 +326,11 @@ impl Ddl {
                 called: false,
             },
             None => {
+                self.lock_out_writers(oid).await?;
                 let sequences = self.runner.shared.sequences_of(&old);
-                sequences.position(&self.engine().db, &old).await?
+                sequences
+                    .retire(&self.engine().db, &old, &self.runner.txn)
+                    .await?
             }
         };
         if !(new.min..=new.max).contains(&position.last) {

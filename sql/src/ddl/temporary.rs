@@ -33,9 +33,9 @@ pub(crate) fn is_repeatable(
     ) && changes_only_temporary(statement, catalog, path)
 }
 
-/// Whether all targets of a statement are temporary objects, so that it needs no catalog lock. Always false
+/// Whether all targets of a statement are temporary objects, so that it takes no locks. Always false
 /// for COMMENT and for statements on types, whatever their target.
-pub(super) fn changes_only_temporary(
+pub(crate) fn changes_only_temporary(
     statement: &SchemaChange,
     catalog: &CatalogSnapshot,
     path: &[String],
@@ -128,7 +128,10 @@ pub(super) fn check_parent_lifetime(child: &TableDesc, parent: &TableDesc) -> Re
 }
 
 /// Empties and drops the tables whose ON COMMIT says so.
-pub(crate) fn apply_on_commit(runner: Runner, catalog: &CatalogSnapshot) -> Result<(), SqlError> {
+pub(crate) fn apply_on_commit(
+    runner: Runner,
+    catalog: &Arc<CatalogSnapshot>,
+) -> Result<(), SqlError> {
     let mut dropped = Vec::new();
     for table in catalog.tables.values() {
         match table.on_commit {
@@ -140,7 +143,7 @@ pub(crate) fn apply_on_commit(runner: Runner, catalog: &CatalogSnapshot) -> Resu
     if dropped.is_empty() {
         return Ok(());
     }
-    let change = CatalogChange::begin_temporary(&runner.txn, catalog);
+    let change = CatalogChange::begin(&runner.txn, catalog);
     let mut ddl = Ddl {
         runner,
         change,

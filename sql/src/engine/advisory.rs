@@ -296,16 +296,6 @@ impl AdvisoryLocks {
         self.state().is_some_and(|state| !state.held.is_empty())
     }
 
-    /// Whether the transaction holds a lock from LOCK TABLE, which is implemented as an advisory lock.
-    pub(crate) fn holds_table(&self) -> bool {
-        self.state().is_some_and(|state| {
-            state
-                .in_transaction
-                .iter()
-                .any(|lock| lock.table().is_some())
-        })
-    }
-
     /// Whether a lock was lost because this node's lease lapsed, so that another session may hold it.
     pub(crate) fn has_lost_lock(&self) -> bool {
         self.state()

@@ -38,7 +38,7 @@ use crate::error::{Severity, SqlError, SqlState};
 use crate::eval::{NoRow, eval};
 use crate::exec::integrity::Deferred;
 use crate::exec::remote::{BackendsRequest, ForgetSequenceRequest, StatisticsRequest};
-use crate::exec::write::table_lock::WrittenTables;
+use crate::exec::write::table_lock::TransactionLocks;
 use crate::parse::TEMPORARY_SCHEMA_NAME;
 use crate::pg_catalog::{system_relation_name, system_relation_oid};
 use crate::result::SideMessage;
@@ -80,7 +80,8 @@ pub(crate) struct SharedSession {
     /// Constraint checks deferred to the end of the transaction.
     pub(crate) deferred: Arc<Deferred>,
     /// The tables that the open transaction has written.
-    pub(crate) written_tables: Arc<WrittenTables>,
+    pub(crate) locks: Arc<TransactionLocks>,
+    pub(super) snapshot_catalog: super::catalog_view::SnapshotCatalog,
     /// The tables from which its schema changes keep writers out.
     pub(crate) marked_tables: MarkedTables,
     pub(crate) temporary: TemporaryObjects,
@@ -105,6 +106,7 @@ impl SharedSession {
         Self {
             login_role,
             catalog: engine.catalogs.of(database),
+            locks: Arc::new(TransactionLocks::new(&engine.db, pid, database)),
             channels: Channels::new(&engine.notifier, database),
             termination: Termination::default(),
             connection: None,
@@ -117,7 +119,7 @@ impl SharedSession {
             cancel: CancelHandle::default(),
             advisory: AdvisoryLocks::default(),
             deferred: Arc::default(),
-            written_tables: Arc::default(),
+            snapshot_catalog: Mutex::default(),
             marked_tables: MarkedTables::default(),
             temporary: TemporaryObjects::default(),
             cursor_keys: CursorKeys::default(),
@@ -233,8 +235,8 @@ impl SharedSession {
     fn clear_transaction_state(&self) {
         self.channels.end_transaction();
         self.deferred.clear();
-        self.written_tables.clear();
-        self.marked_tables.clear();
+        self.release_locks();
+        *self.snapshot_catalog.lock() = None;
         self.clear_retry_state();
     }
 }
@@ -437,10 +439,13 @@ impl EvalContext for StatementContext {
 
     fn sequence_next(&self, sequence: Oid) -> Result<i64, SqlError> {
         self.check_writable("nextval")?;
-        let desc = self.sequence(sequence, DRAWING)?;
+        let desc = self.lock_sequence(self.sequence(sequence, DRAWING)?)?;
         let engine = &self.shared.engine;
         let position = self.shared.call_sequence(&desc, SequenceCall::Next, || {
-            let last = self.shared.sequences_of(&desc).next(&engine.db, &desc)?;
+            let last =
+                self.shared
+                    .sequences_of(&desc)
+                    .next(&engine.db, self.catalog.database, &desc)?;
             Ok(Position { last, called: true })
         })?;
         Ok(position.last)
@@ -468,12 +473,18 @@ impl EvalContext for StatementContext {
 
     fn sequence_set(&self, sequence: Oid, last: i64, called: bool) -> Result<i64, SqlError> {
         self.check_writable("setval")?;
-        let (shared, desc) = (&self.shared, self.sequence(sequence, Privileges::UPDATE)?);
+        let (shared, desc) = (
+            &self.shared,
+            self.lock_sequence(self.sequence(sequence, Privileges::UPDATE)?)?,
+        );
         let position = Position { last, called };
         shared.call_sequence(&desc, SequenceCall::Set(position), || {
-            shared
-                .sequences_of(&desc)
-                .set(&shared.engine.db, &desc, position)?;
+            shared.sequences_of(&desc).set(
+                &shared.engine.db,
+                self.catalog.database,
+                &desc,
+                position,
+            )?;
             if desc.schema != TEMPORARY {
                 let storage = desc.storage;
                 wait_blocking(shared.forget_sequence_on_peers(ForgetSequenceRequest { storage }));

@@ -14,16 +14,19 @@
 //! * `state`: what a retry rewinds. `sequence_calls`: the results of sequences that it reuses.
 //! * `set_config`: variables that change within a statement.
 //! * `cursor_keys`: the rows that a session's cursors are on.
-//! * `table_lock`: keeps writers out of a table while a schema change reads its rows.
+//! * `table_lock`: takes table locks. `dependencies`: the descriptors and locks that a statement needs.
+//! * `catalog_view`: the catalog of a transaction's snapshot, and the newest one.
 //! * `sizes`: measures tables, indexes and databases. `SessionStart`: a session's startup parameters.
 //! * `STATEMENT_LOG`: the tracing target of the log lines that users enable through settings.
 
 pub(crate) mod advisory;
 pub(crate) mod binding;
 pub(crate) mod cancel;
+pub(crate) mod catalog_view;
 pub(crate) mod channels;
 pub(crate) mod context;
 pub(crate) mod cursor_keys;
+pub(crate) mod dependencies;
 mod fragments;
 pub(crate) mod identity;
 pub(crate) mod lock_log;

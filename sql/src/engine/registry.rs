@@ -22,8 +22,8 @@ use crate::engine::context::SharedSession;
 use crate::engine::node::Engine;
 use crate::error::{Severity, SqlError, SqlState};
 use crate::exec::remote::{
-    BackendsRequest, ContendedTablesRequest, DatabaseSessionsRequest, ForgetSequenceRequest,
-    LocalSessions, StatisticsRequest, ask_progress,
+    BackendsRequest, DatabaseSessionsRequest, ForgetSequenceRequest, LocalSessions, SchemaNotice,
+    StatisticsRequest, ask_progress,
 };
 use crate::types::Oid;
 use crate::types::backend::{Backend, Signal};
@@ -120,8 +120,8 @@ impl LocalSessions for Engine {
         self.sequences.forget(request.storage);
     }
 
-    fn mark_contended(&self, request: ContendedTablesRequest) -> BoxFuture<'_, ()> {
-        Box::pin(self.mark_contended_here(request))
+    fn receive(&self, notice: SchemaNotice) -> BoxFuture<'_, ()> {
+        Box::pin(self.apply_notice(notice))
     }
 }
 
@@ -156,19 +156,20 @@ impl Engine {
         local_count + counts.sum::<usize>()
     }
 
-    /// Marks tables as contended on all nodes that answer.
-    pub(super) async fn mark_contended_everywhere(&self, request: ContendedTablesRequest) {
+    /// Applies a notice on all nodes that answer.
+    pub(super) async fn announce(&self, notice: SchemaNotice) {
+        let is_understood = self.db.supports(pontoon_kv::Feature::ObjectLocks);
         let sql_peers = self.node_resources.sql_peers();
         let others = self.other_nodes().into_iter();
         let requests = others.filter_map(|(node, is_alive)| {
             let sql_peers = sql_peers.as_ref().filter(|_| is_alive)?;
             Some(timeout(
                 RESPONSE_TIMEOUT,
-                request.clone().ask(sql_peers, node),
+                notice.clone().send(sql_peers, node, is_understood),
             ))
         });
         let requests = join_all(requests);
-        join(self.mark_contended_here(request.clone()), requests).await;
+        join(self.apply_notice(notice.clone()), requests).await;
     }
 }
 

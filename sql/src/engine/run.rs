@@ -2,13 +2,14 @@
 //! COPY and EXECUTE issue in the same transaction, and defines simple [`RowSource`]s.
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use pontoon_kv::{Key, LockWait, Timestamp, Txn};
+use pontoon_kv::{LockWait, Timestamp, Txn};
 
 use super::cancel::Interrupts;
+use super::catalog_view::valid_at;
+use super::dependencies::Dependencies;
 use super::set_config::SettingsChanged;
 use crate::bind::policy::PolicyScope;
 use crate::bind::tree::{BoundStatement, OutputColumn};
@@ -18,7 +19,6 @@ use crate::bind::{BindContext, Binder, GuardedStatement, ViewText};
 use crate::catalog::defined_names::StoredQuery;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::rights::Rights;
-use crate::catalog::rows::RowKind;
 use crate::engine::context::{FunctionRunner, SharedSession, StatementContext};
 use crate::engine::node::virtual_table;
 use crate::error::SqlError;
@@ -49,32 +49,6 @@ pub(crate) struct Runner {
     pub(crate) functions: Option<Arc<dyn FunctionRunner>>,
     /// For a statement of a function, its variables.
     pub(crate) variables: Option<Arc<Variables>>,
-}
-
-/// The keys of the catalog rows that a statement depends on: those of `tables`, of `types` (and extensions),
-/// and of the user-defined types of the tables' columns. The last are included because a table row could
-/// otherwise hold an enum value that was added after the statement's catalog snapshot.
-pub(crate) fn dependency_rows(
-    catalog: &CatalogSnapshot,
-    tables: &BTreeSet<Oid>,
-    mut types: BTreeSet<Oid>,
-) -> impl Iterator<Item = Key> {
-    let columns = tables
-        .iter()
-        .filter_map(|oid| catalog.tables.get(oid))
-        .flat_map(|table| &table.columns);
-    types.extend(columns.filter_map(|column| column.declared_type().oid.underlying_user_type()));
-    let tables = tables
-        .iter()
-        .map(|oid| RowKind::Table.key(catalog.database, *oid));
-    tables.chain(catalog.with_used_types(types).into_iter().map(|oid| {
-        if let Some(relation) = oid.relation_of_row_type() {
-            return RowKind::Table.key(catalog.database, relation);
-        }
-        oid.extension()
-            .map_or(RowKind::Type, |_| RowKind::Extension)
-            .key(catalog.database, oid)
-    }))
 }
 
 impl Runner {
@@ -113,7 +87,7 @@ impl Runner {
             broadcast_max_bytes: self.values.broadcast_max_bytes,
             fragment_stats: None,
             deferred: Arc::clone(&self.shared.deferred),
-            written_tables: Arc::clone(&self.shared.written_tables),
+            locks: Arc::clone(&self.shared.locks),
             changes_to_check: None,
             step: None,
         }
@@ -255,8 +229,8 @@ impl Runner {
         catalog: &Arc<CatalogSnapshot>,
         statement: &Statement,
     ) -> Result<(Box<dyn RowSource>, Arc<[OutputColumn]>), SqlError> {
-        let bound = self.bind(catalog, statement, &[])?.statement;
-        self.stream_bound(catalog, &bound).await
+        self.stream_readable(catalog, |catalog| self.bind(catalog, statement, &[]))
+            .await
     }
 
     /// Runs the query of a materialized view, and streams its rows.
@@ -265,10 +239,32 @@ impl Runner {
         catalog: &Arc<CatalogSnapshot>,
         query: StoredQuery<'_>,
     ) -> Result<(Box<dyn RowSource>, Arc<[OutputColumn]>), SqlError> {
-        let bound = self.bind_with(catalog, &[], |binder| {
-            binder.stored_query(query).map(BoundStatement::Query)
-        })?;
-        self.stream_bound(catalog, &bound.statement).await
+        let bind = |catalog: &_| {
+            self.bind_with(catalog, &[], |binder| {
+                binder.stored_query(query).map(BoundStatement::Query)
+            })
+        };
+        self.stream_readable(catalog, bind).await
+    }
+
+    /// Streams a query whose catalog may be newer than the transaction's snapshot.
+    async fn stream_readable(
+        &self,
+        catalog: &Arc<CatalogSnapshot>,
+        bind: impl Fn(&Arc<CatalogSnapshot>) -> Result<BoundExecutable, SqlError>,
+    ) -> Result<(Box<dyn RowSource>, Arc<[OutputColumn]>), SqlError> {
+        let mut bound = bind(catalog)?;
+        let readable = self
+            .shared
+            .readable_catalog(&self.txn, catalog, &bound.dependencies);
+        let readable = Box::pin(readable).await?;
+        if !Arc::ptr_eq(&readable, catalog) {
+            bound = bind(&readable)?;
+        }
+        bound
+            .dependencies
+            .require_unchanged(&self.txn, valid_at(&self.txn, catalog));
+        self.stream_bound(&readable, &bound.statement).await
     }
 
     async fn stream_bound(
@@ -292,8 +288,7 @@ pub(crate) struct BoundExecutable {
     pub(crate) statement: Arc<Executable>,
     /// Types of its parameters.
     pub(crate) params: Vec<Oid>,
-    /// The catalog keys it depends on; `None` for the whole catalog.
-    pub(crate) dependencies: Option<Arc<[Key]>>,
+    pub(crate) dependencies: Arc<Dependencies>,
     /// It calls a potentially slow function, and so runs on the thread pool for long statements.
     pub(crate) is_long: bool,
     pub(crate) calls: FunctionCalls,
@@ -323,8 +318,12 @@ impl BoundExecutable {
             calls: binder.function_calls,
             params: binder.parameter_types()?,
             policy_scope: binder.policy_scope,
+            dependencies: Arc::new(Dependencies::of_statement(
+                catalog,
+                (&executable.statement, executable.requirements()),
+                (named, types),
+            )),
             statement: Arc::new(executable),
-            dependencies: named.map(|named| dependency_rows(catalog, &named, types).collect()),
         })
     }
 }

@@ -3,6 +3,9 @@
 //!
 //! A block starts at PostgreSQL's 32 values and grows under high demand. Unused values are lost when the node
 //! stops, as in PostgreSQL after a crash.
+//!
+//! Invariant: a counter that ALTER SEQUENCE has replaced issues no value beyond the position at which its successor
+//! begins. Before the commit of the change, a new block makes that commit fail; afterwards the block is refused.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,13 +13,15 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use pontoon_kv::{Db, Txn, TxnOptions};
+use pontoon_kv::{Db, Timestamp, Txn, TxnOptions};
 
 use super::cancel::wait_blocking;
 use crate::catalog::desc::SequenceDesc;
-use crate::catalog::rows;
+use crate::catalog::rows::{self, RowKind};
 use crate::catalog::temporary::TEMPORARY;
+use crate::catalog::uncommitted::schema_conflict;
 use crate::error::{SqlError, SqlState};
+use crate::types::Oid;
 
 /// Block size under low demand.
 const BLOCK_MIN: i64 = 32;
@@ -115,6 +120,23 @@ struct ReservedValues {
     end: Option<Position>,
 }
 
+impl ReservedValues {
+    /// The stored position, less these values if they are the newest block.
+    fn exact_position(&self, stored: Option<Position>, sequence: &SequenceDesc) -> Position {
+        match stored {
+            None => Position {
+                last: sequence.start,
+                called: false,
+            },
+            Some(_) if self.end == stored && self.remaining > 0 => Position {
+                last: self.next - sequence.increment,
+                called: true,
+            },
+            Some(stored) => stored,
+        }
+    }
+}
+
 /// This node's allocation state for one sequence.
 #[derive(Default)]
 struct Block {
@@ -137,13 +159,18 @@ impl Sequences {
     }
 
     /// The next value.
-    pub(crate) fn next(&self, db: &Db, sequence: &SequenceDesc) -> Result<i64, SqlError> {
+    pub(crate) fn next(
+        &self,
+        db: &Db,
+        database: Oid,
+        sequence: &SequenceDesc,
+    ) -> Result<i64, SqlError> {
         let block = self.block(sequence.storage);
         // A separate statement, so that `block.ready` is unlocked before `refill` locks it.
         let ready = take_value(&mut block.ready.lock(), sequence);
         match ready {
             Some(value) => Ok(value),
-            None => wait_blocking(refill(db, &block, sequence)),
+            None => wait_blocking(refill((db, database), &block, sequence)),
         }
     }
 
@@ -151,6 +178,7 @@ impl Sequences {
     pub(crate) fn set(
         &self,
         db: &Db,
+        database: Oid,
         sequence: &SequenceDesc,
         position: Position,
     ) -> Result<(), SqlError> {
@@ -171,7 +199,9 @@ impl Sequences {
                 size,
                 ..ReservedValues::default()
             };
-            update_position(db, &block, sequence, |_| Ok((position, ()))).await
+            update_position(db, Some(database), &block, sequence, |_| Ok((position, ())))
+                .await
+                .map(drop)
         })
     }
 
@@ -188,18 +218,30 @@ impl Sequences {
             TEMPORARY => *block.temporary.lock(),
             _ => stored(&db.begin(TxnOptions::default()).await?, sequence).await?,
         };
-        let stored = stored.unwrap_or(Position {
-            last: sequence.start,
-            called: false,
-        });
-        let ready = block.ready.lock();
-        Ok(match ready.end == Some(stored) && ready.remaining > 0 {
-            true => Position {
-                last: ready.next - sequence.increment,
-                called: true,
-            },
-            false => stored,
+        Ok(block.ready.lock().exact_position(stored, sequence))
+    }
+
+    /// The position from which another counter continues. This node returns its reserved values, and `txn` fails if
+    /// any node reserves more before its commit.
+    pub(crate) async fn retire(
+        &self,
+        db: &Db,
+        sequence: &SequenceDesc,
+        txn: &Txn,
+    ) -> Result<Position, SqlError> {
+        let block = self.block(sequence.storage);
+        let _refill = block.refill.lock().await;
+        let key = rows::sequence_key(sequence.storage);
+        let reserved = std::mem::take(&mut *block.ready.lock());
+        let (position, at) = update_position(db, None, &block, sequence, |stored| {
+            let position = reserved.exact_position(stored, sequence);
+            Ok((position, position))
         })
+        .await?;
+        if let Some(at) = at {
+            txn.write_as_of(key, Some(position.encode()), at)?;
+        }
+        Ok(position)
     }
 
     /// Writes the first position under a new storage id, outside of the user's transaction. `nextval` runs in
@@ -211,7 +253,9 @@ impl Sequences {
         position: Position,
     ) -> Result<(), SqlError> {
         let block = self.block(sequence.storage);
-        update_position(db, &block, sequence, |_| Ok((position, ()))).await
+        update_position(db, None, &block, sequence, |_| Ok((position, ())))
+            .await
+            .map(drop)
     }
 
     /// Evicts the sequences whose storage is not in use.
@@ -236,7 +280,11 @@ fn take_value(ready: &mut ReservedValues, sequence: &SequenceDesc) -> Option<i64
 }
 
 /// Reserves a new block of values, unless a concurrent call has just done so, and issues the next value.
-async fn refill(db: &Db, block: &Block, sequence: &SequenceDesc) -> Result<i64, SqlError> {
+async fn refill(
+    (db, database): (&Db, Oid),
+    block: &Block,
+    sequence: &SequenceDesc,
+) -> Result<i64, SqlError> {
     let _refill = block.refill.lock().await;
     let wanted = {
         let mut ready = block.ready.lock();
@@ -253,11 +301,12 @@ async fn refill(db: &Db, block: &Block, sequence: &SequenceDesc) -> Result<i64, 
         };
         size.clamp(BLOCK_MIN, BLOCK_MAX).max(sequence.cache)
     };
-    let (first, count, end) = update_position(db, block, sequence, |position| {
-        let (first, count, after) = Position::take(position, sequence, wanted)?;
-        Ok((after, (first, count, after)))
-    })
-    .await?;
+    let ((first, count, end), _) =
+        update_position(db, Some(database), block, sequence, |position| {
+            let (first, count, after) = Position::take(position, sequence, wanted)?;
+            Ok((after, (first, count, after)))
+        })
+        .await?;
     let mut ready = block.ready.lock();
     *ready = ReservedValues {
         next: first,
@@ -274,27 +323,58 @@ async fn stored(txn: &Txn, sequence: &SequenceDesc) -> Result<Option<Position>, 
     bytes.map(|bytes| Position::decode(&bytes)).transpose()
 }
 
-/// Changes the stored position in a transaction of its own.
+/// Whether a committed change has replaced or dropped the counter, which has the position `stored`.
+async fn is_retired(
+    txn: &Txn,
+    database: Oid,
+    sequence: &SequenceDesc,
+    stored: Option<Position>,
+) -> Result<bool, SqlError> {
+    // The counter is deleted together with its removal marker, and then looks unused.
+    if stored.is_none()
+        && let Some(row) = txn
+            .unvalidated()
+            .get(&RowKind::Sequence.key(database, sequence.oid))
+            .await?
+    {
+        return Ok(rows::decode::<SequenceDesc>(&row)?.storage != sequence.storage);
+    }
+    Ok(txn
+        .unvalidated()
+        .get(&rows::removal_marker_key(sequence.storage))
+        .await?
+        .is_some())
+}
+
+/// Changes the stored position in a transaction of its own, and returns its commit timestamp too. With the sequence's
+/// `database`, it refuses a retired counter.
 async fn update_position<T>(
     db: &Db,
+    database: Option<Oid>,
     block: &Block,
     sequence: &SequenceDesc,
     change: impl Fn(Option<Position>) -> Result<(Position, T), SqlError>,
-) -> Result<T, SqlError> {
+) -> Result<(T, Option<Timestamp>), SqlError> {
     if sequence.schema == TEMPORARY {
         let mut position = block.temporary.lock();
         let (after, result) = change(*position)?;
         *position = Some(after);
-        return Ok(result);
+        return Ok((result, None));
     }
     let key = rows::sequence_key(sequence.storage);
     let mut attempt = 0;
     loop {
         let txn = db.begin(TxnOptions::default()).await?;
-        let (after, result) = change(stored(&txn, sequence).await?)?;
+        let before = stored(&txn, sequence).await?;
+        if let Some(database) = database
+            && is_retired(&txn, database, sequence, before).await?
+        {
+            return Err(schema_conflict());
+        }
+        let (after, result) = change(before)?;
         txn.put(key.clone(), after.encode())?;
         match txn.commit().await {
-            Ok(_) => return Ok(result),
+            Ok(commit) => return Ok((result, Some(commit.timestamp))),
             // After an ambiguous commit, any values it allocated are skipped.
             Err(e) if (e.is_retryable() || e.is_ambiguous()) && attempt < ATTEMPTS_MAX => {
                 attempt += 1;
@@ -308,7 +388,7 @@ async fn update_position<T>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::Oid;
+    use crate::catalog::database::POSTGRES_DATABASE;
 
     fn sequence(increment: i64, min: i64, max: i64, cycle: bool) -> SequenceDesc {
         SequenceDesc {
@@ -336,9 +416,11 @@ mod tests {
         let db = Db::in_memory();
         let sequences = Sequences::default();
         let s = sequence(1, 1, 70, false);
-        let all: Vec<i64> = (0..70).map(|_| sequences.next(&db, &s).unwrap()).collect();
+        let all: Vec<i64> = (0..70)
+            .map(|_| sequences.next(&db, POSTGRES_DATABASE, &s).unwrap())
+            .collect();
         assert_eq!(all, (1..=70).collect::<Vec<_>>());
-        let error = sequences.next(&db, &s).unwrap_err();
+        let error = sequences.next(&db, POSTGRES_DATABASE, &s).unwrap_err();
         assert_eq!(
             error.message,
             "nextval: reached maximum value of sequence \"s\" (70)"
@@ -346,6 +428,7 @@ mod tests {
         sequences
             .set(
                 &db,
+                POSTGRES_DATABASE,
                 &s,
                 Position {
                     last: 5,
@@ -353,11 +436,12 @@ mod tests {
                 },
             )
             .unwrap();
-        assert_eq!(sequences.next(&db, &s).unwrap(), 5);
+        assert_eq!(sequences.next(&db, POSTGRES_DATABASE, &s).unwrap(), 5);
         assert!(
             sequences
                 .set(
                     &db,
+                    POSTGRES_DATABASE,
                     &s,
                     Position {
                         last: 0,
@@ -368,12 +452,55 @@ mod tests {
         );
     }
 
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_draw_without_the_lock_fails_or_fails_the_change_of_the_sequence() {
+        let (db, sequences, s) = (
+            Db::in_memory(),
+            Sequences::default(),
+            sequence(1, 1, 1000, false),
+        );
+        let next = || {
+            sequences
+                .next(&db, POSTGRES_DATABASE, &s)
+                .map_err(|error| error.state)
+        };
+        assert_eq!(next(), Ok(1));
+        let change = db.begin(TxnOptions::default()).await.unwrap();
+        assert_eq!(sequences.retire(&db, &s, &change).await.unwrap().last, 1);
+        assert_eq!(next(), Ok(2));
+        assert!(change.commit().await.is_err());
+
+        let change = db.begin(TxnOptions::default()).await.unwrap();
+        sequences.retire(&db, &s, &change).await.unwrap();
+        let new = rows::encode(&SequenceDesc {
+            storage: 8,
+            ..s.clone()
+        })
+        .unwrap();
+        change
+            .put(RowKind::Sequence.key(POSTGRES_DATABASE, s.oid), new)
+            .unwrap();
+        change
+            .put(rows::removal_marker_key(s.storage), "x".into())
+            .unwrap();
+        change.commit().await.unwrap();
+        assert_eq!(next(), Err(SqlState::SERIALIZATION_FAILURE));
+
+        let removal = db.begin(TxnOptions::default()).await.unwrap();
+        removal.delete(rows::removal_marker_key(s.storage)).unwrap();
+        removal.delete(rows::sequence_key(s.storage)).unwrap();
+        removal.commit().await.unwrap();
+        assert_eq!(next(), Err(SqlState::SERIALIZATION_FAILURE));
+    }
+
     #[test]
     fn a_descending_sequence_cycles() {
         let db = Db::in_memory();
         let sequences = Sequences::default();
         let s = sequence(-2, 1, 5, true);
-        let all: Vec<i64> = (0..5).map(|_| sequences.next(&db, &s).unwrap()).collect();
+        let all: Vec<i64> = (0..5)
+            .map(|_| sequences.next(&db, POSTGRES_DATABASE, &s).unwrap())
+            .collect();
         assert_eq!(all, vec![5, 3, 1, 5, 3]);
     }
 
@@ -382,8 +509,8 @@ mod tests {
         let db = Db::in_memory();
         let (a, b) = (Sequences::default(), Sequences::default());
         let s = sequence(1, 1, 1000, false);
-        assert_eq!(a.next(&db, &s).unwrap(), 1);
-        assert_eq!(b.next(&db, &s).unwrap(), 33);
-        assert_eq!(a.next(&db, &s).unwrap(), 2);
+        assert_eq!(a.next(&db, POSTGRES_DATABASE, &s).unwrap(), 1);
+        assert_eq!(b.next(&db, POSTGRES_DATABASE, &s).unwrap(), 33);
+        assert_eq!(a.next(&db, POSTGRES_DATABASE, &s).unwrap(), 2);
     }
 }

@@ -160,7 +160,7 @@ impl SharedSession {
             sequence_calls: _,
             retry: _,
             // Locks, which a retry keeps.
-            written_tables: _,
+            locks: _,
             marked_tables: _,
             // Changed only by a commit.
             temporary: _,
@@ -171,6 +171,7 @@ impl SharedSession {
             // Constant, or not the session's own.
             engine: _,
             catalog: _,
+            snapshot_catalog: _,
             termination: _,
             cancel: _,
             connection: _,

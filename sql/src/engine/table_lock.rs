@@ -1,202 +1,313 @@
-//! Keeps writers out of a table while a schema change reads its rows. Without that, the commit of the change
-//! would fail whenever another transaction had written the table meanwhile.
+//! Takes the table locks of statements, and tells all nodes which tables are *contended*: a transaction holds or
+//! wants a lock on them that excludes writers. [`crate::exec::write::table_lock`] has the writers' side.
 //!
-//! The change first marks the table as contended on all nodes. From then on writers take a shared lock
-//! ([`crate::exec::write::table_lock`]), and each node takes it for the transactions that have already written
-//! the table. The change then takes the lock in exclusive mode. It is an ordinary row lock, so `lock_timeout`,
-//! deadlock detection and the release after a node's death apply.
+//! `lock_timeout`, deadlock detection and the release after a node's death are those of row locks.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use futures::FutureExt;
 use futures::future::join_all;
 use parking_lot::Mutex;
-use pontoon_kv::{LockStrength, LockWait};
+use pontoon_kv::{Key, LockMode, LockWait, Timestamp, Txn};
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-use super::context::SharedSession;
+use super::cancel::wait_blocking;
+use super::context::{SharedSession, StatementContext};
 use super::node::Engine;
 use super::run::Runner;
-use crate::catalog::desc::TableDesc;
+use crate::catalog::advisory::decode_key;
+use crate::catalog::desc::{CatalogSnapshot, SequenceDesc};
+use crate::catalog::locks::LockSet;
+use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
-use crate::exec::remote::ContendedTablesRequest;
-use crate::exec::write::table_lock::{CONTENDED_FOR, lock_as_writer, table_lock_key};
+use crate::exec::remote::{ContendedTablesRequest, SchemaNotice};
+use crate::exec::write::lock_wait;
+use crate::exec::write::table_lock::{CONTENDED_FOR, NoteOutcome};
 use crate::types::Oid;
 
 /// Interval at which the marks are renewed.
 const RENEW_INTERVAL: Duration = Duration::from_secs(CONTENDED_FOR.as_secs() / 4);
-/// How long a node waits for the commits that are under way when a table is marked.
-const COMMIT_WAIT_MAX: Duration = Duration::from_secs(1);
-/// Polling interval during that wait.
-const COMMIT_POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// How long [`Queueing::Blocking`] waits.
-const BLOCKING_MS: u64 = 5_000;
 /// How long [`Queueing::Yielding`] stays in the lock's queue.
 const QUEUED_MS: u64 = 250;
 /// How long it then lets writers pass.
 const YIELD_FOR: Duration = Duration::from_secs(1);
 
-/// How a schema change waits for open writers.
+/// The most statements that wait for the lock of a sequence. Each blocks a thread, and the holder needs one too.
+const SEQUENCE_WAITERS_MAX: usize = 400;
+static SEQUENCE_WAITERS: Semaphore = Semaphore::const_new(SEQUENCE_WAITERS_MAX);
+
+/// How a statement waits for a lock.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Queueing {
-    /// New writers wait behind it. After [`BLOCKING_MS`] it goes on without the lock, so that a forgotten
-    /// transaction stops neither the change nor the table. The change and that transaction then conflict:
-    /// the one that commits second is retried or fails with 40001.
-    Blocking,
+    /// New writers wait behind it.
+    Blocking(LockWait),
     /// It leaves the queue at intervals, so that a long transaction does not hold up all other writers.
     Yielding,
 }
 
-/// The tables that a session's transaction has marked. Their marks are renewed until the list is dropped.
+/// The marks of one transaction. They are renewed until this is dropped, and then removed.
+struct TableMarks {
+    engine: Weak<Engine>,
+    database: Oid,
+    /// The id of the transaction that holds the locks.
+    holder: Timestamp,
+    tables: Mutex<BTreeSet<Oid>>,
+}
+
+impl TableMarks {
+    fn notice(&self, tables: Vec<Oid>) -> SchemaNotice {
+        SchemaNotice::Contended(
+            self.holder,
+            ContendedTablesRequest {
+                database: self.database,
+                tables,
+            },
+        )
+    }
+
+    async fn renew(marks: Weak<Self>) -> Option<()> {
+        loop {
+            sleep(RENEW_INTERVAL).await;
+            let (engine, notice) = {
+                let marks = marks.upgrade()?;
+                let tables = Vec::from_iter(marks.tables.lock().iter().copied());
+                (marks.engine.upgrade()?, marks.notice(tables))
+            };
+            engine.announce(notice).await;
+        }
+    }
+}
+
+impl Drop for TableMarks {
+    fn drop(&mut self) {
+        if let Some((engine, runtime)) = self.engine.upgrade().zip(Handle::try_current().ok()) {
+            let notice = SchemaNotice::Released(self.holder);
+            runtime.spawn(async move { engine.announce(notice).await });
+        }
+    }
+}
+
+/// The tables that a session's transaction has marked.
 #[derive(Default)]
-pub(crate) struct MarkedTables(Mutex<Option<Arc<Mutex<Vec<Oid>>>>>);
-
-impl MarkedTables {
-    /// Called at the end of the transaction.
-    pub(crate) fn clear(&self) {
-        *self.0.lock() = None;
-    }
-}
-
-async fn renew(engine: Weak<Engine>, database: Oid, tables: Weak<Mutex<Vec<Oid>>>) {
-    loop {
-        sleep(RENEW_INTERVAL).await;
-        let tables = tables.upgrade().map(|tables| tables.lock().clone());
-        let Some((engine, tables)) = engine.upgrade().zip(tables) else {
-            return;
-        };
-        let request = ContendedTablesRequest { database, tables };
-        engine.mark_contended_everywhere(request).await;
-    }
-}
+pub(crate) struct MarkedTables(Mutex<Option<Arc<TableMarks>>>);
 
 impl SharedSession {
-    /// Marks a table as contended on all nodes, until the end of the transaction.
-    async fn mark_contended(&self, table: Oid) {
-        let database = self.catalog.database;
-        {
-            let mut marked = self.marked_tables.0.lock();
-            let marked = marked.get_or_insert_with(|| {
-                let tables = Arc::default();
-                let engine = Arc::downgrade(&self.engine);
-                tokio::spawn(renew(engine, database, Arc::downgrade(&tables)));
-                tables
-            });
-            let mut marked = marked.lock();
-            if marked.contains(&table) {
-                return;
-            }
-            marked.push(table);
+    /// Marks tables as contended on all nodes, until the end of the transaction.
+    async fn mark_contended(&self, mut tables: Vec<Oid>) -> Result<(), SqlError> {
+        if tables.is_empty() {
+            return Ok(());
         }
-        let tables = vec![table];
-        let request = ContendedTablesRequest { database, tables };
-        self.engine.mark_contended_everywhere(request).await;
+        let holder = self.locks.taken().await?.holder().start_timestamp();
+        let marks = Arc::clone(self.marked_tables.0.lock().get_or_insert_with(|| {
+            let (engine, database) = (Arc::downgrade(&self.engine), self.catalog.database);
+            let marks = Arc::new(TableMarks {
+                engine,
+                database,
+                holder,
+                tables: Mutex::default(),
+            });
+            tokio::spawn(TableMarks::renew(Arc::downgrade(&marks)));
+            marks
+        }));
+        tables.retain(|table| marks.tables.lock().insert(*table));
+        if !tables.is_empty() {
+            self.engine.announce(marks.notice(tables)).await;
+        }
+        Ok(())
     }
 
-    /// Takes the writer's lock for this session's transaction, if that has written the table. A transaction that
-    /// is committing takes no more locks, so this waits for its end instead.
-    async fn lock_if_writing(&self, table: Oid) {
-        let Some(txn) = self.written_tables.writer_of(table) else {
+    /// Has `txn` validate its reads of the tables whose writers the session excludes, since a lock can be lost.
+    pub(crate) fn validate_locked_tables(&self, txn: &Txn, catalog: &CatalogSnapshot) {
+        let Some(marks) = self.marked_tables.0.lock().clone() else {
             return;
         };
-        let locked = lock_as_writer(&txn, (self.catalog.database, table), LockWait::NoWait).await;
-        let is_open = || {
-            let writer = self.written_tables.writer_of(table);
-            writer.is_some_and(|writer| writer.start_timestamp() == txn.start_timestamp())
-        };
-        let began = Instant::now();
-        while locked.is_err() && is_open() && began.elapsed() < COMMIT_WAIT_MAX {
-            sleep(COMMIT_POLL_INTERVAL).await;
+        for oid in marks
+            .tables
+            .lock()
+            .iter()
+            .filter(|oid| self.excludes_writers_of(**oid))
+        {
+            if let Some(table) = catalog.committed().tables.get(oid) {
+                txn.validate_reads_of(table.storage);
+            }
         }
+    }
+
+    pub(crate) fn excludes_writers_of(&self, table: Oid) -> bool {
+        self.locks.covers(&self.locks.key(table), LockMode::Share)
+    }
+
+    /// Notes the weak locks of a statement.
+    pub(crate) fn note_locks(&self, locks: &[(Oid, LockMode)]) -> NoteOutcome {
+        let (contended, mut outcome) = (
+            &self.engine.node_resources.contended_tables,
+            NoteOutcome::Held,
+        );
+        // While it waits for one lock, a statement must not hold those that follow.
+        for (table, mode) in locks {
+            if outcome != NoteOutcome::Contended {
+                outcome = outcome.max(self.locks.note(contended, *table, *mode));
+            }
+        }
+        outcome
+    }
+
+    /// Obtains weak locks of which some are contended, and then learns of the previous holders' schema changes.
+    pub(crate) async fn wait_for_locks(
+        &self,
+        locks: &[(Oid, LockMode)],
+        wait: LockWait,
+    ) -> Result<(), SqlError> {
+        for &(table, mode) in locks {
+            if self.note_locks(&[(table, mode)]) == NoteOutcome::Contended {
+                self.locks
+                    .take(&[self.locks.key(table)], mode, wait)
+                    .await?;
+            }
+        }
+        self.refresh_catalog().await.map(drop)
+    }
+
+    /// Releases the object locks of the transaction.
+    pub(crate) fn release_locks(&self) {
+        self.locks.clear();
+        *self.marked_tables.0.lock() = None;
+    }
+
+    /// [`Self::release_locks`] after the commit of a schema change. The marks stay until all nodes know of the change,
+    /// since a writer that takes no lock relies on that.
+    pub(crate) async fn announce_schema_change(&self) {
+        self.locks.clear();
+        // Without a timestamp the nodes learn of the change with their next transaction.
+        if let Ok(now) = self.engine.db.now().await {
+            self.engine.announce(SchemaNotice::Committed(now)).await;
+        }
+        self.release_locks();
     }
 }
 
 impl Engine {
-    /// Marks tables as contended on this node, and takes the locks of their open writers.
-    pub(super) async fn mark_contended_here(&self, request: ContendedTablesRequest) {
-        let ContendedTablesRequest { database, tables } = request;
-        for table in tables {
-            // A writer notes its table before it looks for the mark, so it either sees the mark or is found here.
-            if self.node_resources.contended_tables.mark((database, table)) {
-                let sessions = self.sessions.of_database(database);
-                join_all(sessions.iter().map(|shared| shared.lock_if_writing(table))).await;
+    /// Applies a notice on this node.
+    pub(super) async fn apply_notice(&self, notice: SchemaNotice) {
+        let contended = &self.node_resources.contended_tables;
+        match notice {
+            SchemaNotice::Committed(at) => self.db.node().txn_context.note_catalog_change(at),
+            SchemaNotice::Released(holder) => contended.unmark(Some(holder)),
+            SchemaNotice::Contended(holder, ContendedTablesRequest { database, tables }) => {
+                tables
+                    .iter()
+                    .for_each(|table| contended.mark(database, *table, holder));
+                let (sessions, mut requests) = (self.sessions.of_database(database), Vec::new());
+                for shared in &sessions {
+                    requests.extend(
+                        tables
+                            .iter()
+                            .filter_map(|table| Some(shared.locks.take_noted(*table)?.boxed())),
+                    );
+                }
+                // A writer that does not get its lock conflicts with the schema change at commit.
+                join_all(requests).await;
             }
         }
     }
 }
 
 impl Runner {
-    /// Waits for the open writers of a table, keeps others out until the transaction ends, and moves the read
-    /// timestamp past their commits if the isolation level allows it.
-    pub(crate) async fn lock_out_writers(
+    /// The usual way to wait: in the queue, for at most `lock_timeout`.
+    pub(crate) fn blocking(&self) -> Queueing {
+        Queueing::Blocking(self.lock_wait())
+    }
+
+    /// Takes locks until the end of the transaction. Returns whether any is new; `catalog` may then be out of date.
+    pub(crate) async fn lock_objects(
         &self,
-        table: Oid,
+        locks: &LockSet,
+        catalog: &CatalogSnapshot,
         queueing: Queueing,
-    ) -> Result<(), SqlError> {
-        // No other transaction can write a temporary table, or one that this transaction has created.
-        if !self.shared.catalog.latest().tables.contains_key(&table) {
-            return Ok(());
+    ) -> Result<bool, SqlError> {
+        let (mut by_mode, mut contended) = (BTreeMap::<_, Vec<Key>>::new(), Vec::new());
+        for (key, mode) in &locks.0 {
+            if self.shared.locks.covers(key, *mode) {
+                continue;
+            }
+            by_mode.entry(*mode).or_default().push(key.clone());
+            let object = decode_key(key).and_then(|(lock, _)| lock.table());
+            contended.extend(
+                object.filter(|oid| mode.excludes_writers() && catalog.relation(*oid).is_some()),
+            );
         }
-        self.shared.mark_contended(table).await;
-        let key = [table_lock_key(self.shared.catalog.database, table)];
-        let (began, timeout_ms) = (Instant::now(), self.values.lock_timeout_ms);
-        let queued_ms = match queueing {
-            Queueing::Blocking => BLOCKING_MS,
-            Queueing::Yielding => QUEUED_MS,
-        };
-        let is_timed_out = |waited_ms: u64| (1..=waited_ms).contains(&timeout_ms);
-        let wait_ms = if is_timed_out(queued_ms) {
-            timeout_ms
-        } else {
-            queued_ms
-        };
-        let wait = LockWait::Wait(Some(wait_ms));
-        while let Err(error) = self.txn.lock(&key, LockStrength::Update, wait).await {
-            let waited_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
-            match error {
-                pontoon_kv::Error::LockNotAvailable if is_timed_out(waited_ms.max(wait_ms)) => {
-                    return Err(lock_timeout());
+        let excludes_writers = !contended.is_empty();
+        self.shared.mark_contended(contended).boxed().await?;
+        for (mode, keys) in &by_mode {
+            match queueing {
+                Queueing::Blocking(wait) => {
+                    self.shared.locks.take(keys, *mode, wait).boxed().await?
                 }
-                pontoon_kv::Error::LockNotAvailable if queueing == Queueing::Blocking => break,
-                pontoon_kv::Error::LockNotAvailable => sleep(YIELD_FOR).await,
-                other => return Err(other.into()),
+                Queueing::Yielding => self.lock_yielding(keys, *mode).boxed().await?,
+            };
+        }
+        if excludes_writers {
+            self.shared.validate_locked_tables(&self.txn, catalog);
+        }
+        Ok(!by_mode.is_empty())
+    }
+
+    async fn lock_yielding(&self, keys: &[Key], mode: LockMode) -> Result<bool, SqlError> {
+        let (began, timeout_ms) = (
+            Instant::now(),
+            Some(self.values.lock_timeout_ms).filter(|ms| *ms > 0),
+        );
+        let wait = LockWait::Wait(Some(timeout_ms.map_or(QUEUED_MS, |ms| ms.min(QUEUED_MS))));
+        let has_time = || {
+            timeout_ms
+                .is_none_or(|ms| ms > QUEUED_MS && began.elapsed() < Duration::from_millis(ms))
+        };
+        loop {
+            match self.shared.locks.take(keys, mode, wait).await {
+                Err(error) if error.state == SqlState::LOCK_NOT_AVAILABLE && has_time() => {
+                    sleep(YIELD_FOR).await
+                }
+                other => return other,
             }
         }
-        match self.txn.advance().await {
-            // The transaction keeps its snapshot, and commits only if the table is unchanged since.
-            Ok(()) | Err(pontoon_kv::Error::Conflict { .. }) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    /// Waits while a schema change keeps writers out of `table`. Returns true if it has waited; the statement's
-    /// catalog is then out of date, and it must start again.
-    ///
-    /// Call it before the statement records the descriptors that must be unchanged at commit. A write that waits
-    /// later, as it applies its rows, conflicts with the schema change, and its whole transaction is retried.
-    pub(crate) async fn wait_for_schema_change(&self, table: &TableDesc) -> Result<bool, SqlError> {
-        let table = (self.shared.catalog.database, table.oid);
-        if lock_as_writer(&self.txn, table, LockWait::NoWait)
-            .await
-            .is_ok()
-        {
-            return Ok(false);
-        }
-        self.txn.narrow_catalog_dependencies(&[]);
-        lock_as_writer(&self.txn, table, self.lock_wait()).await?;
-        self.txn.begin_statement(true).await?;
-        self.txn.catch_up().await?;
-        Ok(true)
-    }
-
-    /// Whether a write of `table` has to call [`Self::wait_for_schema_change`].
-    pub(crate) fn is_contended(&self, table: &TableDesc) -> bool {
-        let contended = &self.shared.engine.node_resources.contended_tables;
-        contended.contains((self.shared.catalog.database, table.oid))
     }
 }
 
-fn lock_timeout() -> SqlError {
-    let message = "canceling statement due to lock timeout";
-    SqlError::new(SqlState::LOCK_NOT_AVAILABLE, message)
+impl StatementContext {
+    /// Locks a sequence for `nextval` or `setval`. Returns its newest descriptor: a counter belongs to no snapshot.
+    pub(super) fn lock_sequence(
+        &self,
+        sequence: Arc<SequenceDesc>,
+    ) -> Result<Arc<SequenceDesc>, SqlError> {
+        let (shared, oid) = (&self.shared, sequence.oid);
+        let Some(txn) = self.txn.as_ref().filter(|_| sequence.schema != TEMPORARY) else {
+            return Ok(sequence);
+        };
+        let locks = [(oid, LockMode::RowExclusive)];
+        if shared.note_locks(&locks) == NoteOutcome::Contended {
+            let _permit = SEQUENCE_WAITERS.try_acquire().map_err(|_| {
+                SqlError::new(
+                    SqlState::INSUFFICIENT_RESOURCES,
+                    "too many statements are waiting for sequences",
+                )
+                .with_detail(format!("At most {SEQUENCE_WAITERS_MAX} wait on one node."))
+            })?;
+            wait_blocking(
+                self.interrupts
+                    .run(shared.wait_for_locks(&locks, lock_wait(self)).boxed()),
+            )?;
+        }
+        if !shared.is_behind(txn, &self.catalog) || shared.excludes_writers_of(oid) {
+            return Ok(sequence);
+        }
+        let newest = match shared.catalog.since(shared.last_catalog_change()) {
+            Some(cached) => cached,
+            None => wait_blocking(self.interrupts.run(shared.refresh_catalog()))?.1,
+        };
+        Ok(newest.sequences.get(&oid).map_or(sequence, Arc::clone))
+    }
 }

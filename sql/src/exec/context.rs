@@ -29,7 +29,7 @@ use super::remote::{FragmentId, FragmentStats, SqlPeers};
 use super::spill::SpillFiles;
 use super::vector::batch_size::BATCH_ROWS;
 use super::vector::cache::ColumnCache;
-use super::write::table_lock::{ContendedTables, WrittenTables};
+use super::write::table_lock::{ContendedTables, TransactionLocks};
 
 /// The context of one execution of a statement. Cheap to clone.
 #[derive(Clone)]
@@ -57,7 +57,7 @@ pub struct ExecContext {
     /// Constraint checks deferred to the end of the transaction.
     pub deferred: Arc<Deferred>,
     /// The tables that the transaction has written.
-    pub written_tables: Arc<WrittenTables>,
+    pub locks: Arc<TransactionLocks>,
     /// Row changes that foreign keys, deferrable unique keys and exclusion constraints check at the end of
     /// the statement; `None` if there are no such checks.
     pub changes_to_check: Option<Arc<Events>>,

@@ -74,7 +74,7 @@ pub(super) fn local_reason(cx: &ExecContext) -> Option<&'static str> {
         Some("there is no other node")
     } else if !cx.distribute {
         Some("pontoon.distribute is off")
-    } else if cx.txn.has_writes() {
+    } else if cx.txn.has_writes() || cx.catalog.is_uncommitted() {
         Some("the transaction has writes that other nodes cannot see")
     } else {
         None

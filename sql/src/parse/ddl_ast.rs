@@ -238,6 +238,8 @@ pub enum ObjectKind {
 /// DROP.
 #[derive(Debug, Clone)]
 pub struct Drop {
+    /// CONCURRENTLY.
+    pub concurrently: bool,
     /// The kind of the objects.
     pub kind: ObjectKind,
     /// Their names.

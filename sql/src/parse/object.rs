@@ -329,9 +329,7 @@ pub(super) fn object_kind(p: &mut Parser<'_>) -> Option<ObjectKind> {
 
 /// Parses DROP after the object kind.
 pub(super) fn drop_objects(p: &mut Parser<'_>, kind: ObjectKind) -> Parse<Statement> {
-    if kind == ObjectKind::Index {
-        p.eat(&["concurrently"]);
-    }
+    let concurrently = kind == ObjectKind::Index && p.eat(&["concurrently"]);
     let if_exists = p.eat(&["if", "exists"]);
     let names = p.commas(Parser::qualified)?;
     let cascade = p.eat(&["cascade"]);
@@ -339,6 +337,7 @@ pub(super) fn drop_objects(p: &mut Parser<'_>, kind: ObjectKind) -> Parse<Statem
         p.eat(&["restrict"]);
     }
     Ok(Statement::Ddl(SchemaChange::Drop(Drop {
+        concurrently,
         kind,
         names,
         if_exists,

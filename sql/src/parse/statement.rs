@@ -678,21 +678,10 @@ pub enum DiscardWhat {
 /// LOCK TABLE.
 #[derive(Debug, Clone)]
 pub struct LockTable {
-    /// The tables.
-    pub tables: Vec<Name>,
+    /// The tables, each with true for ONLY.
+    pub tables: Vec<(Name, bool)>,
     /// The mode.
-    pub mode: LockMode,
+    pub mode: pontoon_kv::LockMode,
     /// NOWAIT.
     pub nowait: bool,
-}
-
-/// The modes of LOCK TABLE, by their conflicts with each other.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LockMode {
-    /// ACCESS SHARE, ROW SHARE and ROW EXCLUSIVE.
-    Weak,
-    /// SHARE.
-    Shared,
-    /// The modes that conflict with themselves.
-    Exclusive,
 }

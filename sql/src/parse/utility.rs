@@ -1,12 +1,13 @@
 //! Parses utility statements: transactions, variables, EXECUTE, cursors, COPY, EXPLAIN, LOCK and maintenance.
 
+use pontoon_kv::LockMode;
 use sqlparser::tokenizer::Token;
 
 use super::cursor::{Parse, Parser};
 use super::expr::expr;
 use super::statement::{
     Copy, CopyOption, CopySubject, DeclareCursor, Execute, Explain, Fetch, FetchDirection,
-    Isolation, LockMode, LockTable, Maintenance, Set, SetValue, Statement, TransactionModes,
+    Isolation, LockTable, Maintenance, Set, SetValue, Statement, TransactionModes,
 };
 use super::type_name::interval_fields;
 
@@ -544,10 +545,10 @@ pub(super) fn maintenance(p: &mut Parser<'_>, is_vacuum: bool) -> Parse<Statemen
 pub(super) fn lock_table(p: &mut Parser<'_>) -> Parse<Statement> {
     p.eat(&["table"]);
     let tables = p.commas(|p| {
-        p.eat(&["only"]);
-        p.qualified()
+        let only = p.eat(&["only"]);
+        Ok((p.qualified()?, only))
     })?;
-    let mut mode = LockMode::Exclusive;
+    let mut mode = LockMode::AccessExclusive;
     if p.eat(&["in"]) {
         let Some((_, named)) = LOCK_MODES.into_iter().find(|(words, _)| p.eat(words)) else {
             return p.unexpected();
@@ -565,12 +566,15 @@ pub(super) fn lock_table(p: &mut Parser<'_>) -> Parse<Statement> {
 
 /// The modes of LOCK TABLE, each before those that are a prefix of it.
 const LOCK_MODES: [(&[&str], LockMode); 8] = [
-    (&["access", "share"], LockMode::Weak),
-    (&["row", "share"], LockMode::Weak),
-    (&["row", "exclusive"], LockMode::Weak),
-    (&["share", "update", "exclusive"], LockMode::Exclusive),
-    (&["share", "row", "exclusive"], LockMode::Exclusive),
-    (&["share"], LockMode::Shared),
+    (&["access", "share"], LockMode::AccessShare),
+    (&["row", "share"], LockMode::RowShare),
+    (&["row", "exclusive"], LockMode::RowExclusive),
+    (
+        &["share", "update", "exclusive"],
+        LockMode::ShareUpdateExclusive,
+    ),
+    (&["share", "row", "exclusive"], LockMode::ShareRowExclusive),
+    (&["share"], LockMode::Share),
     (&["exclusive"], LockMode::Exclusive),
-    (&["access", "exclusive"], LockMode::Exclusive),
+    (&["access", "exclusive"], LockMode::AccessExclusive),
 ];

@@ -3,8 +3,8 @@
 //!
 //! Uncontended row locks are omitted: there may be one for each row that an open transaction has written.
 
-use pontoon_kv::LockStrength;
 use pontoon_kv::concurrency::LockInfo;
+use pontoon_kv::{LockMode, LockStrength};
 
 use super::key_text::TablesByStorage;
 use super::row::*;
@@ -22,6 +22,20 @@ fn mode(strength: LockStrength) -> &'static str {
         LockStrength::Share => "RowShareLock",
         LockStrength::NoKeyUpdate => "ExclusiveLock",
         LockStrength::Update => "AccessExclusiveLock",
+        LockStrength::Object(mode) => object_mode(mode),
+    }
+}
+
+fn object_mode(mode: LockMode) -> &'static str {
+    match mode {
+        LockMode::AccessShare => "AccessShareLock",
+        LockMode::RowShare => "RowShareLock",
+        LockMode::RowExclusive => "RowExclusiveLock",
+        LockMode::ShareUpdateExclusive => "ShareUpdateExclusiveLock",
+        LockMode::Share => "ShareLock",
+        LockMode::ShareRowExclusive => "ShareRowExclusiveLock",
+        LockMode::Exclusive => "ExclusiveLock",
+        LockMode::AccessExclusive => "AccessExclusiveLock",
     }
 }
 
@@ -30,17 +44,15 @@ fn advisory_mode(strength: LockStrength) -> &'static str {
     match strength {
         LockStrength::KeyShare | LockStrength::Share => "ShareLock",
         LockStrength::NoKeyUpdate | LockStrength::Update => "ExclusiveLock",
+        LockStrength::Object(mode) => object_mode(mode),
     }
 }
 
 /// The `mode` column for a lock on `key`: an advisory lock if `decode_key` accepts the key, else a row lock.
 pub(crate) fn lock_mode(key: &[u8], strength: LockStrength) -> &'static str {
     match decode_key(key) {
-        Some((lock, _)) if lock.table().map(AdvisoryLock::of_writers) == Some(lock) => {
-            match strength {
-                LockStrength::Update => "ShareLock",
-                _ => "RowExclusiveLock",
-            }
+        Some((lock, _)) if lock.table().map(AdvisoryLock::of_object) == Some(lock) => {
+            object_mode(strength.mode())
         }
         Some(_) => advisory_mode(strength),
         None => mode(strength),

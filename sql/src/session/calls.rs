@@ -117,7 +117,6 @@ impl Nesting {
 #[derive(Clone)]
 pub(super) struct CallEffects {
     pub(super) catalog: Arc<CatalogSnapshot>,
-    pub(super) has_changed_catalog: bool,
     pub(super) read_only: bool,
 }
 
@@ -228,7 +227,6 @@ impl FunctionRunner for Caller {
         else {
             let effects = CallEffects {
                 catalog: Arc::clone(&cx.catalog),
-                has_changed_catalog: false,
                 read_only: cx.read_only,
             };
             let reader = self.reader.as_ref().unwrap_or(txn);
@@ -282,7 +280,7 @@ pub(super) async fn with_cursor_calls<T>(
 }
 
 impl Session {
-    /// Whether its statements share the snapshot and the catalog dependencies of an enclosing statement.
+    /// Whether its statements share the snapshot of an enclosing statement.
     pub(super) fn shares_snapshot(&self) -> bool {
         self.caller.nesting.access != WriteAccess::Full
     }

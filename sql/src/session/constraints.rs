@@ -48,9 +48,6 @@ impl Session {
         }
         let checked = async move {
             let (txn, catalog) = self.begin_kv_statement().await?;
-            // Without this call the statement would conflict with every schema change. An empty list suffices:
-            // the writes that queued the checks declared the tables involved.
-            txn.narrow_catalog_dependencies(&[]);
             let runner = self.runner(txn);
             let cx = runner.context(&catalog, Arc::from([]));
             runner

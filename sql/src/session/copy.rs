@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::catalog::names;
 use crate::copy::{CopyOptions, CopyOut, copied_table, copy_columns, copy_in};
+use crate::engine::dependencies::Dependencies;
 use crate::error::{SqlError, SqlState};
 use crate::parse::Statement;
 use crate::parse::statement::{Copy, CopySubject, Name};
@@ -32,14 +33,17 @@ impl Session {
                     .await
             }
             CopySubject::Table(name, columns) => {
-                let (runner, catalog) = self.catalog_for_lookup().await?;
-                let table = copied_table(&catalog, &runner, name, "from")?;
+                let (table, positions) = self
+                    .look_up(|runner, catalog| {
+                        let table = copied_table(catalog, runner, name, "from")?;
+                        copy_columns(&table, columns).map(|positions| (table, positions))
+                    })
+                    .await?;
                 if table.is_partitioned() {
                     let message = format!("cannot copy from partitioned table \"{}\"", table.name);
                     return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
                         .with_hint("Try the COPY (SELECT ...) TO variant."));
                 }
-                let positions = copy_columns(&table, columns)?;
                 let list: Vec<String> = positions
                     .iter()
                     .filter_map(|p| table.columns.get(*p))
@@ -95,16 +99,16 @@ impl Session {
         options: CopyOptions,
         filter: Option<&sqlparser::ast::Expr>,
     ) -> Result<Outcome, SqlError> {
-        let (txn, mut catalog) = self.begin_kv_statement().await?;
-        let runner = self.runner(txn);
-        if runner.read_only {
-            return Err(read_only_error("COPY FROM"));
-        }
-        let table = copied_table(&catalog, &runner, name, "to")?;
-        let waiting = Box::pin(runner.wait_for_schema_change(&table));
-        if runner.is_contended(&table) && runner.interrupts.run(waiting).await? {
-            (_, catalog) = self.begin_kv_statement().await?;
-        }
+        let (runner, catalog) = Box::pin(self.begin_locked(&|runner, catalog| {
+            if runner.read_only {
+                return Err(read_only_error("COPY FROM"));
+            }
+            Ok(Arc::new(Dependencies::of_load(
+                catalog,
+                &*copied_table(catalog, runner, name, "to")?,
+            )))
+        }))
+        .await?;
         let outcome = copy_in(&runner, &catalog, name, columns, options, filter)?;
         self.transaction().statements += 1;
         Ok(outcome)

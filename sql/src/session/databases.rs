@@ -28,7 +28,7 @@ const COUNT_EVERY: Duration = Duration::from_millis(20);
 impl SharedSession {
     /// The catalog that a transaction of this session sees.
     pub(super) async fn load_catalog(&self, txn: &Txn) -> Result<Arc<CatalogSnapshot>, SqlError> {
-        let catalog = self.catalog.load(txn).await?;
+        let catalog = self.catalog_of_snapshot(txn).await?;
         if catalog.databases.0.contains_key(&catalog.database) {
             return Ok(catalog);
         }
@@ -60,7 +60,7 @@ impl Session {
         let in_transaction = self
             .transaction
             .as_ref()
-            .is_some_and(|tx| tx.block || tx.has_changed_catalog);
+            .is_some_and(|tx| tx.block || tx.has_changed_catalog());
         if in_transaction && !matches!(command, DatabaseCommand::Rename(_)) {
             return Err(inside_block(tag));
         }

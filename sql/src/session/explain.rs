@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::prepared::is_query_or_dml;
 use super::state::{Session, StatementToRun};
 use super::statement::text_column;
-use crate::bind::tree::{BoundStatement, OutputColumn};
+use crate::bind::tree::OutputColumn;
 use crate::engine::run::ReadyRows;
 use crate::error::{Severity, SqlError, SqlState};
 use crate::exec::{self, ExplainOptions};
@@ -63,15 +63,14 @@ impl Session {
             .settings
             .then(|| settings_line(&self.shared.values()))
             .flatten();
-        let (txn, catalog) = self.begin_kv_statement().await?;
-        let runner = self.runner(txn);
+        let (runner, catalog) = Box::pin(
+            self.begin_locked(&|runner, catalog| Ok(inner.bound(runner, catalog)?.dependencies)),
+        )
+        .await?;
         let interrupts = runner.interrupts.clone();
         let bound = inner.bound(&runner, &catalog)?.statement;
         if options.analyze && runner.read_only {
             super::state::check_read_only(&bound)?;
-        }
-        if options.analyze && !matches!(bound.statement, BoundStatement::Query(_)) {
-            self.shared.catalog.require_unchanged(&runner.txn);
         }
         let context = runner.context(&catalog, params);
         let lines = interrupts

@@ -120,8 +120,14 @@ impl Session {
         types: &[Oid],
     ) -> Result<Prepared, SqlError> {
         // The runner holds the settings and the transaction of this statement.
-        let (runner, catalog) = self.catalog_for_lookup().await?;
+        let (mut runner, mut catalog) = self.catalog_for_lookup().await?;
         let types = Self::declared_param_types(types);
+        self.choose_catalog(&mut runner, &mut catalog, &|runner, catalog| {
+            Ok(runner
+                .bind(catalog, &parsed.statement, &types)?
+                .dependencies)
+        })
+        .await?;
         let prepared = Prepared::query_or_dml(Arc::clone(&parsed), &types, &runner, &catalog)?;
         if !(prepared.is_long() && scheduling::is_on_session_thread()) {
             return Ok(prepared);
@@ -183,7 +189,7 @@ impl Session {
             .iter()
             .any(|ty| ty.underlying_user_type().is_some())
         {
-            Box::pin(self.catalog_for_lookup()).await?;
+            Box::pin(self.newest_for_lookup()).await?;
         }
         Ok(prepared)
     }

@@ -1,49 +1,186 @@
 //! LOCK TABLE.
 //!
-//! The modes up to ROW EXCLUSIVE conflict only with schema changes, which the commit detects, and take no
-//! lock. The others take an advisory lock on the table, for which only another LOCK TABLE waits. Writes of
-//! other transactions are not blocked. Instead, the holder's later reads are validated at commit, at every
-//! isolation level: the holder commits only if no other transaction has changed what it has read.
+//! ACCESS SHARE takes no lock, since a reader keeps its snapshot through any schema change. The modes above ROW
+//! EXCLUSIVE also take an advisory lock on the table: clients use them to exclude each other, and only an advisory lock
+//! outlasts the death of a leader.
 
 use std::sync::Arc;
 
+use futures::FutureExt;
+use pontoon_kv::{LockMode, LockWait};
+
 use super::state::Session;
 use super::statement::done;
+use crate::catalog::desc::{CatalogSnapshot, Relation, RelationKind, TableDesc};
+use crate::catalog::locks::LockSet;
+use crate::catalog::names;
 use crate::catalog::securable::Securable;
+use crate::catalog::temporary::TEMPORARY;
 use crate::engine::advisory;
+use crate::engine::run::Runner;
+use crate::engine::table_lock::Queueing;
 use crate::error::{SqlError, SqlState};
-use crate::parse::statement::{LockMode, LockTable};
+use crate::parse::statement::{LockTable, Name};
 use crate::result::Outcome;
 use crate::types::acl::Privileges;
 use crate::types::advisory::{AdvisoryCall, AdvisoryLock};
 
+fn not_available(table: &TableDesc) -> SqlError {
+    let message = format!("could not obtain lock on relation \"{}\"", table.name);
+    SqlError::new(SqlState::LOCK_NOT_AVAILABLE, message)
+}
+
+/// The privileges of which a mode needs one.
+fn privileges_for(mode: LockMode) -> Privileges {
+    let changes = Privileges::UPDATE | Privileges::DELETE | Privileges::TRUNCATE;
+    match mode {
+        LockMode::AccessShare => changes | Privileges::INSERT | Privileges::SELECT,
+        LockMode::RowExclusive => changes | Privileges::INSERT,
+        _ => changes,
+    }
+}
+
+fn named_relation(
+    runner: &Runner,
+    catalog: &CatalogSnapshot,
+    name: &Name,
+) -> Result<Arc<TableDesc>, SqlError> {
+    runner.rights(catalog).check_qualifier(name)?;
+    let (schema, relation) = names::split(catalog, name)?;
+    match names::find(
+        catalog,
+        &runner.values.search_path,
+        schema.as_deref(),
+        &relation,
+    ) {
+        Some(Relation::Table(table) | Relation::View(table)) => Ok(table),
+        Some(other) => Err(SqlError::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("cannot lock relation \"{}\"", other.name()),
+        )),
+        None => Err(names::missing(
+            catalog,
+            "relation",
+            schema.as_deref(),
+            &relation,
+        )),
+    }
+}
+
+/// The relation of a name, followed by its descendants or by the relations of its query.
+fn relations_to_lock(
+    runner: &Runner,
+    catalog: &CatalogSnapshot,
+    (name, only): &(Name, bool),
+    mode: LockMode,
+) -> Result<Vec<Arc<TableDesc>>, SqlError> {
+    let user = runner.values.identity.current();
+    let (mut pending, mut all) = (
+        vec![(named_relation(runner, catalog, name)?, user)],
+        Vec::<Arc<TableDesc>>::new(),
+    );
+    while let Some((table, role)) = pending.pop() {
+        catalog.rights(role).check(
+            &Securable::Relation(Arc::clone(&table)),
+            privileges_for(mode),
+        )?;
+        if all.iter().any(|known| known.oid == table.oid) {
+            continue;
+        }
+        let descends = !(*only && all.is_empty());
+        all.push(Arc::clone(&table));
+        if table.kind == RelationKind::View {
+            let role = if table.is_option_on("security_invoker") {
+                user
+            } else {
+                table.owner
+            };
+            let read = table
+                .depends
+                .iter()
+                .filter_map(|oid| catalog.tables.get(oid));
+            pending.extend(
+                read.filter(|own| !own.is_materialized() && !own.is_composite())
+                    .map(|own| (Arc::clone(own), role)),
+            );
+        } else if descends {
+            all.extend(catalog.descendants(&table).into_iter().cloned());
+        }
+    }
+    all.retain(|table| table.schema != TEMPORARY);
+    Ok(all)
+}
+
 impl Session {
     pub(super) async fn lock_tables(&mut self, lock: &LockTable) -> Result<Outcome, SqlError> {
         self.require_block("LOCK TABLE")?;
+        let interrupts = self.interrupts();
         for name in &lock.tables {
-            let table = self.table_named(name).await?;
-            let (runner, catalog) = self.catalog_for_lookup().await?;
-            let mut any_of = Privileges::UPDATE | Privileges::DELETE | Privileges::TRUNCATE;
-            if lock.mode == LockMode::Weak {
-                any_of = any_of | Privileges::SELECT | Privileges::INSERT;
+            match lock.mode {
+                LockMode::AccessShare => self.keep_columns(name).boxed().await?,
+                _ => interrupts.run(self.lock_table(name, lock).boxed()).await?,
             }
-            runner
-                .rights(&catalog)
-                .check(&Securable::Relation(Arc::clone(&table)), any_of)?;
-            if lock.mode == LockMode::Weak {
-                continue;
+        }
+        done("LOCK TABLE")
+    }
+
+    /// Has the transaction's queries keep the columns that a table has in its snapshot.
+    async fn keep_columns(&mut self, name: &(Name, bool)) -> Result<(), SqlError> {
+        let tables = self
+            .look_up(|runner, catalog| {
+                relations_to_lock(runner, catalog, name, LockMode::AccessShare)
+            })
+            .await?;
+        self.transaction()
+            .used_tables
+            .extend(tables.iter().map(|table| table.oid));
+        Ok(())
+    }
+
+    async fn lock_table(&mut self, name: &(Name, bool), lock: &LockTable) -> Result<(), SqlError> {
+        // After a new lock the name may mean another table.
+        let (runner, catalog, tables) = loop {
+            let (runner, catalog) = self.newest_for_lookup().await?;
+            let tables = relations_to_lock(&runner, &catalog, name, lock.mode)?;
+            let wait = if lock.nowait {
+                LockWait::NoWait
+            } else {
+                runner.lock_wait()
+            };
+            let mut is_new = false;
+            for table in &tables {
+                let locks = LockSet::of_objects(catalog.database, [table.oid], lock.mode);
+                is_new |= match runner
+                    .lock_objects(&locks, &catalog, Queueing::Blocking(wait))
+                    .await
+                {
+                    Err(error) if lock.nowait && error.state == SqlState::LOCK_NOT_AVAILABLE => {
+                        return Err(not_available(table));
+                    }
+                    other => other?,
+                };
             }
+            if !is_new {
+                break (runner, catalog, tables);
+            }
+            self.shared.refresh_catalog().await?;
+        };
+        if let Some(table) = tables
+            .first()
+            .filter(|_| lock.mode > LockMode::RowExclusive)
+        {
             let take = AdvisoryCall::Take {
                 lock: AdvisoryLock::of_table(table.oid),
-                shared: lock.mode == LockMode::Shared,
+                shared: lock.mode == LockMode::Share,
                 in_transaction: true,
                 waits: !lock.nowait,
             };
             if !Box::pin(advisory::call(&self.shared, take)).await? {
-                let message = format!("could not obtain lock on relation \"{}\"", table.name);
-                return Err(SqlError::new(SqlState::LOCK_NOT_AVAILABLE, message));
+                return Err(not_available(table));
             }
         }
-        done("LOCK TABLE")
+        self.transaction().has_locked_tables = true;
+        self.shared.validate_locked_tables(&runner.txn, &catalog);
+        self.move_snapshot(&runner.txn).await.map(drop)
     }
 }

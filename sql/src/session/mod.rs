@@ -15,6 +15,7 @@
 
 mod activity;
 mod calls;
+mod catalog_choice;
 mod constraints;
 mod copy;
 mod cursor;
@@ -33,6 +34,7 @@ mod prepared;
 mod ranges;
 mod redact;
 mod replay;
+mod schema_change;
 mod state;
 mod statement;
 mod temporary;

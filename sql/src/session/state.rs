@@ -31,9 +31,9 @@ use crate::bind::variable::Variables;
 use crate::bind::walk::is_volatile_rel;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::temporary::TEMPORARY;
-use crate::ddl;
 use crate::engine::binding::EmbeddedBinding;
 use crate::engine::cancel::{CancelHandle, Interrupts};
+use crate::engine::catalog_view::{is_ahead, valid_at};
 use crate::engine::context::{SharedSession, StatementContext, now_micros};
 use crate::engine::identity::with_usable_path;
 use crate::engine::lock_log::LockLog;
@@ -44,7 +44,7 @@ use crate::engine::state::SessionState;
 use crate::engine::termination::Termination;
 use crate::error::{SqlError, SqlState};
 use crate::exec;
-use crate::parse::statement::{SchemaChange, StatementClass};
+use crate::parse::statement::StatementClass;
 use crate::parse::{self, Parsed, Statement};
 use crate::result::{Outcome, RowsTag, SideMessage, TransactionStatus};
 use crate::scheduling;
@@ -379,6 +379,7 @@ impl Session {
         let (values, read_only) = (shared.values(), self.is_read_only());
         if values.logs_lock_waits {
             txn.observe_waits(LockLog::of(&shared));
+            shared.locks.observer.get_or_init(|| LockLog::of(&shared));
         }
         let source_as_of = self.source_as_of;
         let (caller, variables) = (Arc::clone(&self.caller), self.variables.clone());
@@ -429,7 +430,13 @@ impl Session {
     /// would hit the same deadlock.
     pub(super) fn may_succeed_on_retry(&self, error: &SqlError) -> bool {
         let is_deadlock = error.state == SqlState::DEADLOCK_DETECTED;
-        is_conflict(error) && !(is_deadlock && self.shared.advisory.holds_any())
+        is_conflict(error)
+            && !(is_deadlock
+                && (self.shared.advisory.holds_any()
+                    || self
+                        .transaction
+                        .as_ref()
+                        .is_some_and(|tx| tx.has_locked_tables)))
     }
 
     /// The error that must end the session, if any: it was terminated, it has missed notifications, or its node
@@ -456,7 +463,7 @@ impl Session {
             || self
                 .transaction
                 .as_ref()
-                .is_some_and(|tx| tx.has_changed_catalog)
+                .is_some_and(Transaction::has_changed_catalog)
     }
 
     /// Backs off exponentially, with jitter, before the next attempt.
@@ -479,12 +486,16 @@ impl Session {
     }
 
     /// A nested session only reruns a statement. A handler in its function may catch any other conflict.
-    fn may_retry_after(&self, error: &SqlError) -> bool {
+    pub(super) fn may_retry_after(&self, error: &SqlError) -> bool {
         exec::is_rerun(error) || (is_conflict(error) && self.caller.nesting.depth == 0)
     }
 
     /// Prepares another attempt of a statement that has failed, or returns its error.
-    async fn restart_or_replay(&mut self, error: SqlError, attempt: u32) -> Result<(), SqlError> {
+    pub(super) async fn restart_or_replay(
+        &mut self,
+        error: SqlError,
+        attempt: u32,
+    ) -> Result<(), SqlError> {
         if !self.may_restart(&error, attempt) {
             return self.replay(error, attempt).await;
         }
@@ -550,8 +561,12 @@ impl Session {
         params: Arc<[Datum]>,
         is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
-        let (txn, catalog) = self.begin_kv_statement().await?;
-        let runner = self.runner(txn);
+        let (txn, mut catalog) = self.begin_kv_statement().await?;
+        let (mut runner, known) = (self.runner(txn), self.shared.last_catalog_change());
+        self.choose_catalog(&mut runner, &mut catalog, &|runner, catalog| {
+            Ok(work.bound(runner, catalog)?.dependencies)
+        })
+        .await?;
         let interrupts = runner.interrupts.clone();
         let mut bound = work.bound(&runner, &catalog)?;
         if bound.is_long && scheduling::is_on_session_thread() {
@@ -563,22 +578,11 @@ impl Session {
         if runner.read_only {
             check_read_only(&bound.statement)?;
         }
-        if let Some(table) = bound.statement.target_table() {
-            if runner.is_contended(table)
-                && interrupts
-                    .run(runner.wait_for_schema_change(table).boxed())
-                    .await?
-            {
-                return Err(exec::rerun());
-            }
-            self.shared.catalog.require_unchanged(&runner.txn);
-        }
-        if let Some(rows) = bound
-            .dependencies
-            .as_ref()
-            .filter(|_| !self.shares_snapshot())
+        if !self
+            .lock_tables_of(&runner, &bound.dependencies, known)
+            .await?
         {
-            runner.txn.narrow_catalog_dependencies(rows);
+            return Err(exec::rerun());
         }
         let outcome = self
             .execute_bound(
@@ -613,12 +617,16 @@ impl Session {
         params: Arc<[Datum]>,
         is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
+        let catalog_at = valid_at(&runner.txn, catalog);
         // A lock may rerun the statement, so a cursor takes all its locks at once.
         if let (Statement::CursorQuery(_), BoundStatement::Query(query)) =
             (work.statement(), &bound.statement.statement)
             && !query.takes_locks
             && is_volatile_rel(&query.rel)
         {
+            bound
+                .dependencies
+                .require_unchanged(&runner.txn, catalog_at);
             self.transaction().statements += 1;
             return Ok(Outcome::Rows {
                 columns: Arc::clone(&query.output),
@@ -639,7 +647,19 @@ impl Session {
             self.execute_with_calls(bound, runner.clone(), catalog, Arc::clone(&params))
                 .boxed()
         };
-        let mut outcome = runner.interrupts.run(running).await?;
+        let outcome = runner.interrupts.run(running).await;
+        // A rerun may have waited for a schema change, and uses the catalog after that.
+        if !outcome.as_ref().is_err_and(exec::is_rerun) {
+            bound
+                .dependencies
+                .require_unchanged(&runner.txn, catalog_at);
+        }
+        let mut outcome = outcome?;
+        if !is_whole_txn && !bound.dependencies.is_write && !is_ahead(&runner.txn, catalog) {
+            self.transaction()
+                .used_tables
+                .extend(bound.dependencies.tables());
+        }
         if let Statement::Do(_) = work.statement() {
             outcome = Outcome::Done("DO".to_owned());
         }
@@ -652,90 +672,6 @@ impl Session {
         Ok(self.record_for_replay(work, params, before, (outcome, may_write)))
     }
 
-    /// Runs a schema change, with a restart or replay after a conflict.
-    pub(crate) async fn run_ddl(
-        &mut self,
-        statement: &SchemaChange,
-        is_whole_txn: bool,
-    ) -> Result<Outcome, SqlError> {
-        self.replay_if_forced().await?;
-        let mut attempt = 0;
-        loop {
-            match self.try_ddl(statement, is_whole_txn).await {
-                Ok(tag) => return Ok(Outcome::Done(tag)),
-                Err(error) => self.restart_or_replay(error, attempt).boxed().await?,
-            }
-            attempt += 1;
-        }
-    }
-
-    /// One attempt to run a schema change.
-    pub(super) async fn try_ddl(
-        &mut self,
-        statement: &SchemaChange,
-        is_whole_txn: bool,
-    ) -> Result<String, SqlError> {
-        let point = Box::new(self.shared.retry_point());
-        let result = self
-            .execute_ddl(statement, &point.state, is_whole_txn)
-            .await;
-        if result
-            .as_ref()
-            .is_err_and(|error| self.may_retry_after(error))
-        {
-            self.shared.rewind(&point);
-        }
-        result
-    }
-
-    async fn execute_ddl(
-        &mut self,
-        statement: &SchemaChange,
-        before: &SessionState,
-        is_whole_txn: bool,
-    ) -> Result<String, SqlError> {
-        let (txn, mut catalog) = self.begin_kv_statement().await?;
-        let runner = self.runner(txn);
-        let interrupts = runner.interrupts.clone();
-        let locking = ddl::lock_catalog(statement, &runner, &catalog);
-        if interrupts.run(locking.boxed()).await? {
-            (_, catalog) = self.begin_kv_statement().await?;
-        }
-        let is_repeatable = runner.source_as_of.is_none()
-            && ddl::is_repeatable(statement, &catalog, &runner.values.search_path);
-        let done = interrupts
-            .run(Box::pin(ddl::execute(
-                statement,
-                runner.clone(),
-                catalog,
-                is_whole_txn,
-            )))
-            .await?;
-        if fills_materialized_view(statement) {
-            self.shared.state().restore_settings(before);
-        }
-        let tx = self.transaction();
-        tx.statements += 1;
-        if let Some(catalog) = done.catalog {
-            tx.catalog = Some(catalog);
-            tx.has_changed_catalog = true;
-        }
-        if is_whole_txn {
-            self.commit_sole_statement().await?;
-        } else if is_repeatable {
-            self.record_change_for_replay(before, &done.tag);
-        }
-        for notice in done.notices {
-            self.shared.notice(notice);
-        }
-        if let Some(build) = done.index_build {
-            let built = Box::pin(build.run(&runner)).await;
-            self.shared.engine.wake_dropped_storage_removal();
-            built?;
-        }
-        Ok(done.tag)
-    }
-
     /// A runner and catalog for name lookups, as in Parse. Uses the session's KV transaction if that has
     /// begun, else a separate read-only one, so that the lookup does not fix the session's snapshot.
     pub(crate) async fn catalog_for_lookup(
@@ -743,8 +679,6 @@ impl Session {
     ) -> Result<(Runner, Arc<CatalogSnapshot>), SqlError> {
         if self.transaction.as_ref().is_some_and(|t| t.txn.is_some()) {
             let (txn, catalog) = self.begin_kv_statement().await?;
-            // This lookup adds no catalog dependencies to the transaction.
-            txn.narrow_catalog_dependencies(&[]);
             return Ok((self.runner(txn), catalog));
         }
         let shared = Arc::clone(&self.shared);
@@ -785,14 +719,6 @@ impl Session {
         self.portals.clear();
         self.cursors
             .retain(|_, cursor| !cursor.is_declared_after(0));
-    }
-}
-
-/// Whether a statement runs the query of a materialized view, whose changes of variables end with it.
-fn fills_materialized_view(statement: &SchemaChange) -> bool {
-    match statement {
-        SchemaChange::CreateTableAs(create) => create.view_text.is_some(),
-        other => matches!(other, SchemaChange::Refresh(_)),
     }
 }
 

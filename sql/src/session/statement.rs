@@ -196,7 +196,7 @@ impl Session {
         local: bool,
     ) -> Result<(), SqlError> {
         let catalog = match is_guarded_variable(name) {
-            true => self.catalog_for_lookup().boxed().await?.1,
+            true => self.newest_for_lookup().boxed().await?.1,
             false => self.shared.catalog.latest(),
         };
         // Opens an implicit transaction if there is none, so that a later error in it undoes the SET.
@@ -206,7 +206,7 @@ impl Session {
 
     /// Every commit is durable already, so CHECKPOINT only checks the role.
     async fn checkpoint(&mut self) -> Result<Outcome, SqlError> {
-        let (runner, catalog) = self.catalog_for_lookup().await?;
+        let (runner, catalog) = self.newest_for_lookup().await?;
         match runner.rights(&catalog).has_privileges_of(CHECKPOINT) {
             true => done("CHECKPOINT"),
             false => Err(denied(
@@ -267,7 +267,7 @@ impl Session {
             Vec::with_capacity(prepare.types.len()),
             Arc::clone(&self.text),
         );
-        let (runner, catalog) = self.catalog_for_lookup().await?;
+        let (runner, catalog) = self.newest_for_lookup().await?;
         let scope = runner.eval(&catalog);
         for ty in &prepare.types {
             let (ty, None) = crate::bind::resolve_with_domain(ty, scope.types())? else {
@@ -342,7 +342,7 @@ impl Session {
         if args.is_empty() {
             return Ok(Arc::from([]));
         }
-        let (runner, catalog) = self.catalog_for_lookup().await?;
+        let (runner, catalog) = self.newest_for_lookup().await?;
         let eval = runner.eval(&catalog);
         let cx = crate::bind::BindContext {
             catalog: &catalog,
@@ -389,7 +389,7 @@ impl Session {
 
     /// A table that a utility statement names. As in PostgreSQL, an error has no position.
     pub(super) async fn table_named(&mut self, name: &Name) -> Result<Arc<TableDesc>, SqlError> {
-        let (runner, catalog) = self.catalog_for_lookup().await?;
+        let (runner, catalog) = self.newest_for_lookup().await?;
         runner.rights(&catalog).check_qualifier(name)?;
         crate::catalog::names::table(&catalog, &runner.values.search_path, name).map_err(
             |mut error| {

@@ -19,8 +19,6 @@ impl Session {
     /// DISCARD TEMP; a rollback undoes it.
     pub(super) async fn discard_temporary(&mut self) -> Result<(), SqlError> {
         let (txn, _) = self.begin_kv_statement().await?;
-        // Declares that no change to the shared catalog conflicts with this statement.
-        txn.narrow_catalog_dependencies(&[]);
         if txn.has_private_rows() {
             txn.set_private_rows(&PrivateRows::default());
             self.transaction().statements += 1;

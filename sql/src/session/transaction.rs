@@ -4,6 +4,7 @@
 //! After a conflict the session may *replay* the transaction: run its logged statements again in a new KV
 //! transaction, and continue if their results are unchanged.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::FutureExt;
@@ -14,7 +15,9 @@ use super::calls::CallEffects;
 use super::cursor::Cursor;
 use super::state::Session;
 use crate::catalog::desc::CatalogSnapshot;
+use crate::ddl;
 use crate::engine::advisory;
+use crate::engine::catalog_view::is_ahead;
 use crate::engine::context::now_micros;
 use crate::error::{Severity, SqlError, SqlState};
 use crate::exec::integrity::DeferredMark;
@@ -22,6 +25,7 @@ use crate::parse::statement::TransactionModes;
 use crate::session::replay::ReplayLog;
 use crate::settings::modes::{DeclaredModes, isolation_name, on_or_off};
 use crate::settings::values::SavedSettings;
+use crate::types::Oid;
 
 /// A named savepoint, with the transaction state that ROLLBACK TO restores.
 pub(crate) struct SavepointEntry {
@@ -31,7 +35,8 @@ pub(crate) struct SavepointEntry {
     /// The KV savepoint; `None` if a conflict ended the KV transaction and replay has not recreated it.
     point: Option<pontoon_kv::Savepoint>,
     catalog: Option<Arc<CatalogSnapshot>>,
-    has_changed_catalog: bool,
+    /// The position in the transaction's object locks.
+    locks: usize,
     read_only: bool,
     is_made_read_only: bool,
     settings: SavedSettings,
@@ -56,8 +61,10 @@ pub(crate) struct Transaction {
     pub(crate) failed: bool,
     /// Its catalog snapshot.
     pub(crate) catalog: Option<Arc<CatalogSnapshot>>,
-    /// It has changed the catalog.
-    pub(crate) has_changed_catalog: bool,
+    /// The tables that its queries have read with the columns of its snapshot.
+    pub(super) used_tables: BTreeSet<Oid>,
+    /// It has run LOCK TABLE, which no retry repeats.
+    pub(super) has_locked_tables: bool,
     pub(crate) modes: DeclaredModes,
     pub(crate) read_only: bool,
     /// The timestamp of a historical read, used instead of the start timestamp.
@@ -112,14 +119,18 @@ impl Transaction {
                 .catalog
                 .clone()
                 .ok_or_else(|| SqlError::internal("a call outside a statement"))?,
-            has_changed_catalog: self.has_changed_catalog,
             read_only: self.read_only,
         })
     }
 
     pub(super) fn take_over(&mut self, effects: &CallEffects) {
         self.catalog = Some(Arc::clone(&effects.catalog));
-        self.has_changed_catalog = effects.has_changed_catalog;
+    }
+
+    pub(super) fn has_changed_catalog(&self) -> bool {
+        self.catalog
+            .as_ref()
+            .is_some_and(|catalog| catalog.uncommitted.is_some())
     }
 
     /// Whether it has run a query, a write or a schema change, or holds a savepoint.
@@ -170,7 +181,8 @@ impl Session {
                 block: false,
                 failed: false,
                 catalog: None,
-                has_changed_catalog: false,
+                used_tables: BTreeSet::new(),
+                has_locked_tables: false,
                 modes: values.modes,
                 read_only: values.read_only,
                 as_of: None,
@@ -222,6 +234,7 @@ impl Session {
         let shared = Arc::clone(&self.shared);
         let (engine, advisory) = (&shared.engine, &shared.advisory);
         let (has_open_readers, session) = (self.has_open_readers, self.shared.pid);
+        let is_nested = self.caller.nesting.depth > 0;
         let tx = self.transaction();
         let mut is_new = false;
         let txn = match &tx.txn {
@@ -252,26 +265,21 @@ impl Session {
                 txn.catch_up().boxed().await?;
             }
         }
-        if advisory.holds_table() {
-            txn.validate_reads(true);
-        }
-        // Except at REPEATABLE READ, the read timestamp can advance past schema changes: reload the catalog.
-        let snapshot_may_advance = tx.modes.level() != IsolationLevel::RepeatableRead;
         let catalog = match &tx.catalog {
-            Some(catalog) if !is_new && (tx.has_changed_catalog || !snapshot_may_advance) => {
-                Arc::clone(catalog)
+            // A function keeps a newer catalog that its caller has chosen.
+            Some(own)
+                if !is_new && (own.uncommitted.is_some() || (is_nested && is_ahead(&txn, own))) =>
+            {
+                shared.newest_catalog(&txn, own).boxed().await?
             }
             _ => shared.load_catalog(&txn).await?,
         };
+        if is_new {
+            shared.validate_locked_tables(&txn, &catalog);
+        }
         let catalog = shared.temporary.merge(catalog, &txn).await?;
         let catalog = shared.with_present(catalog, &txn).await?;
-        tx.catalog = Some(Arc::clone(&catalog));
-        let role = shared.settings().current().identity.current();
-        self.last_rights = (
-            role,
-            (!catalog.rights(role).is_superuser()).then(|| Arc::clone(&catalog)),
-        );
-        self.result_catalog = (!catalog.types.is_empty()).then(|| Arc::clone(&catalog));
+        self.adopt_catalog(&catalog);
         Ok((txn, catalog))
     }
 
@@ -280,12 +288,15 @@ impl Session {
     /// instead, because other transactions wait for them.
     pub(crate) fn prepare_retry(&mut self, conflict: &SqlError) {
         let keeps_locks = conflict.state == SqlState::SERIALIZATION_FAILURE;
+        if !keeps_locks {
+            self.shared.release_locks();
+        }
         self.shared.advisory.replay_calls_from(0);
         self.shared.deferred.forget_events();
         self.shared.channels.truncate_sent(0);
         if let Some(tx) = &mut self.transaction {
             tx.catalog = None;
-            tx.has_changed_catalog = false;
+            tx.used_tables.clear();
             for entry in &mut tx.savepoints {
                 entry.point = None;
             }
@@ -326,7 +337,7 @@ impl Session {
     /// Commits a transaction of one write or schema change. After a conflict the caller *restarts* it: runs the
     /// statement again without comparing results, because the client has seen none.
     ///
-    /// After an error the transaction stays open without its writes and locks, so that the restart keeps what
+    /// After an error the transaction stays open without its writes and row locks, so that the restart keeps what
     /// SET has changed earlier in the same query string.
     pub(super) async fn commit_sole_statement(&mut self) -> Result<(), SqlError> {
         let tx = self.transaction();
@@ -352,10 +363,11 @@ impl Session {
             if let Some(txn) = &tx.txn {
                 self.shared.temporary.keep(txn, tx.catalog.as_deref());
             }
-            self.shared.end_transaction();
-            if tx.has_changed_catalog {
+            if tx.has_changed_catalog() {
+                self.shared.announce_schema_change().boxed().await;
                 self.shared.engine.wake_dropped_storage_removal();
             }
+            self.shared.end_transaction();
         }
         self.release_advisory().await;
     }
@@ -365,6 +377,15 @@ impl Session {
         if txn.has_private_rows() {
             self.apply_on_commit().boxed().await?;
         }
+        let catalog = self.transaction().catalog.as_ref();
+        let _turn = match catalog.and_then(|catalog| catalog.uncommitted.clone()) {
+            Some(own) => Some(
+                self.interrupts()
+                    .run(ddl::publish(&own, &self.shared, txn).boxed())
+                    .await?,
+            ),
+            None => None,
+        };
         self.commit_in_store(Some(txn)).await
     }
 
@@ -416,6 +437,7 @@ impl Session {
             self.shared.end_rolled_back_transaction(&tx.settings);
         }
         // Locks are released now, not when the client sends ROLLBACK.
+        self.shared.release_locks();
         tx.roll_back();
         let locks = self.shared.advisory.end_transaction();
         if !locks.is_empty() {
@@ -601,10 +623,7 @@ impl Session {
             return Err(not_in_block("SAVEPOINT"));
         }
         let (txn, _) = self.begin_kv_statement().await?;
-        // Declares that no catalog change conflicts with this statement.
-        if !self.shares_snapshot() {
-            txn.narrow_catalog_dependencies(&[]);
-        }
+        let locks = self.shared.locks.mark();
         let settings = self.shared.settings().save();
         let is_made_read_only = self.shared.state().is_made_read_only;
         let advisory = self.shared.advisory.transaction_hold_count();
@@ -621,7 +640,7 @@ impl Session {
             number: tx.savepoints_set,
             point: Some(txn.savepoint()),
             catalog: tx.catalog.clone(),
-            has_changed_catalog: tx.has_changed_catalog,
+            locks,
             read_only: tx.read_only,
             is_made_read_only,
             settings,
@@ -646,7 +665,6 @@ impl Session {
     /// Recreates a savepoint during replay, unless it has been released.
     pub(super) async fn restore_savepoint(&mut self, number: u64) -> Result<(), SqlError> {
         let (txn, catalog) = self.begin_kv_statement().await?;
-        txn.narrow_catalog_dependencies(&[]);
         let (deferred, notifications) = (
             self.shared.deferred.mark(),
             self.shared.channels.sent_count(),
@@ -704,16 +722,16 @@ impl Session {
             let reason = pontoon_kv::ConflictReason::ConcurrentUpdate;
             return Err(pontoon_kv::Error::Conflict { reason }.into());
         }
-        let mut locks = Vec::new();
+        let (mut locks, mut object_locks) = (Vec::new(), usize::MAX);
         if let Some(entry) = tx.savepoints.get(position) {
             locks = shared.advisory.truncate_holds(entry.advisory);
+            object_locks = entry.locks;
         }
         if let (Some(entry), Some(txn)) = (tx.savepoints.get(position), &tx.txn)
             && let Some(point) = entry.point
         {
             txn.rollback_to(point)?;
             tx.catalog.clone_from(&entry.catalog);
-            tx.has_changed_catalog = entry.has_changed_catalog;
             tx.read_only = entry.read_only;
             shared.state().is_made_read_only = entry.is_made_read_only;
             shared.settings().restore(&entry.settings);
@@ -729,7 +747,7 @@ impl Session {
                 .retain(|_, cursor| !cursor.is_declared_after(number));
         }
         advisory::unlock(locks).boxed().await;
-        Ok(())
+        shared.locks.roll_back_to(object_locks).boxed().await
     }
 
     /// Refuses statements that cannot run inside a block.
@@ -742,12 +760,13 @@ impl Session {
 
     /// Refuses a statement inside a block, or after writes in the same query message or pipeline.
     pub(crate) fn require_nothing_to_commit(&self, what: &str) -> Result<(), SqlError> {
-        let txn = self.transaction.as_ref().and_then(|tx| tx.txn.as_ref());
-        if txn.is_some_and(Txn::has_writes)
-            && self
-                .transaction
-                .as_ref()
-                .is_some_and(Transaction::has_begun)
+        let has_writes = |tx: &Transaction| {
+            tx.has_changed_catalog() || tx.txn.as_ref().is_some_and(Txn::has_writes)
+        };
+        if self
+            .transaction
+            .as_ref()
+            .is_some_and(|tx| tx.has_begun() && has_writes(tx))
         {
             return Err(inside_block(what));
         }

@@ -15,7 +15,7 @@ pub struct AdvisoryLock {
 }
 
 impl AdvisoryLock {
-    /// The lock that LOCK TABLE takes.
+    /// The stored part of the lock of LOCK TABLE, which outlasts a change of leader.
     pub fn of_table(table: Oid) -> Self {
         Self {
             class: 0,
@@ -24,11 +24,11 @@ impl AdvisoryLock {
         }
     }
 
-    /// The lock by which a schema change keeps writers out of a table.
-    pub fn of_writers(table: Oid) -> Self {
+    /// Stands for a table or another object in the locks of writers and schema changes.
+    pub fn of_object(object: Oid) -> Self {
         Self {
             class: 1,
-            ..Self::of_table(table)
+            ..Self::of_table(object)
         }
     }
 

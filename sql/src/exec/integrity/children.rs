@@ -51,6 +51,9 @@ struct ChildSearch<'a> {
 
 impl<'a> ChildSearch<'a> {
     async fn start(link: &'a Link<'a>, removed: &'a Removed<'a>) -> Result<Self, SqlError> {
+        link.cx
+            .lock_table(link.child.oid, pontoon_kv::LockMode::RowShare)
+            .await?;
         let keys: Vec<Key> = removed.keys().cloned().collect();
         let lists: Vec<&[Datum]> = removed.values().map(|parent| &*parent.values).collect();
         let spans = link.child_spans(&lists, true)?;

@@ -79,6 +79,9 @@ async fn look_up_in_table<'e>(
     let mut parents: Vec<Key> = keys.iter().flatten().cloned().collect();
     parents.sort_unstable();
     parents.dedup();
+    link.cx
+        .lock_table(link.parent.oid, pontoon_kv::LockMode::RowShare)
+        .await?;
     let wait = lock_wait(link.cx.eval.as_ref());
     let lookup = link
         .cx

@@ -152,8 +152,10 @@ fn draft_with_spans<'p>(
     let cx = &executor.cx;
     // Only the session's node sees the transaction's writes, including schema changes. An executor with
     // exchange inputs runs a fragment, which is never distributed again.
-    let may_distribute =
-        cx.distribute && !cx.txn.has_writes() && executor.exchange_inputs.is_empty();
+    let may_distribute = cx.distribute
+        && !cx.txn.has_writes()
+        && !cx.catalog.is_uncommitted()
+        && executor.exchange_inputs.is_empty();
     let Some(sql_peers) = cx.node_resources.sql_peers().filter(|_| may_distribute) else {
         return Ok(None);
     };

@@ -66,7 +66,7 @@ pub use operators::{AggregateStage, Top};
 pub use serve::{Cursors, FragmentId};
 pub(crate) use sessions::{
     BackendsRequest, ContendedTablesRequest, DatabaseSessionsRequest, ForgetSequenceRequest,
-    LocalSessions, StatisticsRequest, ask_progress,
+    LocalSessions, SchemaNotice, StatisticsRequest, ask_progress,
 };
 pub use shuffle::shuffle;
 pub use stats::{DistributionReport, FragmentReport, FragmentStats, Measured};

@@ -27,7 +27,7 @@ use crate::threads::LongThreads;
 use super::produce::{PageResult, Progress, produce};
 use super::sessions::{
     BackendsRequest, ContendedTablesRequest, DatabaseSessionsRequest, ForgetSequenceRequest,
-    LocalSessions, StatisticsRequest,
+    LocalSessions, SchemaNotice, StatisticsRequest,
 };
 use super::wire::{Page, Reply, decode, encode};
 use crate::exec::remote::fragment::PlanFragment;
@@ -73,6 +73,8 @@ pub(super) enum PeerRequest {
     Progress,
     /// Like `Backends`, with each session's TLS and the OID of its role.
     BackendsWithLogins(BackendsRequest),
+    /// Replaces `ContendedTables` from [`pontoon_kv::Feature::ObjectLocks`] on.
+    Schema(SchemaNotice),
 }
 
 /// Cluster-wide id of a running fragment: a random id of the gateway's process, and a counter.
@@ -170,7 +172,16 @@ impl Cursors {
                 Reply::Page(Page::default())
             }
             PeerRequest::ContendedTables(request) => {
-                sessions.mark_contended(request).await;
+                sessions
+                    .receive(SchemaNotice::Contended(
+                        pontoon_kv::Timestamp::ZERO,
+                        request,
+                    ))
+                    .await;
+                Reply::Page(Page::default())
+            }
+            PeerRequest::Schema(notice) => {
+                sessions.receive(notice).await;
                 Reply::Page(Page::default())
             }
             PeerRequest::BackendsWithLogins(request) => {

@@ -2,7 +2,7 @@
 //! table locks.
 
 use futures::future::BoxFuture;
-use pontoon_kv::NodeId;
+use pontoon_kv::{NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::SqlPeers;
@@ -23,8 +23,8 @@ pub(crate) trait LocalSessions: Sync {
     fn statistics(&self, request: StatisticsRequest) -> Vec<StatementStatistics>;
     /// Drops the node's reserved values of a sequence.
     fn forget_sequence(&self, request: ForgetSequenceRequest);
-    /// Makes the node's writers of these tables take locks, also those that have already written.
-    fn mark_contended(&self, request: ContendedTablesRequest) -> BoxFuture<'_, ()>;
+    /// Follows a schema change or a table lock of another node.
+    fn receive(&self, notice: SchemaNotice) -> BoxFuture<'_, ()>;
 }
 
 /// Asks for the statistics of a node's statements.
@@ -131,10 +131,27 @@ pub(crate) struct ContendedTablesRequest {
     pub(crate) tables: Vec<Oid>,
 }
 
-impl ContendedTablesRequest {
-    /// Sends the request, and waits for any response.
-    pub(crate) async fn ask(self, sql_peers: &SqlPeers, node: NodeId) {
-        send(sql_peers, node, PeerRequest::ContendedTables(self)).await;
+/// What all nodes learn about a schema change or a table lock.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum SchemaNotice {
+    /// For the transaction with this id, the writers of the tables take locks, also those that have already written.
+    Contended(Timestamp, ContendedTablesRequest),
+    /// That transaction has ended.
+    Released(Timestamp),
+    /// The catalog has changed before this timestamp.
+    Committed(Timestamp),
+}
+
+impl SchemaNotice {
+    /// Sends the notice, and waits for any response. Unless it `is_understood` by all nodes, only marks are sent,
+    /// which then expire.
+    pub(crate) async fn send(self, sql_peers: &SqlPeers, node: NodeId, is_understood: bool) {
+        let request = match self {
+            _ if is_understood => PeerRequest::Schema(self),
+            Self::Contended(_, request) => PeerRequest::ContendedTables(request),
+            Self::Released(_) | Self::Committed(_) => return,
+        };
+        send(sql_peers, node, request).await;
     }
 }
 

@@ -141,7 +141,11 @@ impl Database {
             broadcast_max_bytes: 8 << 20,
             fragment_stats: None,
             deferred: Arc::default(),
-            written_tables: Arc::default(),
+            locks: Arc::new(crate::exec::write::table_lock::TransactionLocks::new(
+                &self.db,
+                0,
+                Oid::INVALID,
+            )),
             // Row changes that foreign keys, deferrable unique keys and exclusion constraints check;
             // `execute` sets it if needed.
             changes_to_check: None,

@@ -5,11 +5,11 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use pontoon_kv::keys::Packer;
-use pontoon_kv::{Key, LockStrength, LockWait, Value};
+use pontoon_kv::{Key, LockMode, LockStrength, LockWait, Value};
 
 use super::backfill::keep_entries_of_other_rows;
 use super::entries::indexed_row;
-use super::table_lock::lock_as_writer;
+
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::exec::context::ExecContext;
@@ -247,10 +247,8 @@ pub async fn apply(
     cx: &ExecContext,
 ) -> Result<(), SqlError> {
     check_not_changed_by_caller(table, cx)?;
-    cx.written_tables.note(&cx.txn, table.oid);
-    let locked = (cx.catalog.database, table.oid);
-    if cx.node_resources.contended_tables.contains(locked) {
-        Box::pin(lock_as_writer(&cx.txn, locked, lock_wait(cx.eval.as_ref()))).await?;
+    if cx.lock_table(table.oid, LockMode::RowExclusive).await? {
+        return Err(rerun());
     }
     let KeyChanges {
         rows: mut locks,

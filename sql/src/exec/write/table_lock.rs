@@ -1,100 +1,320 @@
-//! The writers' side of table locks, by which a schema change keeps writers out of a table while it reads all
-//! rows. [`crate::engine`] has the other side.
+//! [`TransactionLocks`]: the locks of a session's transaction on tables and other objects.
+//! [`crate::engine`] takes those of schema changes.
 //!
-//! A lock for each written table would cost every transaction a message. So a session only notes the tables
-//! that it writes, and takes their locks only while a schema change has marked them as *contended* on its node.
+//! A lock for each written table would cost every transaction a message. So a session only *notes* the modes up to
+//! ROW EXCLUSIVE, which do not conflict with each other. A transaction that wants a conflicting mode first marks the
+//! table as *contended* on all nodes. Each node then takes the noted locks, and its writers take theirs at once.
 //!
-//! Correctness does not depend on these locks: if a writer gets past one, the schema change fails at commit.
+//! Invariant: a session looks for the mark and notes its lock under one mutex, which the node takes after it has set
+//! the mark. So a writer either sees the mark, or its note is found.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use pontoon_kv::{Key, LockStrength, LockWait, Txn, keys};
+use pontoon_kv::{Db, Key, LockMode, LockWait, ObjectLocks, Timestamp, TxnOptions, WaitObserver};
+use tokio::sync::OnceCell;
 
-use crate::catalog::advisory;
-use crate::error::SqlError;
+use super::change::lock_wait;
+use crate::catalog::locks::object_lock_key;
+use crate::error::{SqlError, SqlState};
+use crate::exec::context::ExecContext;
 use crate::types::Oid;
-use crate::types::advisory::AdvisoryLock;
 
 /// How long a table stays contended unless the mark is renewed.
 pub(crate) const CONTENDED_FOR: Duration = Duration::from_secs(5);
-
-/// The key that writers lock in shared mode, and a schema change in exclusive mode. It never has a value.
-pub(crate) fn table_lock_key(database: Oid, table: Oid) -> Key {
-    keys::session_lock_key(&advisory::name(AdvisoryLock::of_writers(table), database)).into()
-}
-
-/// Takes a writer's lock on a table, until the end of the transaction.
-pub(crate) async fn lock_as_writer(
-    txn: &Txn,
-    (database, table): (Oid, Oid),
-    wait: LockWait,
-) -> Result<(), SqlError> {
-    let key = [table_lock_key(database, table)];
-    txn.lock(&key, LockStrength::KeyShare, wait).await?;
-    Ok(())
-}
 
 /// The tables whose writers on this node take locks.
 #[derive(Default)]
 pub struct ContendedTables {
     /// False only if `until` is empty.
     is_any: AtomicBool,
-    /// When each mark expires, by database and table.
-    until: Mutex<HashMap<(Oid, Oid), Instant>>,
+    /// A mark has existed since the last [`Self::expire`].
+    was_any: AtomicBool,
+    /// When each mark expires, by database, table and the transaction that has set it.
+    until: Mutex<BTreeMap<(Oid, Oid, Timestamp), Instant>>,
 }
 
 impl ContendedTables {
-    /// Marks a table or renews its mark. Returns whether the mark is new.
-    pub(crate) fn mark(&self, table: (Oid, Oid)) -> bool {
-        let (now, mut until) = (Instant::now(), self.until.lock());
+    /// Marks a table or renews its mark.
+    pub(crate) fn mark(&self, database: Oid, table: Oid, by: Timestamp) {
+        let mut until = self.until.lock();
         self.is_any.store(true, Ordering::SeqCst);
-        let earlier = until.insert(table, now + CONTENDED_FOR);
-        earlier.is_none_or(|earlier| earlier <= now)
+        until.insert((database, table, by), Instant::now() + CONTENDED_FOR);
     }
 
-    /// Whether the table is marked.
-    pub(crate) fn contains(&self, table: (Oid, Oid)) -> bool {
-        self.is_any.load(Ordering::SeqCst)
-            && (self.until.lock().get(&table)).is_some_and(|until| *until > Instant::now())
-    }
-
-    /// Removes the expired marks. Returns whether there were any marks, expired or not.
-    pub(crate) fn expire(&self) -> bool {
+    /// Removes the marks of a transaction, and the expired ones.
+    pub(crate) fn unmark(&self, by: Option<Timestamp>) {
         let (now, mut until) = (Instant::now(), self.until.lock());
-        until.retain(|_, until| *until > now);
-        self.is_any.swap(!until.is_empty(), Ordering::SeqCst)
+        self.was_any.fetch_or(!until.is_empty(), Ordering::SeqCst);
+        until.retain(|(.., own), until| *until > now && Some(*own) != by);
+        self.is_any.store(!until.is_empty(), Ordering::SeqCst);
+    }
+
+    fn contains(&self, database: Oid, table: Oid) -> bool {
+        let marks = (database, table, Timestamp::ZERO)..=(database, table, Timestamp::MAX);
+        self.is_any.load(Ordering::SeqCst)
+            && self
+                .until
+                .lock()
+                .range(marks)
+                .any(|(_, until)| *until > Instant::now())
+    }
+
+    /// Removes the expired marks. Returns whether there have been any marks since the last call.
+    pub(crate) fn expire(&self) -> bool {
+        self.unmark(None);
+        self.was_any.swap(false, Ordering::SeqCst)
     }
 }
 
-/// A session's open transaction, if it has written, and the tables that it has written.
+/// The result of [`TransactionLocks::note`].
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum NoteOutcome {
+    /// The transaction has had the lock before.
+    Held,
+    Noted,
+    /// The caller must take the lock.
+    Contended,
+}
+
+/// How a transaction has obtained a lock.
+enum Obtained {
+    Noted(Oid),
+    Requested(Key),
+}
+
 #[derive(Default)]
-pub struct WrittenTables(Mutex<(Option<Txn>, Vec<Oid>)>);
+struct LockState {
+    /// In order, for the rollback to a savepoint.
+    log: Vec<(Obtained, LockMode)>,
+    /// The strongest noted mode of each table, in OID order.
+    noted: Vec<(Oid, LockMode)>,
+    /// The locks that the store knows.
+    taken: Option<Arc<OnceCell<ObjectLocks>>>,
+}
 
-impl WrittenTables {
-    /// Notes a write. A retry of the transaction replaces the earlier attempt.
-    pub(super) fn note(&self, txn: &Txn, table: Oid) {
-        let (writer, tables) = &mut *self.0.lock();
-        if writer.as_ref().map(Txn::start_timestamp) != Some(txn.start_timestamp()) {
-            *writer = Some(txn.clone());
+impl LockState {
+    fn noted_mode(&self, table: Oid) -> Option<LockMode> {
+        let at = self
+            .noted
+            .binary_search_by_key(&table, |(own, _)| *own)
+            .ok()?;
+        self.noted.get(at).map(|(_, mode)| *mode)
+    }
+
+    fn push(&mut self, obtained: Obtained, mode: LockMode) {
+        if let Obtained::Noted(table) = obtained {
+            let at = self.noted.partition_point(|(own, _)| *own < table);
+            match self.noted.get_mut(at) {
+                Some((own, noted)) if *own == table => *noted = mode,
+                _ => self.noted.insert(at, (table, mode)),
+            }
         }
-        if let Err(at) = tables.binary_search(&table) {
-            tables.insert(at, table);
+        self.log.push((obtained, mode));
+    }
+
+    fn taken(&self) -> Option<&ObjectLocks> {
+        self.taken.as_ref()?.get()
+    }
+}
+
+/// The object locks of a session's open transaction. They stay held across its retries.
+pub struct TransactionLocks {
+    db: Db,
+    session: i32,
+    database: Oid,
+    /// Logs long waits.
+    pub(crate) observer: OnceLock<Arc<dyn WaitObserver>>,
+    state: Mutex<LockState>,
+}
+
+impl TransactionLocks {
+    pub(crate) fn new(db: &Db, session: i32, database: Oid) -> Self {
+        Self {
+            db: db.clone(),
+            session,
+            database,
+            observer: OnceLock::new(),
+            state: Mutex::default(),
         }
     }
 
-    /// The transaction, if it has written the table.
-    pub(crate) fn writer_of(&self, table: Oid) -> Option<Txn> {
-        let (writer, tables) = &*self.0.lock();
-        tables.binary_search(&table).ok().and(writer.clone())
+    /// Obtains a lock of a mode up to ROW EXCLUSIVE without a message, unless the table is contended.
+    pub(crate) fn note(
+        &self,
+        contended: &ContendedTables,
+        table: Oid,
+        mode: LockMode,
+    ) -> NoteOutcome {
+        debug_assert!(
+            mode <= LockMode::RowExclusive,
+            "only compatible modes are noted"
+        );
+        let mut state = self.state.lock();
+        if state.noted_mode(table) >= Some(mode) {
+            return NoteOutcome::Held;
+        }
+        if !contended.contains(self.database, table) {
+            state.push(Obtained::Noted(table), mode);
+            return NoteOutcome::Noted;
+        }
+        drop(state);
+        match self.covers(&self.key(table), mode) {
+            true => NoteOutcome::Held,
+            false => NoteOutcome::Contended,
+        }
     }
 
-    /// Called at the end of the transaction.
+    /// The lock key of an object in the session's database.
+    pub(crate) fn key(&self, object: Oid) -> Key {
+        object_lock_key(self.database, object)
+    }
+
+    /// Whether the store knows a lock with all conflicts of `mode`.
+    pub(crate) fn covers(&self, key: &Key, mode: LockMode) -> bool {
+        self.state
+            .lock()
+            .taken()
+            .is_some_and(|taken| taken.covers(key, mode))
+    }
+
+    /// A new, empty set of locks of this session.
+    pub(crate) async fn begin_holder(&self) -> Result<ObjectLocks, SqlError> {
+        let options = TxnOptions {
+            locks_only: true,
+            session: self.session,
+            ..TxnOptions::default()
+        };
+        let holder = self.db.begin(options).await?;
+        if let Some(observer) = self.observer.get() {
+            holder.observe_waits(Arc::clone(observer));
+        }
+        Ok(ObjectLocks::new(holder))
+    }
+
+    /// The transaction's locks in the store.
+    pub(crate) async fn taken(&self) -> Result<ObjectLocks, SqlError> {
+        let cell = Arc::clone(self.state.lock().taken.get_or_insert_default());
+        cell.get_or_try_init(|| self.begin_holder()).await.cloned()
+    }
+
+    /// Takes locks in the store. Returns whether it has waited.
+    pub(crate) async fn take(
+        &self,
+        keys: &[Key],
+        mode: LockMode,
+        wait: LockWait,
+    ) -> Result<bool, SqlError> {
+        let taken = self.taken().await?;
+        for key in keys {
+            self.state
+                .lock()
+                .push(Obtained::Requested(key.clone()), mode);
+        }
+        match taken.lock(keys, mode, LockWait::NoWait).await {
+            Err(pontoon_kv::Error::LockNotAvailable) if wait != LockWait::NoWait => {}
+            other => return Ok(other.map(|()| false)?),
+        }
+        let mut locked = taken.lock(keys, mode, wait).await;
+        // A cycle through a writer that only waits behind this request ends when the request queues again.
+        if mode.excludes_writers() && matches!(locked, Err(pontoon_kv::Error::Deadlock { .. })) {
+            locked = taken.lock(keys, mode, wait).await;
+        }
+        match locked {
+            Err(pontoon_kv::Error::LockNotAvailable) => Err(SqlError::new(
+                SqlState::LOCK_NOT_AVAILABLE,
+                "canceling statement due to lock timeout",
+            )),
+            other => Ok(other.map(|()| true)?),
+        }
+    }
+
+    /// Takes the noted lock on a table that has become contended. It runs beside the session.
+    pub(crate) fn take_noted(
+        &self,
+        table: Oid,
+    ) -> Option<impl Future<Output = Result<(), SqlError>>> {
+        let mut state = self.state.lock();
+        let (mode, key) = (state.noted_mode(table)?, self.key(table));
+        // If the transaction ends meanwhile, this is the last handle, and dropping it releases the lock.
+        let cell = Arc::clone(state.taken.get_or_insert_default());
+        Some(async move {
+            let taken = cell.get_or_try_init(|| self.begin_holder()).await?;
+            if !taken.covers(&key, mode) {
+                taken.lock(&[key], mode, LockWait::NoWait).await?;
+            }
+            Ok(())
+        })
+    }
+
+    /// The position for [`Self::roll_back_to`].
+    pub(crate) fn mark(&self) -> usize {
+        self.state.lock().log.len()
+    }
+
+    /// Gives up what the transaction has obtained since a mark.
+    pub(crate) async fn roll_back_to(&self, mark: usize) -> Result<(), SqlError> {
+        let Some((taken, remaining)) = self.truncate(mark) else {
+            return Ok(());
+        };
+        for (key, mode) in remaining {
+            taken.weaken(&key, mode).await?;
+        }
+        Ok(())
+    }
+
+    /// Shortens the log. Returns the mode that remains of each lock that it affects, if the store knows any.
+    fn truncate(&self, mark: usize) -> Option<(ObjectLocks, BTreeMap<Key, Option<LockMode>>)> {
+        let mut state = self.state.lock();
+        if state.log.len() <= mark {
+            return None;
+        }
+        let key = |obtained: &Obtained| match obtained {
+            Obtained::Noted(table) => self.key(*table),
+            Obtained::Requested(key) => key.clone(),
+        };
+        let mut log = std::mem::take(&mut state.log);
+        let mut remaining = BTreeMap::from_iter(
+            log.drain(mark..)
+                .map(|(obtained, _)| (key(&obtained), None)),
+        );
+        state.noted.clear();
+        for (obtained, mode) in log {
+            if let Some(kept) = remaining.get_mut(&key(&obtained)) {
+                *kept = Some(mode.union(kept.unwrap_or(mode)));
+            }
+            state.push(obtained, mode);
+        }
+        Some((state.taken()?.clone(), remaining))
+    }
+
+    /// Releases all locks.
     pub(crate) fn clear(&self) {
-        let (writer, tables) = &mut *self.0.lock();
-        *writer = None;
-        tables.clear();
+        let mut state = self.state.lock();
+        state.log.clear();
+        state.noted.clear();
+        state.taken = None;
+    }
+}
+
+impl ExecContext {
+    /// Locks a table that a running statement reaches, such as a partition. Returns whether it has waited.
+    pub(crate) async fn lock_table(&self, table: Oid, mode: LockMode) -> Result<bool, SqlError> {
+        if self
+            .locks
+            .note(&self.node_resources.contended_tables, table, mode)
+            != NoteOutcome::Contended
+        {
+            return Ok(false);
+        }
+        Box::pin(self.locks.take(
+            &[self.locks.key(table)],
+            mode,
+            lock_wait(self.eval.as_ref()),
+        ))
+        .await
     }
 }

@@ -1,0 +1,163 @@
+//! The catalogs of an open transaction: that of its *snapshot*, at its read timestamp, and the *newest* one.
+//!
+//! A catalog is *behind* if the node knows of a later schema change, and *ahead* if it is newer than the rows that the
+//! transaction reads.
+//!
+//! Invariant: a statement reads no index and no copy of a table that was filled after its read timestamp.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+use parking_lot::Mutex;
+use pontoon_kv::{LockMode, Timestamp, Txn};
+
+use super::context::SharedSession;
+use super::dependencies::Dependencies;
+use crate::catalog::desc::{CatalogSnapshot, IndexDesc, TableDesc};
+use crate::catalog::temporary::TEMPORARY;
+use crate::catalog::uncommitted::{schema_conflict, unique_version};
+use crate::error::SqlError;
+
+/// The committed catalog at a timestamp. The node's cache keeps only the newest one.
+pub(crate) type SnapshotCatalog = Mutex<Option<(Timestamp, Arc<CatalogSnapshot>)>>;
+
+/// The latest timestamp at which the catalog of a statement that begins is known to be valid.
+pub(crate) fn valid_at(txn: &Txn, catalog: &CatalogSnapshot) -> Timestamp {
+    txn.read_timestamp().max(catalog.read_at)
+}
+
+/// Whether `catalog` may be newer than the rows that `txn` reads.
+pub(crate) fn is_ahead(txn: &Txn, catalog: &CatalogSnapshot) -> bool {
+    catalog.read_at > txn.read_timestamp() && txn.options().as_of.is_none()
+}
+
+impl SharedSession {
+    pub(crate) fn last_catalog_change(&self) -> Timestamp {
+        self.engine.db.node().txn_context.last_catalog_change()
+    }
+
+    /// Whether the node knows of a change that `catalog` may lack.
+    pub(crate) fn is_behind(&self, txn: &Txn, catalog: &CatalogSnapshot) -> bool {
+        self.last_catalog_change() > valid_at(txn, catalog) && txn.options().as_of.is_none()
+    }
+
+    /// The committed catalog at the read timestamp.
+    pub(crate) async fn catalog_of_snapshot(
+        &self,
+        txn: &Txn,
+    ) -> Result<Arc<CatalogSnapshot>, SqlError> {
+        let read = txn.read_timestamp();
+        if let Some((_, catalog)) = self
+            .snapshot_catalog
+            .lock()
+            .as_ref()
+            .filter(|(at, _)| *at == read)
+        {
+            return Ok(Arc::clone(catalog));
+        }
+        let catalog = self.catalog.load(txn).await?;
+        *self.snapshot_catalog.lock() = Some((read, Arc::clone(&catalog)));
+        Ok(catalog)
+    }
+
+    /// The committed catalog as of now, which the node knows from then on, and the transaction that has read it.
+    pub(crate) async fn refresh_catalog(&self) -> Result<(Txn, Arc<CatalogSnapshot>), SqlError> {
+        let reader = self.engine.begin_reading().boxed().await?;
+        let catalog = self.catalog.load_newest(&reader).boxed().await?;
+        self.engine
+            .db
+            .node()
+            .txn_context
+            .note_catalog_change(catalog.read_at);
+        Ok((reader, catalog))
+    }
+
+    /// The newest catalog that the node knows of, with the changes that the transaction has made in `own`.
+    pub(crate) async fn newest_catalog(
+        &self,
+        txn: &Txn,
+        own: &Arc<CatalogSnapshot>,
+    ) -> Result<Arc<CatalogSnapshot>, SqlError> {
+        let changed_at = self.last_catalog_change();
+        let committed = if changed_at <= txn.read_timestamp() || txn.options().as_of.is_some() {
+            self.catalog_of_snapshot(txn).await?
+        } else if let Some(cached) = self.catalog.since(changed_at) {
+            cached
+        } else {
+            self.refresh_catalog().await?.1
+        };
+        self.temporary.merge(own.rebased(committed)?, txn).await
+    }
+
+    /// The catalog with which a statement may read the transaction's snapshot: `catalog` itself, or a copy in which
+    /// queries skip the indexes that were built since.
+    ///
+    /// # Errors
+    /// A conflict if the statement needs rows that have moved since.
+    pub(crate) async fn readable_catalog(
+        &self,
+        txn: &Txn,
+        catalog: &Arc<CatalogSnapshot>,
+        used: &Dependencies,
+    ) -> Result<Arc<CatalogSnapshot>, SqlError> {
+        let mut readable = Arc::clone(catalog);
+        if !is_ahead(txn, catalog) {
+            return Ok(readable);
+        }
+        let snapshot = self.catalog_of_snapshot(txn).await?;
+        for oid in used.tables() {
+            let Some((table, committed)) = catalog
+                .tables
+                .get(&oid)
+                .zip(catalog.committed().tables.get(&oid))
+            else {
+                continue;
+            };
+            // A new table is empty in the snapshot, unless it replaces one of its name.
+            let replaced = || {
+                snapshot
+                    .tables
+                    .get(&snapshot.relation_in(committed.schema, &committed.name)?)
+            };
+            let old = snapshot.tables.get(&oid).or_else(replaced);
+            let Some(old) =
+                old.filter(|_| table.storage == committed.storage && table.schema != TEMPORARY)
+            else {
+                continue;
+            };
+            if used.insert_target == Some(oid)
+                && !used.locks.contains(&(oid, LockMode::AccessShare))
+            {
+                continue;
+            }
+            let has = |table: &TableDesc, index: &IndexDesc| {
+                table
+                    .indexes
+                    .iter()
+                    .any(|own| own.id == index.id && !own.is_building)
+            };
+            let built = Vec::from_iter(
+                table
+                    .indexes
+                    .iter()
+                    .filter(|index| has(committed, index) && !has(old, index)),
+            );
+            if old.storage != table.storage || (used.is_write && !built.is_empty()) {
+                return Err(schema_conflict());
+            }
+            if !built.is_empty() {
+                let mut table = TableDesc::clone(table);
+                for index in built {
+                    table.replace_index(IndexDesc {
+                        is_building: true,
+                        ..IndexDesc::clone(index)
+                    });
+                }
+                let readable = Arc::make_mut(&mut readable);
+                readable.add_table(Arc::new(table));
+                readable.version = unique_version();
+            }
+        }
+        Ok(readable)
+    }
+}

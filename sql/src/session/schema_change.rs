@@ -1,0 +1,149 @@
+//! Runs a schema change in the session's transaction, on the newest catalog.
+//!
+//! The statement finds its locks as it goes. If it has one too late, it is undone and runs again with that lock.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+
+use super::catalog_choice::is_validated;
+use super::state::Session;
+use crate::catalog::desc::CatalogSnapshot;
+use crate::catalog::uncommitted::schema_conflict;
+use crate::ddl;
+use crate::engine::catalog_view::is_ahead;
+use crate::engine::run::Runner;
+use crate::engine::state::SessionState;
+use crate::error::SqlError;
+use crate::exec::{is_rerun, rerun};
+use crate::parse::statement::SchemaChange;
+use crate::result::Outcome;
+
+/// Maximum runs of one statement in one attempt of its transaction.
+const RUNS_MAX: u32 = 64;
+
+/// Whether a statement runs the query of a materialized view, whose changes of variables end with it.
+fn fills_materialized_view(statement: &SchemaChange) -> bool {
+    match statement {
+        SchemaChange::CreateTableAs(create) => create.view_text.is_some(),
+        other => matches!(other, SchemaChange::Refresh(_)),
+    }
+}
+
+impl Session {
+    /// Runs a schema change, with a restart or replay after a conflict.
+    pub(crate) async fn run_ddl(
+        &mut self,
+        statement: &SchemaChange,
+        is_whole_txn: bool,
+    ) -> Result<Outcome, SqlError> {
+        self.replay_if_forced().await?;
+        let mut attempt = 0;
+        loop {
+            match self.try_ddl(statement, is_whole_txn).await {
+                Ok(tag) => return Ok(Outcome::Done(tag)),
+                Err(error) => self.restart_or_replay(error, attempt).boxed().await?,
+            }
+            attempt += 1;
+        }
+    }
+
+    /// Runs a schema change in the current attempt of the transaction.
+    pub(super) async fn try_ddl(
+        &mut self,
+        statement: &SchemaChange,
+        is_whole_txn: bool,
+    ) -> Result<String, SqlError> {
+        let point = Box::new(self.shared.retry_point());
+        for run in 0..RUNS_MAX {
+            let result =
+                Box::pin(self.execute_ddl((statement, &point.state), is_whole_txn, run > 0)).await;
+            if result
+                .as_ref()
+                .is_err_and(|error| is_rerun(error) || self.may_retry_after(error))
+            {
+                self.shared.rewind(&point);
+            }
+            if !result.as_ref().is_err_and(is_rerun) {
+                return result;
+            }
+        }
+        Err(schema_conflict())
+    }
+
+    /// Begins a run. Only the first run of a change of temporary objects keeps the catalog of the snapshot.
+    async fn begin_ddl(
+        &mut self,
+        statement: &SchemaChange,
+        is_repeated: bool,
+    ) -> Result<(Runner, Arc<CatalogSnapshot>), SqlError> {
+        let (txn, catalog) = self.begin_kv_statement().await?;
+        let runner = self.runner(txn.clone());
+        let is_permanent =
+            !ddl::changes_only_temporary(statement, &catalog, &runner.values.search_path);
+        let is_out_of_step = self.shared.is_behind(&txn, &catalog) || is_ahead(&txn, &catalog);
+        if !(is_repeated || (is_permanent && is_out_of_step)) {
+            return Ok((runner, catalog));
+        }
+        if !self.move_snapshot(&txn).await? {
+            // The commit would fail, and after this statement no replay is possible.
+            if is_permanent && is_validated(&txn) {
+                let reason = pontoon_kv::ConflictReason::ConcurrentUpdate;
+                return Err(pontoon_kv::Error::Conflict { reason }.into());
+            }
+            self.shared.refresh_catalog().await?;
+        }
+        let catalog = self.adopt_newest(&txn, &catalog).await?;
+        if is_repeated {
+            self.shared.validate_locked_tables(&txn, &catalog);
+        }
+        Ok((self.runner(txn), catalog))
+    }
+
+    async fn execute_ddl(
+        &mut self,
+        (statement, before): (&SchemaChange, &SessionState),
+        is_whole_txn: bool,
+        is_repeated: bool,
+    ) -> Result<String, SqlError> {
+        let interrupts = self.interrupts();
+        let (runner, catalog) = interrupts
+            .run(self.begin_ddl(statement, is_repeated).boxed())
+            .await?;
+        let is_repeatable = runner.source_as_of.is_none()
+            && ddl::is_repeatable(statement, &catalog, &runner.values.search_path);
+        let may_lack_objects = !is_repeated && self.shared.is_behind(&runner.txn, &catalog);
+        let writes = runner.txn.savepoint();
+        let running = ddl::execute(statement, runner.clone(), catalog, is_whole_txn);
+        let done = match interrupts.run(Box::pin(running)).await {
+            Err(error)
+                if is_rerun(&error) || (may_lack_objects && error.state.0.starts_with(b"42")) =>
+            {
+                runner.txn.undo_writes(writes)?;
+                return Err(rerun());
+            }
+            other => other?,
+        };
+        runner.txn.release(writes)?;
+        if fills_materialized_view(statement) {
+            self.shared.state().restore_settings(before);
+        }
+        let tx = self.transaction();
+        tx.statements += 1;
+        tx.catalog = done.catalog.or(tx.catalog.take());
+        if is_whole_txn {
+            self.commit_sole_statement().await?;
+        } else if is_repeatable {
+            self.record_change_for_replay(before, &done.tag);
+        }
+        for notice in done.notices {
+            self.shared.notice(notice);
+        }
+        if let Some(build) = done.index_build {
+            let built = Box::pin(build.run(&runner)).await;
+            self.shared.engine.wake_dropped_storage_removal();
+            built?;
+        }
+        Ok(done.tag)
+    }
+}
