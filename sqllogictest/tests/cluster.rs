@@ -26,6 +26,8 @@ mod handover;
 mod joins;
 #[path = "cluster/kills.rs"]
 mod kills;
+#[path = "cluster/migrations.rs"]
+mod migrations;
 #[path = "cluster/notifications.rs"]
 mod notifications;
 #[path = "cluster/operational_faults.rs"]
