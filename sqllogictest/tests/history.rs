@@ -105,36 +105,44 @@ impl Sessions {
     }
 }
 
+/// Conditions of policies, and what `ann` reads of their past after leaving `members`.
+const POLICIES: [(&str, &str); 5] = [
+    (
+        "EXISTS (SELECT FROM members WHERE name = current_user)",
+        DENIED,
+    ),
+    ("is_member()", DENIED),
+    ("is_member_by_definer()", DENIED),
+    ("current_user = 'ann'", "1"),
+    ("is_open()", "1"),
+];
+
+/// The same for the definitions of views.
+const VIEWS: [(&str, &str); 8] = [
+    (
+        "WITH (security_barrier) AS SELECT id FROM doc WHERE EXISTS (TABLE members)",
+        DENIED,
+    ),
+    (
+        "AS SELECT id FROM doc JOIN members ON name = current_user",
+        DENIED,
+    ),
+    ("AS SELECT id FROM doc WHERE is_member_by_definer()", DENIED),
+    ("AS SELECT id FROM v0", DENIED),
+    (
+        "WITH (security_barrier) AS SELECT id FROM doc WHERE current_user = 'ann'",
+        "1",
+    ),
+    ("AS SELECT id FROM doc JOIN doc other USING (id)", "1"),
+    ("AS SELECT id FROM doc WHERE is_open()", "1"),
+    (
+        "WITH (security_barrier) AS WITH d AS (TABLE doc) SELECT a.id FROM d a, d b",
+        DENIED,
+    ),
+];
+
 #[test]
 fn withdrawn_access_does_not_return_in_the_past() {
-    let policies = [
-        (
-            "EXISTS (SELECT FROM members WHERE name = current_user)",
-            DENIED,
-        ),
-        ("is_member()", DENIED),
-        ("is_member_by_definer()", DENIED),
-        ("current_user = 'ann'", "1"),
-        ("is_open()", "1"),
-    ];
-    let views = [
-        (
-            "WITH (security_barrier) AS SELECT id FROM doc WHERE EXISTS (TABLE members)",
-            DENIED,
-        ),
-        (
-            "AS SELECT id FROM doc JOIN members ON name = current_user",
-            DENIED,
-        ),
-        ("AS SELECT id FROM doc WHERE is_member_by_definer()", DENIED),
-        ("AS SELECT id FROM v0", DENIED),
-        (
-            "WITH (security_barrier) AS SELECT id FROM doc WHERE current_user = 'ann'",
-            "1",
-        ),
-        ("AS SELECT id FROM doc JOIN doc other USING (id)", "1"),
-        ("AS SELECT id FROM doc WHERE is_open()", "1"),
-    ];
     let mut setup = "CREATE TABLE members AS SELECT 'ann' AS name; CREATE TABLE doc AS SELECT 1 AS id;
         CREATE FUNCTION is_member() RETURNS bool LANGUAGE sql AS 'SELECT current_user IN (TABLE members)';
         CREATE FUNCTION is_member_by_definer() RETURNS bool SECURITY DEFINER LANGUAGE plpgsql
@@ -149,14 +157,14 @@ fn withdrawn_access_does_not_return_in_the_past() {
         ("own_docs()".to_owned(), DENIED),
         ("doc_count()".to_owned(), "1"),
     ];
-    for (n, (condition, expected)) in policies.into_iter().enumerate() {
+    for (n, (condition, expected)) in POLICIES.into_iter().enumerate() {
         setup += &format!(
             "CREATE TABLE p{n} AS TABLE doc; ALTER TABLE p{n} ENABLE ROW LEVEL SECURITY;
              CREATE POLICY p ON p{n} USING ({condition});"
         );
         reads.push((format!("p{n}"), expected));
     }
-    for (n, (definition, expected)) in views.into_iter().enumerate() {
+    for (n, (definition, expected)) in VIEWS.into_iter().enumerate() {
         setup += &format!("CREATE VIEW v{n} {definition};");
         reads.push((format!("v{n}"), expected));
     }
@@ -187,6 +195,7 @@ fn the_past_hides_what_was_dropped_moved_or_detached() {
          ALTER TABLE own OWNER TO ann; CREATE TABLE moved AS SELECT 1; CREATE SCHEMA closed;
          CREATE TABLE whole (k int) PARTITION BY LIST (k); CREATE TABLE part PARTITION OF whole DEFAULT;
          INSERT INTO whole VALUES (1); CREATE TABLE revoked (); GRANT SELECT ON moved, whole, revoked TO ann;
+         CREATE VIEW exported AS SELECT to_jsonb(person) FROM person; GRANT SELECT ON exported TO ann;
          CREATE FUNCTION gone() RETURNS int LANGUAGE sql AS 'SELECT 1';
          CREATE FUNCTION moment() RETURNS timestamptz SECURITY DEFINER LANGUAGE sql AS 'SELECT now()'",
     );
@@ -199,12 +208,17 @@ fn the_past_hides_what_was_dropped_moved_or_detached() {
         "ssn FROM person",
         "* FROM person",
         "to_jsonb(p) FROM person p",
+        "* FROM exported",
         "* FROM moved",
         "* FROM whole",
         "* FROM gone()",
     ] {
         s.past_gives(&format!("SELECT {query}"), DENIED);
     }
+    s.ann_gets(
+        "BEGIN AS OF SYSTEM TIME @; SELECT 1; COPY person TO STDOUT",
+        DENIED,
+    );
     s.past_gives("SELECT id FROM person", "1");
     s.past_gives("SELECT ssn FROM own", "secret");
     s.past_gives(

@@ -45,6 +45,15 @@ fn controls_access(view: &TableDesc) -> bool {
         || words.any(|word| READER_WORDS.contains(&word.as_str()) || word.ends_with("_privilege"))
 }
 
+/// Whether a view may read a WITH query twice, whose tables have only one requirement.
+fn may_rescan(view: &TableDesc) -> bool {
+    let words = Vec::from_iter(words_of(view.view.as_deref().unwrap_or_default()));
+    let queries = words
+        .iter()
+        .filter(|word| matches!(word.as_str(), "select" | "table"));
+    words.iter().any(|word| word == "with") && queries.count() > 1
+}
+
 /// A statement that was bound under the snapshot `past`.
 pub(super) struct PastRead<'a> {
     pub(super) past: &'a CatalogSnapshot,
@@ -135,9 +144,10 @@ impl PastRead<'_> {
         columns: &[i16],
     ) -> Result<(), SqlError> {
         rights.check_past_policies(table)?;
+        // A view does not lend its owner's rights on a column or a table that it no longer reads.
         if columns
             .iter()
-            .any(|attnum| rights.is_column_withdrawn(table, *attnum))
+            .any(|attnum| self.own.is_column_withdrawn(table, *attnum))
         {
             let detail = "The statement reads a column that has been dropped since.";
             return Err(denied_history(
@@ -145,7 +155,6 @@ impl PastRead<'_> {
                 detail,
             ));
         }
-        // A view does not lend its owner's rights on a table that it no longer reads.
         for lost in self.past.lost_descendants(table, rights.catalog) {
             if rights.catalog.tables.contains_key(&lost.oid)
                 || !self.own.may_read_dropped_parts(table)
@@ -193,7 +202,10 @@ impl PastRead<'_> {
             Protected::Name { .. } => Some(0),
             Protected::Catalog(table) => Some(usize::from(!ROLE_CATALOGS.contains(&table.name))),
             Protected::Function(own) => self.past.scans_of_function(own.oid, self.own.catalog),
-            Protected::Relation(..) => Some(usize::from(self.view_of(requirement).is_none())),
+            Protected::Relation(..) => Some(usize::from(
+                self.view_of(requirement)
+                    .is_none_or(|view| may_rescan(view)),
+            )),
         }
     }
 
@@ -223,7 +235,11 @@ impl PastRead<'_> {
                 if self.past.tables.get(oid).is_some_and(|table| self.own.is_subject_to_policies(table)));
             !is_filtered && self.check_one(&own.on, &self.own).is_ok()
         };
-        let scans: Option<usize> = within.iter().map(|own| self.scans_of(own)).sum();
+        let scans: Option<usize> = within
+            .iter()
+            .chain([&requirement])
+            .map(|own| self.scans_of(own))
+            .sum();
         let is_safe = scans.is_some_and(|scans| scans <= usize::from(is_scan))
             || !(controls_access(view) || within.iter().any(is_control))
             || (is_scan && within.iter().all(is_readable));
