@@ -17,6 +17,7 @@ use super::position_of;
 use super::view_text::{TextEdits, stored_uses};
 use crate::catalog::column_reference::ColumnKey;
 use crate::catalog::defined_names::StoredQuery;
+use crate::catalog::function::functions_in;
 use crate::error::SqlError;
 use crate::parse::lexer::{Lexed, char_position, lex};
 use crate::parse::list_items;
@@ -138,6 +139,7 @@ impl NamePrinter<'_> {
             let is_kept = listed.any(|column| column.name.value == **written)
                 || item.join_names.contains(&**written)
                 || own.is_none()
+                || matches!(item.kind, ItemKind::Function)
                 || naming != Naming::Current;
             taken.extend(is_kept.then(|| written.to_string()));
             let own = own.unwrap_or(written).to_owned();
@@ -215,7 +217,11 @@ impl NamePrinter<'_> {
         let is_of_relation = !columns.is_empty() && item.columns.iter().any(|own| own.1.is_some());
         let mut list = (has_list && is_of_relation || columns.iter().any(|c| c.own != c.printed))
             .then(|| name_list(columns.iter().map(|c| &c.printed)));
-        let mut implied_name = &*item.name;
+        // A function may have another name by now.
+        let mut implied_name = match item.kind {
+            ItemKind::Function => "",
+            _ => &*item.name,
+        };
         if let (Some((schema, name)), ItemKind::Named(span)) =
             (self.relation_at(position), &item.kind)
         {
@@ -281,11 +287,14 @@ impl NamePrinter<'_> {
             let alias = identifier(&item.name);
             if let Some(old) = &reference.name {
                 let column = (item.columns.iter()).find(|c| c.written.as_ref() == Some(&old.value));
-                let prefix = reference.qualifier.is_none().then(|| format!("{alias}."));
+                let prefix = match reference.qualifier {
+                    Some(_) => String::new(),
+                    None => format!("{alias}."),
+                };
                 rename(
                     edits,
                     old,
-                    &prefix.unwrap_or_default(),
+                    &prefix,
                     column.map_or(&old.value, |c| &c.printed),
                 );
             }
@@ -297,6 +306,17 @@ impl NamePrinter<'_> {
         }
         renamed.extend(rows);
         renamed
+    }
+
+    /// The positions of the names of user-defined functions that have been renamed.
+    fn renamed_functions(&self) -> impl Iterator<Item = usize> {
+        functions_in(self.query.sql)
+            .into_iter()
+            .filter_map(|(oid, bytes)| {
+                let name = self.tokens.iter().find(|lexed| lexed.end == bytes.end)?;
+                let now = &self.cx.catalog.functions.get(&oid)?.name;
+                (!is_word(name, now)).then(|| char_position(name.token.span.start))
+            })
     }
 
     /// Gives an alias to each select item that has one of the `renamed` references.
@@ -329,7 +349,8 @@ impl NamePrinter<'_> {
         for (position, item) in &items {
             self.print_item(*position, item, &mut edits);
         }
-        let renamed = self.print_references(&items, &mut edits);
+        let mut renamed = self.print_references(&items, &mut edits);
+        renamed.extend(self.renamed_functions());
         self.keep_output_names(&renamed, &mut edits)?;
         Ok(edits.apply())
     }

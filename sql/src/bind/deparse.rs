@@ -164,12 +164,18 @@ impl Deparser<'_> {
                 right,
                 negated,
                 ..
-            } => format!(
-                "({} IS {}DISTINCT FROM {})",
-                self.operand(left)?,
-                if *negated { "NOT " } else { "" },
-                self.operand(right)?
-            ),
+            } => {
+                let test = format!(
+                    "({} IS DISTINCT FROM {})",
+                    self.operand(left)?,
+                    self.operand(right)?
+                );
+                if *negated {
+                    format!("(NOT {test})")
+                } else {
+                    test
+                }
+            }
             Expr::Case {
                 whens,
                 otherwise,
@@ -268,7 +274,7 @@ impl Deparser<'_> {
         ))
     }
 
-    fn call(&self, function: &Function, args: &[Expr]) -> Result<String, SqlError> {
+    pub(super) fn call(&self, function: &Function, args: &[Expr]) -> Result<String, SqlError> {
         if let Some((name, args)) = super::user_function::as_user_call(function, args) {
             return Ok(format!("{name}({})", self.list(args, ", ")?));
         }

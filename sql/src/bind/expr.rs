@@ -60,6 +60,18 @@ impl Binder<'_> {
                     Expr::Const(Datum::Bool(b), ty) if self.fold => {
                         Expr::Const(Datum::Bool(!b), ty)
                     }
+                    // The printed form of IS NOT DISTINCT FROM.
+                    Expr::IsDistinct {
+                        left,
+                        right,
+                        equals,
+                        negated: false,
+                    } => Expr::IsDistinct {
+                        left,
+                        right,
+                        equals,
+                        negated: true,
+                    },
                     inner => Expr::Not(Box::new(inner)),
                 })
             }

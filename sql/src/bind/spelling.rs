@@ -3,14 +3,15 @@
 //!
 //! Equal expressions of one definition share the spelling of the first that has one.
 
-use sqlparser::ast::{Expr as Ast, FunctionArguments};
+use sqlparser::ast::{Expr as Ast, FunctionArguments, Value};
 
+use super::call::split_among;
 use super::context::Binder;
 use super::deparse::Deparser;
 use super::same::same;
 use super::tree::Expr;
 use crate::error::SqlError;
-use crate::types::{Datum, Oid};
+use crate::types::{Datum, Oid, PgType};
 
 /// The keywords that can have a precision.
 const TIME_KEYWORDS: [&str; 4] = [
@@ -28,12 +29,27 @@ pub(super) enum Spelling {
     NullIf,
     /// `CASE operand WHEN value`.
     SimpleCase,
+    /// A call whose arguments at these indexes are literals that need no type, as in `concat(a, 'x')`.
+    UntypedArguments(Vec<usize>),
 }
 
 fn spelling_of(written: &Ast, bound: &Expr) -> Option<Spelling> {
     let call = match written {
         Ast::Case { operand, .. } => return operand.as_ref().map(|_| Spelling::SimpleCase),
         Ast::Function(call) if call.uses_odbc_syntax => return Some(Spelling::KeywordCall),
+        Ast::Function(call)
+            if let Expr::Call { function, .. } = bound
+                && function.variadic == Some(Oid::ANY)
+                && !super::user_function::is_user_call(function.name) =>
+        {
+            let is_literal = |arg: &Ast| matches!(arg, Ast::Value(own) if matches!(own.value, Value::SingleQuotedString(_) | Value::Null));
+            let args = split_among(call, &[]).ok()?.args.into_iter().enumerate();
+            let untyped = args
+                .skip(function.args.len())
+                .filter(|(_, arg)| is_literal(arg));
+            let untyped = Vec::from_iter(untyped.map(|(at, _)| at));
+            return (!untyped.is_empty()).then_some(Spelling::UntypedArguments(untyped));
+        }
         Ast::Function(call) if call.name.0.len() == 1 => call,
         _ => return None,
     };
@@ -80,6 +96,15 @@ impl Deparser<'_> {
             (Spelling::Keyword(text), _) => Some(Ok(text.clone())),
             (Spelling::KeywordCall, Expr::Call { function, args, .. }) => {
                 self.keyword_call(function.name, args).transpose()
+            }
+            (Spelling::UntypedArguments(untyped), Expr::Call { function, args, .. }) => {
+                let mut args = args.clone();
+                for at in untyped {
+                    if let Some(Expr::Const(_, ty)) = args.get_mut(*at) {
+                        *ty = PgType::new(Oid::UNKNOWN);
+                    }
+                }
+                Some(self.call(function, &args))
             }
             (Spelling::NullIf, Expr::Case { whens, .. }) => {
                 let args = self.list(compared(&whens.first()?.0)?, ", ");

@@ -12,7 +12,8 @@ use super::temporary::TEMPORARY;
 use super::type_scope::types_in;
 use crate::parse::keywords::quoted;
 use crate::parse::lexer::{Lexed, lex_beginning};
-use crate::types::{FunctionDesc, Oid};
+use crate::types::registry::{Function, registry};
+use crate::types::{FunctionDesc, Oid, RangeType, UserTypes};
 
 const FUNCTION_SCHEMA: &str = "pg_function_";
 
@@ -26,7 +27,7 @@ fn parse_schema(schema: &str) -> Option<Oid> {
 }
 
 /// The user-defined functions in stored SQL, each with the bytes of its name.
-pub(super) fn functions_in(sql: &str) -> Vec<(Oid, Range<usize>)> {
+pub(crate) fn functions_in(sql: &str) -> Vec<(Oid, Range<usize>)> {
     if !sql.contains(FUNCTION_SCHEMA) {
         return Vec::new();
     }
@@ -43,6 +44,55 @@ pub(super) fn functions_in(sql: &str) -> Vec<(Oid, Range<usize>)> {
         .windows(4)
         .filter_map(reference)
         .collect()
+}
+
+/// Whether a user-defined function can take a printed call from a built-in one. Such a call has casts to the
+/// parameter types, so only a polymorphic parameter leaves a better match.
+fn can_capture(own: &FunctionDesc, built_in: &Function) -> bool {
+    let fits = |(ty, declared): (&Oid, &Oid)| match *declared {
+        Oid::ANY | Oid::ANYELEMENT | Oid::ANYNONARRAY | Oid::ANYCOMPATIBLE => true,
+        Oid::ANYARRAY | Oid::ANYCOMPATIBLEARRAY => registry().element_of(*ty).is_some(),
+        Oid::ANYRANGE | Oid::ANYMULTIRANGE => RangeType::of(*ty).is_some(),
+        Oid::ANYENUM | Oid::RECORD => ty.underlying_user_type().is_some(),
+        _ => ty == declared,
+    };
+    let declared = built_in.args.iter().chain(built_in.variadic.iter().cycle());
+    (built_in.variadic.is_some() || own.parameter_types.len() == built_in.args.len())
+        && built_in.args != own.parameter_types
+        && own.parameter_types.iter().zip(declared).all(fits)
+}
+
+/// Stored SQL with `pg_catalog` before each built-in function whose call one on the search path could take.
+pub(super) fn with_qualified_calls(sql: &str, scope: &dyn UserTypes) -> String {
+    let (mut out, tokens) = (sql.to_owned(), lex_beginning(sql));
+    let token = |at: usize| tokens.get(at).map(|lexed| &lexed.token.token);
+    for (at, lexed) in tokens.iter().enumerate().rev() {
+        let (Token::Word(name), Some(Token::LParen)) = (&lexed.token.token, token(at + 1)) else {
+            continue;
+        };
+        // The name of an alias or of a WITH query can have a list too.
+        let is_call = match at.checked_sub(1).and_then(token) {
+            Some(Token::Period | Token::RParen) => false,
+            Some(Token::Word(word)) if word.quote_style.is_some() => false,
+            Some(Token::Word(word)) => {
+                !matches!(&*word.value, "as" | "with") && quoted(&word.value) != word.value
+            }
+            _ => true,
+        };
+        let built_in = registry().functions_named(&name.value);
+        let is_captured =
+            |own: &&FunctionDesc| built_in.iter().any(|other| can_capture(own, other));
+        if is_call
+            && !built_in.is_empty()
+            && scope
+                .user_functions_named(None, &name.value)
+                .iter()
+                .any(is_captured)
+        {
+            out.insert_str(lexed.start, "pg_catalog.");
+        }
+    }
+    out
 }
 
 impl FunctionDesc {

@@ -46,7 +46,7 @@ enum Place {
     Free,
     /// Before `::`.
     Cast,
-    /// Before `[`.
+    /// Before `[` or the name of a field.
     Subscript,
     /// An operand of an operation of kind `of`; `left` if it is the first of a binary operator.
     Operand { of: Kind, left: bool },
@@ -90,9 +90,12 @@ pub(super) fn with_case_lines(expr: &str) -> String {
 
 /// Whether the parentheses around these tokens are part of their syntax.
 fn is_enclosed(tokens: &[Token<'_>]) -> bool {
-    tokens
-        .iter()
-        .any(|token| matches!(token, Token::Word("AT" | "OVERLAPS" | "SELECT" | "VALUES")))
+    tokens.iter().any(|token| {
+        matches!(
+            token,
+            Token::Word("AT" | "OVERLAPS" | "EXISTS" | "IN" | "SELECT" | "VALUES")
+        )
+    })
 }
 
 /// Whether a canonical expression has parentheses that the pretty form keeps too.
@@ -291,7 +294,7 @@ fn place_between(
 ) -> Place {
     match (before, after) {
         (_, Some(Token::Other(":"))) => Place::Cast,
-        (_, Some(Token::Group { open: '[', .. })) => Place::Subscript,
+        (_, Some(Token::Group { open: '[', .. } | Token::Other("."))) => Place::Subscript,
         (Some(Token::Word("WHEN" | "THEN" | "ELSE")), _) => Place::Free,
         _ => operand.unwrap_or(Place::Free),
     }

@@ -11,7 +11,7 @@ use super::collation::{collations_in, user_defined};
 use super::column_reference::{ColumnKey, with_column_names};
 use super::constants::{objects_in, with_session_constants};
 use super::desc::{CatalogSnapshot, ColumnDesc, IndexDesc, PG_CATALOG, TableDesc};
-use super::function::functions_in;
+use super::function::{functions_in, with_qualified_calls};
 use super::index::IndexSql;
 use super::names::path_schemas;
 use super::pretty::with_case_lines;
@@ -316,7 +316,7 @@ pub(crate) fn builds_value_of(sql: &str, types: &BTreeSet<Oid>) -> bool {
 /// and extensions' schemas, and with its constants in the session's time zone and styles.
 pub(crate) fn shown_sql(sql: &str, cx: &dyn EvalContext) -> String {
     let sql = with_column_names(&with_case_lines(sql), |key| cx.types().attribute_name(key));
-    let sql = &with_session_constants(&sql, cx);
+    let sql = &with_session_constants(&with_qualified_calls(&sql, cx.types()), cx);
     let mut shown = sql.clone();
     for member in member_references(sql).into_iter().rev() {
         match cx.types().member_qualifier(member.extension) {

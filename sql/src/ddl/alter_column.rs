@@ -311,11 +311,11 @@ impl Ddl {
         Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail))
     }
 
-    /// Fails if a CHECK constraint does not bind with the table's new column types.
-    pub(super) fn rebind_checks(&mut self, table: &TableDesc) -> Result<(), SqlError> {
-        for check in &table.checks {
+    /// Binds the CHECK constraints with the table's new column types.
+    pub(super) fn rebind_checks(&mut self, table: &mut TableDesc) -> Result<(), SqlError> {
+        for check in &mut table.checks {
             let expr = crate::parse::stored_expression(&check.expr)?;
-            self.bind_check(&expr, &table.name, &table.columns)?;
+            (check.expr, _) = self.bind_check(&expr, &table.name, &table.columns)?;
         }
         Ok(())
     }

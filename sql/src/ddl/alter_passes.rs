@@ -173,7 +173,7 @@ impl Ddl {
         for (oid, position) in self.column_changes()?.retyped.clone() {
             let original = self.column_changes()?.original(oid)?;
             let mut table = Arc::unwrap_or_clone(self.table_now(oid)?);
-            self.rebind_checks(&table)?;
+            self.rebind_checks(&mut table)?;
             self.rebind_indexes(&original, &mut table, position)?;
             self.change.put_table(table)?;
         }

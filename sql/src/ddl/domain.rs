@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use sqlparser::ast::Expr;
 
 use super::change::creation_target;
+use super::definitions::DefinitionForm;
 use super::execute::Ddl;
 use crate::bind::collation::is_collatable;
 use crate::bind::domain::VALUE;
@@ -160,12 +161,12 @@ impl Ddl {
         base: PgType,
     ) -> Result<Option<String>, SqlError> {
         let (text, _) = self.bind_default(default, name, base)?;
-        // Renaming or dropping a sequence updates only the defaults of columns, so this text would go stale.
-        if text.contains("'::regclass") {
-            return Err(
-                SqlError::unsupported("a sequence in the default of a domain")
-                    .with_hint("Set the default on the columns."),
-            );
+        // An earlier release follows a renamed or dropped relation only in the defaults of columns.
+        if self.stored_form() == DefinitionForm::Names && text.contains("'::regclass") {
+            return Err(SqlError::unsupported(
+                "a relation in the default of a domain during an upgrade",
+            )
+            .with_hint("Upgrade all nodes first."));
         }
         Ok((!text.eq_ignore_ascii_case("null")).then_some(text))
     }

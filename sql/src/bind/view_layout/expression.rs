@@ -139,6 +139,8 @@ impl QueryPrinter<'_> {
         level: &Level<'_>,
     ) -> Option<Option<String>> {
         Some(Some(match written {
+            // The merged column of a FULL JOIN has no table.
+            Ast::Identifier(name) if matches!(bound, Expr::Coalesce(..)) => identifier(&name.value),
             Ast::Identifier(name) => column(name, bound, level)?,
             Ast::CompoundIdentifier(parts) => column(parts.last()?, bound, level)?,
             Ast::Subquery(query) => self.subquery(query)?,
