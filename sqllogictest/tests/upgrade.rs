@@ -306,3 +306,50 @@ fn a_single_node_has_the_new_version_before_its_first_statement() {
     cluster.upgrade(0);
     assert!(cluster.is_at_version(0, 3));
 }
+
+#[test]
+fn definitions_keep_their_names_until_the_version_rises_and_are_then_migrated() {
+    let Some(mut cluster) = MixedCluster::start_old() else {
+        return;
+    };
+    cluster.add_old(&["--role", "query"]).unwrap();
+    let [first, second] = [0, 1].map(|node| cluster.nodes[node].address());
+    let run = |address, sql| ask(address, sql).unwrap_or_else(|error| panic!("{sql}: {error}"));
+    run(
+        &first,
+        "ALTER DATABASE postgres SET timezone = 'Asia/Tokyo';
+        CREATE TYPE pair AS (a int, b int); CREATE TABLE u (k int); INSERT INTO u VALUES (1);
+        CREATE TABLE t (k serial, a int, v pair CHECK ((v).a > a), at timestamptz);
+        INSERT INTO t VALUES (DEFAULT, 1, (2, 0), '2023-12-31 20:00+00');
+        ALTER TABLE t ADD r regclass DEFAULT 'u';
+        CREATE POLICY p ON t USING (a IN (SELECT k FROM u));
+        CREATE VIEW old AS SELECT concat(k, a, (v).a, r) FROM t JOIN u USING (k);
+        CREATE TABLE sale AS SELECT at FROM t; ALTER TABLE sale ADD r regclass DEFAULT 'sale';
+        CREATE VIEW recent AS SELECT to_json(sale) ->> 'r' AS r FROM sale WHERE at >= '2024-01-01'",
+    );
+    cluster.upgrade(0);
+    run(
+        &first,
+        "CREATE VIEW new AS SELECT a FROM t WHERE r = 'u'::regclass;
+        ALTER TABLE t RENAME a TO b; ALTER TABLE u RENAME k TO j; ALTER TABLE u RENAME TO w;
+        ALTER SEQUENCE t_k_seq RENAME TO keys; ALTER TYPE pair RENAME ATTRIBUTE a TO c",
+    );
+    wait_until("the old node", || ask(&second, "TABLE w").is_ok());
+    assert_eq!(run(&second, "SELECT concat || a FROM old, new"), "112w1");
+    let insert = "INSERT INTO t (b, v) VALUES (1, (2, 0)) RETURNING r";
+    assert_eq!(run(&second, insert), "w");
+    assert!(run(&second, "SELECT qual FROM pg_policies").contains("t.b IN (SELECT w.j"));
+
+    cluster.upgrade(1);
+    let last = "SET timezone = 'UTC'; SELECT pg_get_viewdef('recent') LIKE '%2023-12-31 15:00%'";
+    wait_until("the migration", || {
+        ask(&second, last).is_ok_and(|is| is == "t")
+    });
+    run(
+        &first,
+        "ALTER TABLE sale ADD sale int; ALTER TABLE w ADD k int; ALTER TABLE w RENAME TO x",
+    );
+    assert_eq!(run(&second, insert), "x");
+    let both = "SET timezone = 'UTC'; SET search_path = ''; SELECT concat || r FROM public.old, public.recent";
+    assert_eq!(run(&second, both), "112public.xpublic.sale");
+}
