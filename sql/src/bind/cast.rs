@@ -92,7 +92,10 @@ impl Binder<'_> {
         match self.expr(expr, level)? {
             Expr::Const(Datum::Text(text), _) if is_stored_constant_cast(ty) => {
                 let value = catalog_text::parse_value(&text, target, self.cx.eval)?;
-                catalog_text::check_value(&value, target.oid, self.cx.eval)?;
+                // A stored value was checked when it was defined; the check looks names up as the session does.
+                if !self.is_in_stored_sql {
+                    catalog_text::check_value(&value, target.oid, self.cx.eval)?;
+                }
                 Ok(Expr::Const(value, target))
             }
             inner
