@@ -92,6 +92,11 @@ SELECT nextval('s') > 0";
 /// An open transaction, a statement that may wait for its commit, and a query of the result.
 const RACES: &[[&str; 3]] = &[
     [
+        "ALTER TABLE t ADD b int",
+        "INSERT INTO t (b) VALUES (3)",
+        "TABLE t",
+    ],
+    [
         "CREATE TABLE n (a int)",
         "CREATE TABLE m (a int)",
         "TABLE n UNION TABLE m",
@@ -320,7 +325,7 @@ fn beside(
         client.pid()
     );
     thread::scope(|scope| {
-        let running = scope.spawn(|| answer(client, sql));
+        let running = scope.spawn(|| shown(client.extended(sql, &[]).map(Some)));
         while !running.is_finished() && observer.query(&is_blocked).unwrap().rows.is_empty() {}
         let has_waited = !running.is_finished();
         then();
@@ -380,6 +385,24 @@ fn a_transaction_sees_later_objects() {
         }
         lines
     });
+}
+
+#[test]
+fn an_older_transaction_reads_its_snapshot_or_its_own_writes() {
+    let server = Server::start(Engine::Pontoon).unwrap();
+    let [mut old, mut other] = [(); 2].map(|()| server.session().unwrap());
+    for (sql, count) in [("SELECT", "2"), ("INSERT INTO t (a) VALUES (9)", "1")] {
+        run(&mut other, SCHEMA);
+        run(&mut old, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT");
+        run(&mut other, "TRUNCATE t CASCADE");
+        run(&mut old, sql);
+        assert_eq!(
+            old.scalar("SELECT count(*) FROM t").unwrap().unwrap(),
+            count,
+            "{sql}"
+        );
+        run(&mut old, "COMMIT");
+    }
 }
 
 #[test]

@@ -8,7 +8,6 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
-use parking_lot::Mutex;
 use pontoon_kv::{LockMode, Timestamp, Txn};
 
 use super::context::SharedSession;
@@ -18,8 +17,14 @@ use crate::catalog::temporary::TEMPORARY;
 use crate::catalog::uncommitted::{schema_conflict, unique_version};
 use crate::error::SqlError;
 
-/// The committed catalog at a timestamp. The node's cache keeps only the newest one.
-pub(crate) type SnapshotCatalog = Mutex<Option<(Timestamp, Arc<CatalogSnapshot>)>>;
+/// What a transaction keeps of the catalog of its snapshot.
+#[derive(Default)]
+pub(super) struct SnapshotCatalog {
+    /// The committed catalog at a read timestamp. The node's cache keeps only the newest one.
+    cached: Option<(Timestamp, Arc<CatalogSnapshot>)>,
+    /// The read timestamp at which the transaction has written or locked a table of a newer catalog.
+    left_at: Option<Timestamp>,
+}
 
 /// The latest timestamp at which the catalog of a statement that begins is known to be valid.
 pub(crate) fn valid_at(txn: &Txn, catalog: &CatalogSnapshot) -> Timestamp {
@@ -50,14 +55,27 @@ impl SharedSession {
         if let Some((_, catalog)) = self
             .snapshot_catalog
             .lock()
+            .cached
             .as_ref()
             .filter(|(at, _)| *at == read)
         {
             return Ok(Arc::clone(catalog));
         }
         let catalog = self.catalog.load(txn).await?;
-        *self.snapshot_catalog.lock() = Some((read, Arc::clone(&catalog)));
+        self.snapshot_catalog.lock().cached = Some((read, Arc::clone(&catalog)));
         Ok(catalog)
+    }
+
+    /// Records that the transaction writes or locks tables of `catalog`. If that is ahead, queries cannot go back to
+    /// older definitions, with which they would miss those writes.
+    pub(crate) fn note_writes_under(&self, txn: &Txn, catalog: &CatalogSnapshot) {
+        if is_ahead(txn, catalog) {
+            self.snapshot_catalog.lock().left_at = Some(txn.read_timestamp());
+        }
+    }
+
+    pub(crate) fn may_use_older_definitions(&self, txn: &Txn) -> bool {
+        self.snapshot_catalog.lock().left_at != Some(txn.read_timestamp())
     }
 
     /// The committed catalog as of now, which the node knows from then on, and the transaction that has read it.
@@ -103,6 +121,9 @@ impl SharedSession {
         let mut readable = Arc::clone(catalog);
         if !is_ahead(txn, catalog) {
             return Ok(readable);
+        }
+        if used.is_write {
+            self.note_writes_under(txn, catalog);
         }
         let snapshot = self.catalog_of_snapshot(txn).await?;
         for oid in used.tables() {

@@ -14,6 +14,7 @@ use rand::{RngCore, SeedableRng};
 
 use super::advisory::{self, AdvisoryLocks};
 use super::cancel::{CancelHandle, Interrupts, wait_blocking};
+use super::catalog_view::SnapshotCatalog;
 use super::channels::Channels;
 use super::cursor_keys::CursorKeys;
 use super::identity::{acting_as, is_role_variable};
@@ -79,9 +80,9 @@ pub(crate) struct SharedSession {
     pub(crate) advisory: AdvisoryLocks,
     /// Constraint checks deferred to the end of the transaction.
     pub(crate) deferred: Arc<Deferred>,
-    /// The tables that the open transaction has written.
+    /// The object locks of the open transaction.
     pub(crate) locks: Arc<TransactionLocks>,
-    pub(super) snapshot_catalog: super::catalog_view::SnapshotCatalog,
+    pub(super) snapshot_catalog: Mutex<SnapshotCatalog>,
     /// The tables from which its schema changes keep writers out.
     pub(crate) marked_tables: MarkedTables,
     pub(crate) temporary: TemporaryObjects,
@@ -236,7 +237,7 @@ impl SharedSession {
         self.channels.end_transaction();
         self.deferred.clear();
         self.release_locks();
-        *self.snapshot_catalog.lock() = None;
+        *self.snapshot_catalog.lock() = SnapshotCatalog::default();
         self.clear_retry_state();
     }
 }

@@ -133,6 +133,10 @@ impl SharedSession {
         {
             if let Some(table) = catalog.committed().tables.get(oid) {
                 txn.validate_reads_of(table.storage);
+                // Writes through a parent reach its descendants.
+                for descendant in catalog.committed().descendants(table) {
+                    txn.validate_reads_of(descendant.storage);
+                }
             }
         }
     }

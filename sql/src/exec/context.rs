@@ -56,7 +56,7 @@ pub struct ExecContext {
     pub fragment_stats: Option<Arc<FragmentStats>>,
     /// Constraint checks deferred to the end of the transaction.
     pub deferred: Arc<Deferred>,
-    /// The tables that the transaction has written.
+    /// The transaction's table locks.
     pub locks: Arc<TransactionLocks>,
     /// Row changes that foreign keys, deferrable unique keys and exclusion constraints check at the end of
     /// the statement; `None` if there are no such checks.

@@ -6,16 +6,19 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
-use pontoon_kv::{IsolationLevel, Timestamp, Txn};
+use pontoon_kv::{IsolationLevel, LockMode, Timestamp, Txn};
 
 use super::state::Session;
 use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, TableDesc};
+use crate::catalog::names;
 use crate::catalog::uncommitted::schema_conflict;
 use crate::engine::catalog_view::{is_ahead, valid_at};
 use crate::engine::dependencies::Dependencies;
 use crate::engine::run::Runner;
 use crate::error::SqlError;
 use crate::exec::write::table_lock::NoteOutcome;
+use crate::parse::Statement;
+use crate::types::Oid;
 
 /// Binds a statement to a catalog.
 pub(super) type TrialBind<'a> =
@@ -47,6 +50,18 @@ pub(super) fn is_validated(txn: &Txn) -> bool {
     txn.options().isolation == IsolationLevel::Serializable
         && !txn.options().read_only
         && txn.options().snapshot.is_none()
+}
+
+/// Waits for contended locks. The statement then begins again, and sees the rows that their holders have written.
+async fn wait_for_locks(runner: &Runner, locks: &[(Oid, LockMode)]) -> Result<(), SqlError> {
+    let waiting = async {
+        runner
+            .shared
+            .wait_for_locks(locks, runner.lock_wait())
+            .await?;
+        Ok(runner.txn.catch_up().await.map(drop)?)
+    };
+    runner.interrupts.run(waiting.boxed()).await
 }
 
 impl Session {
@@ -174,7 +189,9 @@ impl Session {
             }
             Some(used)
                 if !is_affected
-                    || (!used.is_write && self.loses_anything(&used, &catalog, &newest)) =>
+                    || (!used.is_write
+                        && self.shared.may_use_older_definitions(txn)
+                        && self.loses_anything(&used, &catalog, &newest)) =>
             {
                 return self.shared.readable_catalog(txn, &catalog, &used).await;
             }
@@ -223,19 +240,39 @@ impl Session {
         match self.shared.note_locks(&used.locks) {
             NoteOutcome::Held => Ok(true),
             NoteOutcome::Noted => Ok(self.shared.last_catalog_change() == known),
-            NoteOutcome::Contended => {
-                let waiting = async {
-                    runner
-                        .shared
-                        .wait_for_locks(&used.locks, runner.lock_wait())
-                        .await?;
-                    // The statement is to see the rows that the holder has written.
-                    runner.txn.catch_up().await?;
-                    Ok(false)
-                };
-                runner.interrupts.run(waiting.boxed()).await
-            }
+            NoteOutcome::Contended => wait_for_locks(runner, &used.locks).await.map(|()| false),
         }
+    }
+
+    /// Waits for the lock on the target of a write before that is bound, since the holder may be adding its columns.
+    /// Returns whether the statement must begin again.
+    pub(super) async fn wait_for_target(
+        &mut self,
+        statement: &Statement,
+        runner: &Runner,
+        catalog: &CatalogSnapshot,
+    ) -> Result<bool, SqlError> {
+        let contended = &runner.shared.engine.node_resources.contended_tables;
+        let name = match statement {
+            _ if runner.read_only || contended.is_empty() => return Ok(false),
+            Statement::Insert(insert) => &insert.table,
+            Statement::Update(update) => &update.table,
+            Statement::Delete(delete) => &delete.table,
+            Statement::Merge(merge) => &merge.table,
+            _ => return Ok(false),
+        };
+        let Ok(table) = names::table(catalog, &runner.values.search_path, name) else {
+            return Ok(false);
+        };
+        let locks = [(table.oid, LockMode::RowExclusive)];
+        let is_contended = contended.contains(catalog.database, table.oid)
+            && self.shared.note_locks(&locks) != NoteOutcome::Held;
+        if is_contended {
+            // The end of this transaction releases the lock of a Parse.
+            self.transaction();
+            wait_for_locks(runner, &locks).await?;
+        }
+        Ok(is_contended)
     }
 
     /// Begins a statement that cannot be run again: chooses its catalog and obtains its table locks.

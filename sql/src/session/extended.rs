@@ -121,6 +121,12 @@ impl Session {
     ) -> Result<Prepared, SqlError> {
         // The runner holds the settings and the transaction of this statement.
         let (mut runner, mut catalog) = self.catalog_for_lookup().await?;
+        if self
+            .wait_for_target(&parsed.statement, &runner, &catalog)
+            .await?
+        {
+            (runner, catalog) = self.catalog_for_lookup().await?;
+        }
         let types = Self::declared_param_types(types);
         self.choose_catalog(&mut runner, &mut catalog, &|runner, catalog| {
             Ok(runner

@@ -563,6 +563,12 @@ impl Session {
     ) -> Result<Outcome, SqlError> {
         let (txn, mut catalog) = self.begin_kv_statement().await?;
         let (mut runner, known) = (self.runner(txn), self.shared.last_catalog_change());
+        if self
+            .wait_for_target(work.statement(), &runner, &catalog)
+            .await?
+        {
+            return Err(exec::rerun());
+        }
         self.choose_catalog(&mut runner, &mut catalog, &|runner, catalog| {
             Ok(work.bound(runner, catalog)?.dependencies)
         })

@@ -632,9 +632,10 @@ async fn writes_never_bypass_a_concurrent_new_index_or_constraint() {
         b.check("CREATE TABLE t (id int PRIMARY KEY, v int)", "CREATE TABLE")
             .await;
 
-        // The commit conflicts with CREATE INDEX; the session reruns the INSERT, which adds the index entry.
+        // Without its lock the commit conflicts with CREATE INDEX, and the replayed INSERT adds the index entry.
         a.check(&begin, "BEGIN").await;
         a.check("INSERT INTO t VALUES (1, 7)", "INSERT 0 1").await;
+        a.0.shared.release_locks();
         b.check("CREATE INDEX i ON t (v)", "CREATE INDEX").await;
         a.check("COMMIT", "COMMIT").await;
         a.check(
@@ -646,6 +647,7 @@ async fn writes_never_bypass_a_concurrent_new_index_or_constraint() {
         // COPY conflicts in the same way, but cannot be rerun, so the commit fails.
         a.check(&begin, "BEGIN").await;
         assert_eq!(a.copy("COPY t FROM STDIN", "2\t7\n").await, "COPY 1");
+        a.0.shared.release_locks();
         b.check("CREATE INDEX j ON t (v)", "CREATE INDEX").await;
         let found = a.sql("COMMIT").await;
         assert!(found.starts_with("40001"), "{level}: {found}");

@@ -53,9 +53,13 @@ impl ContendedTables {
         self.is_any.store(!until.is_empty(), Ordering::SeqCst);
     }
 
-    fn contains(&self, database: Oid, table: Oid) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
+        !self.is_any.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn contains(&self, database: Oid, table: Oid) -> bool {
         let marks = (database, table, Timestamp::ZERO)..=(database, table, Timestamp::MAX);
-        self.is_any.load(Ordering::SeqCst)
+        !self.is_empty()
             && self
                 .until
                 .lock()
@@ -310,11 +314,15 @@ impl ExecContext {
         {
             return Ok(false);
         }
-        Box::pin(self.locks.take(
-            &[self.locks.key(table)],
-            mode,
-            lock_wait(self.eval.as_ref()),
-        ))
+        Box::pin(async {
+            let (key, wait) = ([self.locks.key(table)], lock_wait(self.eval.as_ref()));
+            let has_waited = self.locks.take(&key, mode, wait).await?;
+            if has_waited {
+                // With a new transaction the node learns of the holder's schema change.
+                self.locks.db.begin(TxnOptions::default()).await?;
+            }
+            Ok(has_waited)
+        })
         .await
     }
 }

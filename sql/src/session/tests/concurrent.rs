@@ -149,6 +149,8 @@ async fn a_table_lock_excludes_others_and_protects_the_holders_reads() {
                 "55P03 could not obtain lock on relation \"t\"",
             )
             .await;
+        // As after the death of a leader.
+        holder.0.shared.release_locks();
         other
             .try_sql("ROLLBACK; INSERT INTO t VALUES (1)", "")
             .await
