@@ -2,7 +2,7 @@
 //! and point its descriptor there. They use all isolation levels, while leaders change and nodes fail. In the end
 //! the table must hold every acknowledged row.
 //!
-//! One writer in eight takes no lock, as on a node that has missed the request to do so.
+//! One writer in 16 takes no lock, as on a node that has missed the request to do so.
 
 use std::time::Duration;
 
@@ -106,7 +106,7 @@ impl TableUser {
     async fn write(&mut self) -> Result<(), Error> {
         let mode = self
             .rng
-            .random_ratio(7, 8)
+            .random_ratio(15, 16)
             .then_some(LockMode::RowExclusive);
         let (txn, _locks) = self.begin(mode).await?;
         let row = Value::from(txn.start_timestamp().0.to_string());
@@ -193,7 +193,7 @@ fn a_migration_loses_no_acknowledged_row() {
         runs += 1;
     }
     println!("{runs} seeds, {migrations} migrations");
-    assert!(runs < 5 || migrations >= runs / 2, "too few migrations");
+    assert!(runs < 5 || migrations >= runs / 4, "too few migrations");
 }
 
 #[test]

@@ -16,7 +16,7 @@ use crate::cluster::Feature;
 use crate::concurrency::{LockMode, LockStrength, LockWait};
 use crate::error::Error;
 use crate::fault::Fault;
-use crate::keys::{Key, decode_table_prefix};
+use crate::keys::{Key, TABLE};
 use crate::range::{ReadEntry, Unlock};
 use crate::requests::ReleaseLocks;
 use crate::txn::api::Savepoint;
@@ -137,15 +137,12 @@ impl Txn {
     }
 
     /// The set that records a read of `key`; `None` if that read is not validated.
-    pub(super) fn read_set<'a>(
-        &self,
-        state: &'a mut State,
-        mut key: &[u8],
-    ) -> Option<&'a mut ReadSet> {
+    pub(super) fn read_set<'a>(&self, state: &'a mut State, key: &[u8]) -> Option<&'a mut ReadSet> {
         if self.inner.records_all_reads() {
             return Some(&mut state.reads);
         }
-        let (table, _) = decode_table_prefix(&mut key).ok()?;
+        // The span of a whole table begins without an index.
+        let table = u32::from_be_bytes(*key.strip_prefix(&[TABLE])?.first_chunk()?);
         state
             .locked_table_reads
             .0

@@ -134,7 +134,7 @@ pub(super) struct Inner {
     /// Whether all reads are recorded for validation: the transaction is SERIALIZABLE and may write.
     pub(super) validates: bool,
     /// Whether all reads are recorded for another transaction to validate.
-    pub(super) validates_now: AtomicBool,
+    pub(super) records_for_other: AtomicBool,
     /// False only if [`State::locked_table_reads`] is empty.
     pub(super) has_locked_tables: AtomicBool,
     /// The read timestamp is old enough for follower reads.
@@ -146,7 +146,7 @@ pub(super) struct Inner {
 
 impl Inner {
     pub(super) fn records_all_reads(&self) -> bool {
-        self.validates || self.validates_now.load(Ordering::Relaxed)
+        self.validates || self.records_for_other.load(Ordering::Relaxed)
     }
 
     pub(super) fn is_read_only(&self) -> bool {

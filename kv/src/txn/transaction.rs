@@ -147,7 +147,7 @@ impl Txn {
             false,
         );
         txn.inner
-            .validates_now
+            .records_for_other
             .store(records_reads, Ordering::Relaxed);
         txn
     }
@@ -191,7 +191,7 @@ impl Txn {
             holder: start,
             registered_at: start,
             validates,
-            validates_now: AtomicBool::new(false),
+            records_for_other: AtomicBool::new(false),
             has_locked_tables: AtomicBool::new(false),
             allows_follower_reads,
             request_stats: RequestCounters::default(),
