@@ -266,6 +266,17 @@ fn undrop_restores_no_object_or_privilege_of_another_role() {
 }
 
 #[test]
+fn undrop_keeps_what_the_dropping_transaction_has_withdrawn() {
+    let mut s = Sessions::after(
+        "CREATE TABLE a (); GRANT ALL ON a TO ann; SET LOCAL ROLE ann; CREATE TABLE b ()",
+    );
+    s.change("REVOKE ALL ON a FROM ann; ALTER TABLE b OWNER TO postgres; DROP TABLE a, b");
+    s.ann_gets("UNDROP TABLE b", DENIED);
+    s.admin_gets("UNDROP TABLE a", "");
+    s.ann_gets("TABLE a", DENIED);
+}
+
+#[test]
 fn values_of_the_past_are_not_read_by_changed_types() {
     let mut s = Sessions::after(
         "CREATE TYPE pair AS (a int, b int); CREATE TYPE single AS (a int); CREATE TYPE mood AS ENUM ('ok');

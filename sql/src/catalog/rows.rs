@@ -38,12 +38,15 @@
 //! A descriptor is a format byte and JSON: readable, and a new field with a default needs no
 //! conversion. An unknown format byte is an error, never a guess.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use pontoon_kv::{Key, Span, keys};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::database::POSTGRES_DATABASE;
+use super::desc::TableDesc;
 use crate::error::{SqlError, SqlState};
 use crate::types::Oid;
 
@@ -185,12 +188,15 @@ pub(crate) fn index_removal_marker_key(storage: u32, index: u32) -> Key {
 }
 
 /// The name of a table that was dropped.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct DroppedName {
     /// `None` stands for `postgres`.
     pub(crate) database: Option<Oid>,
     pub(crate) schema_name: String,
     pub(crate) name: String,
+    /// Its descriptor at the drop, if the dropping transaction had changed it: no version of its row holds that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) uncommitted_form: Option<Arc<TableDesc>>,
 }
 
 /// Key of the UNDROP record of a dropped table.

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use pontoon_kv::{FIRST_PRIVATE_TABLE_ID, Key, Txn, Value, keys};
+use pontoon_kv::{FIRST_PRIVATE_TABLE_ID, Feature, Key, Txn, Value, keys};
 
 use super::constraint::PRIMARY_INDEX_ID;
 use super::publish::is_outdated;
@@ -420,7 +420,17 @@ impl CatalogChange {
         }
         if table.view.is_none() && !table.is_composite() && table.schema != TEMPORARY {
             let database = self.snapshot.database;
+            let is_changed = !self
+                .before
+                .agrees_on(self.before.committed(), (RowKind::Table, table.oid));
+            let is_recorded = is_changed && self.txn.supports(Feature::BoundDefinitions);
             let dropped_name = DroppedName {
+                uncommitted_form: self
+                    .before
+                    .tables
+                    .get(&table.oid)
+                    .filter(|_| is_recorded)
+                    .cloned(),
                 database: Some(database),
                 schema_name: table.schema_name.clone(),
                 name: table.name.clone(),

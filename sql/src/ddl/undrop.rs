@@ -55,6 +55,7 @@ impl Ddl {
         }
         let last = Box::pin(self.last_form(old.oid)).await?;
         self.authorize_undrop(&old, last.as_deref())?;
+        let last = self.uncommitted_form(old.oid).await?.or(last);
         self.check_restorable_names(&old)?;
         let mut table = match converted(&reader, &past, old.oid, DefinitionForm::Identities)? {
             Some(Securable::Relation(table)) => Arc::unwrap_or_clone(table),
@@ -99,6 +100,22 @@ impl Ddl {
         };
         let (_, catalog) = self.runner.as_of(Timestamp(at.0.saturating_sub(1))).await?;
         Ok(catalog.tables.get(&table).cloned())
+    }
+
+    /// The descriptor that the dropping transaction has given a table, if any. Fails unless the role owned that one too.
+    async fn uncommitted_form(&self, table: Oid) -> Result<Option<Arc<TableDesc>>, SqlError> {
+        let record = self
+            .runner
+            .txn
+            .get(&rows::undrop_key(self.catalog().database, table))
+            .await?;
+        let record: Option<DroppedName> = record.as_deref().map(rows::decode).transpose()?;
+        let form = record.and_then(|record| record.uncommitted_form);
+        if let Some(form) = &form {
+            self.rights()
+                .check_owner(&Securable::Relation(Arc::clone(form)))?;
+        }
+        Ok(form)
     }
 
     /// The owner and the grants of the `last` form of a table. An earlier form that shows more than that did goes
@@ -148,7 +165,8 @@ impl Ddl {
             Some(schema) => *schema == dropped.schema_name,
             None => self.search_path().contains(&dropped.schema_name),
         };
-        let txn = &self.runner.txn;
+        // The drop of another table is no conflict.
+        let txn = &self.runner.txn.unvalidated();
         let mut scan = txn.scan(rows::undrop_span(), ScanOptions::default());
         let mut last = None;
         while let Some(batch) = scan.next_batch().await? {
