@@ -187,6 +187,8 @@ impl Binder<'_> {
         let (found, args, ty) =
             self.resolve_aggregate(&parts.name, args, &positions, parts.variadic, position)?;
         if ordered_set {
+            let keys = parts.within_group.iter().map(|key| &key.expr);
+            self.record_arguments(parts.args.iter().copied().chain(keys), &args);
             for (key, arg) in order.iter_mut().zip(args.iter().skip(direct)) {
                 key.expr = arg.clone();
             }

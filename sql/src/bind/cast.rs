@@ -89,7 +89,7 @@ impl Binder<'_> {
                 false => Ok(array),
             };
         }
-        match self.expr(expr, level)? {
+        match self.value_or_row(expr, level)? {
             Expr::Const(Datum::Text(text), _) if is_stored_constant_cast(ty) => {
                 let value = catalog_text::parse_value(&text, target, self.cx.eval)?;
                 // A stored value was checked when it was defined; the check looks names up as the session does.
@@ -210,7 +210,7 @@ impl Binder<'_> {
         edits.text.replace_literal(start, end, edit);
     }
 
-    fn note_edit(&mut self, start: usize, end: usize, text: String) {
+    pub(super) fn note_edit(&mut self, start: usize, end: usize, text: String) {
         if let Some(edits) = &mut self.view_edits {
             edits.text.replace(start, end, text);
         }

@@ -387,7 +387,8 @@ impl Binder<'_> {
         if !self.fold {
             // Text to be stored prints the typmod only if it is explicit, so the cast stays a node.
             let value = Expr::Const(value, PgType::new(target.oid));
-            return self.apply_typmod(value, target, explicit);
+            // The typmod that an interval is read with belongs to the constant.
+            return self.apply_typmod(value, target, explicit || target.oid == Oid::INTERVAL);
         }
         match typmod::apply(value.clone(), target, explicit) {
             Ok(done) => Ok(Expr::Const(done, target)),

@@ -9,6 +9,7 @@ use super::context::Binder;
 use super::names::Level;
 use super::position::strip_parens;
 use super::position_of;
+use super::same::same;
 use super::tree::Expr;
 use crate::error::{SqlError, SqlState};
 use crate::parse::depth::with_stack;
@@ -77,7 +78,7 @@ impl Binder<'_> {
             }
             Ast::IsNull(inner) | Ast::IsNotNull(inner) => {
                 let negated = matches!(e, Ast::IsNotNull(_));
-                let arg = self.expr(inner, level)?;
+                let arg = self.value_or_row(inner, level)?;
                 let arg = Box::new(self.resolve_unknown(arg)?);
                 Ok(Expr::IsNull { arg, negated })
             }
@@ -155,6 +156,26 @@ impl Binder<'_> {
             }
             _ => Err(SqlError::unsupported("this expression").at(position())),
         }
+    }
+
+    /// Binds an operand, where `t.*` is the whole row. A stored query has `t` instead, which every release reads,
+    /// so no column may have that name.
+    pub(super) fn value_or_row(&mut self, e: &Ast, level: &Level<'_>) -> Result<Expr, SqlError> {
+        if let Ast::QualifiedWildcard(name, star) = strip_parens(e)
+            && let [ast::ObjectNamePart::Identifier(alias)] = name.0.as_slice()
+            && let Ok(row) = level.star_row(None, alias)
+            && level.column(alias).is_ok_and(|bare| same(&bare, &row))
+        {
+            self.note_edit(
+                char_position(alias.span.end),
+                char_position(star.0.span.end),
+                " ".to_owned(),
+            );
+            self.note_reference(std::slice::from_ref(alias), &row, level);
+            self.count_copy(&row)?;
+            return Ok(row);
+        }
+        self.expr(e, level)
     }
 
     fn unqualified_column(
@@ -240,8 +261,8 @@ impl Binder<'_> {
                     return self.row_subquery(a, &name, q, at, level);
                 }
                 let (lp, rp) = (position_of(left), position_of(right));
-                let left = self.expr(left, level)?;
-                let right = self.expr(right, level)?;
+                let left = self.value_or_row(left, level)?;
+                let right = self.value_or_row(right, level)?;
                 if let (Expr::Row(a, None), Expr::Row(b, None)) = (&left, &right) {
                     return self.compare_bound_rows(&name, a.clone(), b.clone(), at);
                 }
@@ -318,6 +339,12 @@ impl Binder<'_> {
             }
             let mut parts = Vec::new();
             for (l, r) in x.iter().zip(y) {
+                if [l, r]
+                    .iter()
+                    .any(|field| matches!(strip_parens(field), Ast::QualifiedWildcard(..)))
+                {
+                    return Err(SqlError::unsupported("a row expansion in this place").at(at));
+                }
                 parts.push(self.distinct(l, r, negated, level)?);
             }
             return Ok(if negated {
@@ -326,8 +353,8 @@ impl Binder<'_> {
                 Expr::Or(parts)
             });
         }
-        let left = self.expr(a, level)?;
-        let right = self.expr(b, level)?;
+        let left = self.value_or_row(a, level)?;
+        let right = self.value_or_row(b, level)?;
         // Against NULL it is a null test.
         for (null, other) in [(&left, &right), (&right, &left)] {
             if matches!(null, Expr::Const(Datum::Null, t) if t.oid == Oid::UNKNOWN) {

@@ -16,6 +16,7 @@ use super::named_argument::WrittenArguments;
 use super::names::{Level, NamedColumn};
 use super::position_of;
 use super::resolve::ResolvedCall;
+use super::spelling::named_value;
 use super::table_function::is_table_function;
 use super::tree::{Column, Expr, JoinKind, Rel};
 use super::user_function::UserCall;
@@ -162,6 +163,9 @@ impl Binder<'_> {
             alias,
             position,
         )?;
+        if let Rel::FunctionScan { args, .. } = &rel {
+            self.record_arguments(asts.into_iter(), args);
+        }
         let ns = aliased_namespace(label, None, columns, alias, scalar && !ordinality)?;
         Ok((rel, ns))
     }
@@ -179,7 +183,16 @@ impl Binder<'_> {
         let call = plain_call(name, "", args);
         let mut parts = split_among(&call, &overloads)?;
         let mut bound = self.call_arguments(&mut parts, outer)?;
-        self.user_call((name, &parts), &mut bound, outer)
+        let written = || args.iter().filter_map(named_value).map(|(_, value)| value);
+        self.record_arguments(written(), &bound);
+        let found = self.user_call((name, &parts), &mut bound, outer)?;
+        if let Some(call) = &found
+            && parts.names.is_empty()
+            && !call.function.is_variadic()
+        {
+            self.record_arguments(written(), &call.arguments);
+        }
+        Ok(found)
     }
 
     /// Binds one of [`VIEW_FUNCTIONS`].

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use pontoon_kv::{LockStrength, LockWait};
-use sqlparser::ast::{Ident, LockClause, LockType, NonBlock};
+use sqlparser::ast::{Ident, LockClause, LockType, NonBlock, ObjectName};
 
 use super::context::Binder;
 use super::names::{Level, NamedTable};
@@ -15,6 +15,7 @@ use super::table_tree::TableTree;
 use super::tree::{Column, Expr, RowLock};
 use crate::catalog::desc::TableDesc;
 use crate::error::{SqlError, SqlState};
+use crate::parse::LockTarget;
 use crate::parse::lexer::char_position;
 
 /// A stored table and the columns that hold the key of its rows.
@@ -71,7 +72,7 @@ impl LockedItems {
 
 /// The name after OF.
 fn name_of(clause: &LockClause) -> Option<&Ident> {
-    clause.of.as_ref()?.0.last()?.as_ident()
+    LockTarget::of(clause).name.last()?.as_ident()
 }
 
 /// The error for a query whose result rows do not map to table rows.
@@ -111,10 +112,11 @@ impl Binder<'_> {
     ) -> Result<(Vec<RowLock>, Vec<TableKey>), SqlError> {
         let mut locks = Vec::new();
         for clause in tail.locks {
-            clause
-                .of
-                .iter()
-                .for_each(|name| self.note_qualifier(name, level));
+            if let name @ [_, ..] = LockTarget::of(clause).name {
+                self.note_qualifier(&ObjectName(name.to_vec()), level);
+            }
+            let items = covered(clause, level)?;
+            self.record_lock(clause, &items);
             let strength = match clause.lock_type {
                 LockType::Share => LockStrength::Share,
                 LockType::Update => LockStrength::Update,
@@ -128,7 +130,7 @@ impl Binder<'_> {
                 table,
                 tree,
                 columns,
-            } in self.project_keys(covered(clause, level)?, exprs)
+            } in self.project_keys(items, exprs)
             {
                 let key = columns.iter().map(|c| Expr::Column(c.id, c.ty)).collect();
                 locks.push(RowLock {

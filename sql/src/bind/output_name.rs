@@ -37,6 +37,7 @@ fn infer_name(e: &Expr) -> Option<(String, u8)> {
     match e {
         Expr::Identifier(i) => strong(&i.value),
         Expr::CompoundIdentifier(parts) => parts.last().and_then(|i| strong(&i.value)),
+        Expr::QualifiedWildcard(name, _) => strong(&name.0.last()?.as_ident()?.value),
         Expr::CompoundFieldAccess { root, access_chain } => {
             let field = access_chain.iter().rev().find_map(|a| match a {
                 AccessExpr::Dot(Expr::Identifier(i)) => Some(i.value.clone()),

@@ -510,6 +510,7 @@ impl Binder<'_> {
             SetQuantifier::Distinct | SetQuantifier::None => false,
             _ => return Err(SqlError::unsupported("UNION BY NAME")),
         };
+        let written = [left, right];
         let mut left = with_stack(|| self.bind_set_operand(left, parent))?;
         let mut right = with_stack(|| self.bind_set_operand(right, parent))?;
         if [&left, &right]
@@ -552,6 +553,7 @@ impl Binder<'_> {
             );
             columns.push(self.output_column(l.name, ty, collation));
         }
+        self.record_set_operands(written, [&left, &right]);
         let rel = Rel::SetOp {
             op,
             all,
@@ -609,7 +611,10 @@ impl Binder<'_> {
                 self.unify(exprs, "VALUES", at)?
             };
             let collation = self.derivation_of_all(&exprs);
-            for (row, e) in out.iter_mut().zip(exprs) {
+            for ((row, written), e) in out.iter_mut().zip(rows).zip(exprs) {
+                if let Some(written) = written.content.get(i) {
+                    self.record_target(written, &e);
+                }
                 row.push(e);
             }
             columns.push(self.output_column(format!("column{}", i + 1), ty, collation));

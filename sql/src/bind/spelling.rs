@@ -3,14 +3,21 @@
 //!
 //! Equal expressions of one definition share the spelling of the first that has one.
 
-use sqlparser::ast::{Expr as Ast, FunctionArguments, Value};
+use sqlparser::ast::{
+    AccessExpr, BinaryOperator, Expr as Ast, Function, FunctionArg, FunctionArgExpr,
+    FunctionArgOperator, FunctionArguments, Value,
+};
 
 use super::call::split_among;
 use super::context::Binder;
-use super::deparse::Deparser;
+use super::deparse::{Deparser, identifier};
+use super::expr::row_items;
+use super::position::of_operator;
 use super::same::same;
 use super::tree::Expr;
+use super::user_function::{as_user_call, is_user_call};
 use crate::error::SqlError;
+use crate::types::user_function::CallSignature;
 use crate::types::{Datum, Oid, PgType};
 
 /// The keywords that can have a precision.
@@ -21,6 +28,7 @@ const TIME_KEYWORDS: [&str; 4] = [
     "localtime",
 ];
 
+#[derive(PartialEq, Eq)]
 pub(super) enum Spelling {
     /// The whole text, such as `CURRENT_TIMESTAMP(3)`.
     Keyword(String),
@@ -31,16 +39,38 @@ pub(super) enum Spelling {
     SimpleCase,
     /// A call whose arguments at these indexes are literals that need no type, as in `concat(a, 'x')`.
     UntypedArguments(Vec<usize>),
+    /// A call without its defaults: for each written argument its label, such as `days => `, and its parameter.
+    Arguments(Vec<(String, usize)>),
+    /// `ROW(a, b) < ROW(c, d)`, with its operator.
+    RowComparison(String),
+    /// A field of a record that has no composite type.
+    Field(String),
 }
 
 fn spelling_of(written: &Ast, bound: &Expr) -> Option<Spelling> {
     let call = match written {
         Ast::Case { operand, .. } => return operand.as_ref().map(|_| Spelling::SimpleCase),
+        Ast::BinaryOp {
+            left,
+            op: BinaryOperator::PGCustomBinaryOperator(parts),
+            right,
+        } => {
+            row_items(left).and(row_items(right))?;
+            let (name, _) = of_operator(parts);
+            return matches!(&*name, "<" | "<=" | ">" | ">=")
+                .then_some(Spelling::RowComparison(name));
+        }
+        Ast::CompoundFieldAccess { access_chain, .. }
+            if let Some(AccessExpr::Dot(Ast::Identifier(name))) = access_chain.last()
+                && matches!(bound, Expr::Field { record, .. } if record.ty().oid == Oid::RECORD) =>
+        {
+            return Some(Spelling::Field(identifier(&name.value)));
+        }
         Ast::Function(call) if call.uses_odbc_syntax => return Some(Spelling::KeywordCall),
         Ast::Function(call)
             if let Expr::Call { function, .. } = bound
                 && function.variadic == Some(Oid::ANY)
-                && !super::user_function::is_user_call(function.name) =>
+                && !is_user_call(function.name) =>
         {
             let is_literal = |arg: &Ast| matches!(arg, Ast::Value(own) if matches!(own.value, Value::SingleQuotedString(_) | Value::Null));
             let args = split_among(call, &[]).ok()?.args.into_iter().enumerate();
@@ -74,12 +104,98 @@ fn compared(test: &Expr) -> Option<&[Expr; 2]> {
     }
 }
 
+/// The pairs of fields in the bound form of a row comparison, `a < c OR a = c AND b < d`.
+fn compared_fields(mut test: &Expr) -> Option<Vec<&[Expr; 2]>> {
+    let mut pairs = Vec::new();
+    while let Expr::Or(cases) = test
+        && let [decides, Expr::And(tie)] = cases.as_slice()
+    {
+        pairs.push(compared(decides)?);
+        test = tie.last()?;
+    }
+    pairs.push(compared(test)?);
+    (pairs.len() > 1).then_some(pairs)
+}
+
+/// The name and the value of an argument; `None` for `*`.
+pub(super) fn named_value(arg: &FunctionArg) -> Option<(Option<&str>, &Ast)> {
+    match arg {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) => Some((None, value)),
+        FunctionArg::Named {
+            name,
+            arg: FunctionArgExpr::Expr(value),
+            operator,
+        } => Some((
+            (*operator == FunctionArgOperator::RightArrow).then_some(&*name.value),
+            value,
+        )),
+        _ => None,
+    }
+}
+
+/// [`named_value`] of each argument of a call.
+pub(super) fn named_values(call: &Function) -> Option<Vec<(Option<&str>, &Ast)>> {
+    match &call.args {
+        FunctionArguments::List(list) => list.args.iter().map(named_value).collect(),
+        _ => None,
+    }
+}
+
+/// The text before the value of an argument.
+pub(super) fn label(name: Option<&str>) -> String {
+    name.map(|name| format!("{} => ", identifier(name)))
+        .unwrap_or_default()
+}
+
 impl Binder<'_> {
+    /// The spelling of a call that has named arguments, or whose function is user-defined.
+    fn argument_spelling(&self, written: &Ast, bound: &Expr) -> Option<Spelling> {
+        let (Ast::Function(call), Expr::Call { function, args, .. }) = (written, bound) else {
+            return None;
+        };
+        let (values, mut labels) = (named_values(call)?, Vec::new());
+        if let (Some((_, args)), Some(Expr::Const(signature, _))) =
+            (as_user_call(function, args), args.get(1))
+        {
+            let oid = CallSignature::from_datum(signature, args.len())?.function;
+            let desc = self.cx.catalog.functions.get(&oid)?;
+            for (at, (name, _)) in values.into_iter().enumerate().take(args.len()) {
+                labels.push(match name {
+                    Some(own) => (
+                        label(name),
+                        desc.parameter_names.iter().position(|other| other == own)?,
+                    ),
+                    None if desc.is_variadic() && at + 1 == args.len() => {
+                        ("VARIADIC ".to_owned(), at)
+                    }
+                    None => (String::new(), at),
+                });
+            }
+        } else {
+            values.last()?.0?;
+            let parts = split_among(call, &[])
+                .ok()
+                .filter(|parts| parts.name == function.name)?;
+            for (name, value) in values {
+                labels.push((
+                    label(name),
+                    parts
+                        .args
+                        .iter()
+                        .position(|own| std::ptr::eq(*own, value))?,
+                ));
+            }
+        }
+        Some(Spelling::Arguments(labels))
+    }
+
     /// Records the spelling of an expression that may be printed, and so is not folded.
     pub(super) fn note_spelling(&mut self, written: &Ast, bound: &Expr) -> Result<(), SqlError> {
         if !self.fold
             && self.view_depth == 0
-            && let Some(spelling) = spelling_of(written, bound)
+            && let Some(spelling) = self
+                .argument_spelling(written, bound)
+                .or_else(|| spelling_of(written, bound))
         {
             let copy = self.clone_within_limit(bound)?;
             self.spellings.push((copy, spelling));
@@ -91,7 +207,8 @@ impl Binder<'_> {
 impl Deparser<'_> {
     /// The text of an expression that has a spelling.
     pub(super) fn spelled(&self, e: &Expr) -> Option<Result<String, SqlError>> {
-        let (_, spelling) = self.spellings.iter().find(|(own, _)| same(own, e))?;
+        let mut equal = self.spellings.iter().filter(|(own, _)| same(own, e));
+        let (_, spelling) = equal.next()?;
         match (spelling, e) {
             (Spelling::Keyword(text), _) => Some(Ok(text.clone())),
             (Spelling::KeywordCall, Expr::Call { function, args, .. }) => {
@@ -106,6 +223,20 @@ impl Deparser<'_> {
                 }
                 Some(self.call(function, &args))
             }
+            // Another call may write the value that this one has as a default.
+            (Spelling::Arguments(labels), Expr::Call { function, args, .. })
+                if equal.all(|(_, other)| other == spelling) =>
+            {
+                let (name, args) = as_user_call(function, args).unwrap_or((function.name, args));
+                Some(self.labeled_call(name, labels, args))
+            }
+            (Spelling::RowComparison(operator), _) => {
+                Some(self.row_comparison(operator, &compared_fields(e)?))
+            }
+            (Spelling::Field(name), Expr::Field { record, .. }) => Some(
+                self.print(record)
+                    .map(|record| format!("({record}).{name}")),
+            ),
             (Spelling::NullIf, Expr::Case { whens, .. }) => {
                 let args = self.list(compared(&whens.first()?.0)?, ", ");
                 Some(args.map(|args| format!("NULLIF({args})")))
@@ -128,6 +259,29 @@ impl Deparser<'_> {
             }
             _ => None,
         }
+    }
+
+    fn labeled_call(
+        &self,
+        name: &str,
+        labels: &[(String, usize)],
+        args: &[Expr],
+    ) -> Result<String, SqlError> {
+        let mut texts = Vec::new();
+        for (label, at) in labels {
+            let arg = args
+                .get(*at)
+                .ok_or_else(|| SqlError::internal("a call lacks an argument"))?;
+            texts.push(format!("{label}{}", self.operand(arg)?));
+        }
+        Ok(format!("{name}({})", texts.join(", ")))
+    }
+
+    fn row_comparison(&self, operator: &str, pairs: &[&[Expr; 2]]) -> Result<String, SqlError> {
+        let (left, right): (Vec<_>, Vec<_>) =
+            pairs.iter().map(|[a, b]| (a.clone(), b.clone())).unzip();
+        let (left, right) = (self.list(&left, ", ")?, self.list(&right, ", ")?);
+        Ok(format!("(ROW({left}) {operator} ROW({right}))"))
     }
 
     /// `None` if PostgreSQL prints the function as an ordinary call.

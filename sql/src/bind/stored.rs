@@ -13,7 +13,7 @@ use super::view_text::{TextEdits, ViewEdits};
 use crate::catalog::column_reference::{column_reference, field_reference};
 use crate::catalog::desc::{ColumnDesc, TableDesc};
 use crate::error::{SqlError, SqlState};
-use crate::types::{Oid, PgType};
+use crate::types::{Datum, Oid, PgType};
 
 /// Binds a stored expression (a check, a generated column) against the columns of its table. The caller
 /// assigns their column ids.
@@ -164,13 +164,31 @@ pub fn canonical(
         if kind == StoredKind::DomainCheck {
             return "VALUE".to_owned();
         }
-        columns
-            .iter()
-            .find(|c| c.id == id)
-            .map_or_else(|| "?".to_owned(), |c| identifier(&c.name))
+        column_name(columns, id)
     };
-    let text = deparse_spelled(&bound, &name, &binder.spellings, cx.eval)?;
+    let printed = match &bound {
+        // The typmod is that of the column.
+        Expr::Const(Datum::Null, ty) if is_untyped(e) => {
+            &Expr::Const(Datum::Null, PgType::new(ty.oid))
+        }
+        other => other,
+    };
+    let text = deparse_spelled(printed, &name, &binder.spellings, cx.eval)?;
     Ok((bound, text))
+}
+
+fn column_name(columns: &[Column], id: ColId) -> String {
+    let column = columns.iter().find(|c| c.id == id);
+    column.map_or_else(|| "?".to_owned(), |c| identifier(&c.name))
+}
+
+/// The canonical text of an expression by its bound form alone.
+pub(crate) fn without_spellings(
+    cx: &BindContext<'_>,
+    bound: &Expr,
+    columns: &[Column],
+) -> Result<String, SqlError> {
+    deparse(bound, &|id| column_name(columns, id), cx.eval)
 }
 
 /// Binds an expression as its kind requires; also returns the kind's name in errors.

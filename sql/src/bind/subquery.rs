@@ -205,7 +205,8 @@ impl Binder<'_> {
         let left = self.left_side(e, level)?;
         if negated {
             // For rows, NOT IN is bound as NOT (= ANY): two rows differ as soon as one pair of fields does.
-            if left.len() > 1 {
+            // A definition is printed in that form too.
+            if left.len() > 1 || !self.fold {
                 let any = self.compare_subquery(left, "=", q, false, at, level)?;
                 return Ok(Expr::Not(Box::new(any)));
             }

@@ -49,8 +49,8 @@ pub(super) struct ArgumentMatch<'f> {
 
 /// A call with one argument for each input parameter.
 pub(super) struct UserCall {
-    function: Arc<FunctionDesc>,
-    arguments: Vec<Expr>,
+    pub(super) function: Arc<FunctionDesc>,
+    pub(super) arguments: Vec<Expr>,
     signature: CallSignature,
 }
 

@@ -90,12 +90,25 @@ pub(super) fn with_case_lines(expr: &str) -> String {
 
 /// Whether the parentheses around these tokens are part of their syntax.
 fn is_enclosed(tokens: &[Token<'_>]) -> bool {
-    tokens.iter().any(|token| {
-        matches!(
-            token,
-            Token::Word("AT" | "OVERLAPS" | "EXISTS" | "IN" | "SELECT" | "VALUES")
-        )
-    })
+    let compares_rows = matches!(
+        tokens,
+        [
+            Token::Word("ROW"),
+            _,
+            _,
+            Token::Operator(_),
+            _,
+            Token::Word("ROW"),
+            _
+        ]
+    );
+    compares_rows
+        || tokens.iter().any(|token| {
+            matches!(
+                token,
+                Token::Word("AT" | "OVERLAPS" | "EXISTS" | "IN" | "SELECT" | "VALUES")
+            )
+        })
 }
 
 /// Whether a canonical expression has parentheses that the pretty form keeps too.
@@ -134,6 +147,7 @@ fn tokens<'a>(rest: &mut &'a str) -> Vec<Token<'a>> {
         *rest = after;
         found.push(match c {
             ' ' => Token::Space,
+            _ if token == "=>" => Token::Other(token),
             c if is_operator(c) => Token::Operator(token),
             c if c.is_alphabetic() || c == '_' => Token::Word(token),
             _ => Token::Other(token),
@@ -226,19 +240,23 @@ fn is_simple(kind: Kind, place: Place) -> bool {
     }
 }
 
-/// Whether parentheses that hold `kind` are an operation, and the tokens after them (`rest`) cast it to text.
+/// Whether parentheses hold an operation (`inside`), and the tokens after them (`rest`) cast it to or from text.
 /// PostgreSQL puts such an I/O cast in its own parentheses when it is an operand: `((a + b)::text) = t`.
-fn casts_to_text(rest: &[Token<'_>], kind: Kind) -> bool {
-    matches!(kind, Kind::Binary(_) | Kind::Unary)
-        && matches!(
-            rest,
-            [
-                Token::Other(":"),
-                Token::Other(":"),
-                Token::Word("text"),
-                ..
-            ]
-        )
+fn casts_text(inside: &[Token<'_>], rest: &[Token<'_>]) -> bool {
+    let [
+        Token::Other(":"),
+        Token::Other(":"),
+        Token::Word(target),
+        ..,
+    ] = rest
+    else {
+        return false;
+    };
+    // With a typmod, the outer cast is a function.
+    let is_text = !matches!(rest.get(3), Some(Token::Group { open: '(', .. }))
+        && matches!(inside, [Token::Group { inside, .. }]
+        if inside.iter().any(|token| matches!(token, Token::Operator("->>" | "#>>"))));
+    matches!(kind(inside), Kind::Binary(_) | Kind::Unary) && (is_text || *target == "text")
 }
 
 /// How many tokens the `::` and the name of a type take at the start of `tokens`.
@@ -249,7 +267,8 @@ fn cast_length(tokens: &[Token<'_>]) -> usize {
         let next = tokens.get(length + 1);
         match token {
             Token::Other(_) if !named => {}
-            Token::Group { .. } => {}
+            Token::Group { .. } | Token::Other(".") => {}
+            Token::Other(name) if name.starts_with('"') => {}
             Token::Word(_) => named = true,
             Token::Space if matches!(next, Some(Token::Word(word)) if TYPE_WORDS.contains(word)) => {
             }
@@ -281,7 +300,7 @@ fn is_grouping_paren_after(before: Option<&Token<'_>>) -> bool {
                 | "PLACING"
                 | "ZONE"
         ),
-        Some(Token::Other(text)) => *text == ",",
+        Some(Token::Other(text)) => matches!(*text, "," | "=>"),
         Some(Token::Space | Token::Group { .. }) => false,
     }
 }
@@ -370,10 +389,7 @@ fn print(tokens: &[Token<'_>], out: &mut String) {
                     continue;
                 }
                 let rest = tokens.get(at + 1..).unwrap_or_default();
-                if is_operation
-                    && is_grouping_paren_after(before)
-                    && casts_to_text(rest, kind(inside))
-                {
+                if is_operation && is_grouping_paren_after(before) && casts_text(inside, rest) {
                     out.push('(');
                     cast_end = Some(at + 1 + cast_length(rest));
                 }

@@ -269,6 +269,11 @@ impl CatalogChange {
         Arc::new(self.snapshot.clone())
     }
 
+    /// Puts a table in the snapshot, or removes it, without a write.
+    pub(super) fn set_unwritten(&mut self, oid: Oid, table: Option<Arc<TableDesc>>) {
+        <TableDesc as Descriptor>::set(&mut self.snapshot, oid, table);
+    }
+
     /// Writes a new or changed table or view and increments its version.
     pub(crate) fn put_table(&mut self, mut table: TableDesc) -> Result<Arc<TableDesc>, SqlError> {
         self.check_no_type(table.schema, &table.name)?;

@@ -205,7 +205,9 @@ impl Ddl {
         constraint: &Constraint,
         expr: &sqlparser::ast::Expr,
     ) -> Result<CheckDesc, SqlError> {
-        let (text, bound) = self.bind_check(expr, &table.name, &table.columns)?;
+        let (text, bound) = self.with_table_visible(table, |ddl| {
+            ddl.bind_check(expr, &table.name, &table.columns)
+        })?;
         let existing = names::constraint_names(table);
         let name = match &constraint.name {
             Some(name) if existing.contains(&name.value.as_str()) => {

@@ -324,6 +324,7 @@ impl Ddl {
     ) -> Result<Vec<Constraint>, SqlError> {
         let (mut constraints, mut wanted, mut defs) =
             (Vec::new(), Vec::new(), Vec::<&ColumnDef>::new());
+        let mut late_defaults = Vec::new();
         let has_given_columns = create.bound.is_some() || create.of_type.is_some();
         if let Some(name) = &create.of_type {
             self.define_typed(table, name)?;
@@ -339,7 +340,7 @@ impl Ddl {
                 }
                 TableElement::Column(def) => {
                     let mut column = self
-                        .new_column(&table.name, &table.columns, def, &mut wanted)
+                        .initial_column(table, def, &mut wanted, &mut late_defaults)
                         .await?;
                     // A placeholder until bound below, so that a use by another generated column is refused.
                     column.generated = def.generated.as_ref().map(|_| String::new());
@@ -369,7 +370,31 @@ impl Ddl {
             }
         }
         self.add_sequences(table, wanted).await?;
+        for def in late_defaults {
+            self.with_table_visible(&table.clone(), |ddl| ddl.set_column_options(table, def))?;
+        }
         Ok(constraints)
+    }
+
+    /// [`Self::new_column`] for a new table. A default that names a missing relation may mean that table or one of its
+    /// sequences, so it is left out and its column is appended to `late_defaults`.
+    async fn initial_column<'d>(
+        &mut self,
+        table: &TableDesc,
+        def: &'d ColumnDef,
+        wanted: &mut Vec<WantedSequence>,
+        late_defaults: &mut Vec<&'d ColumnDef>,
+    ) -> Result<ColumnDesc, SqlError> {
+        let (name, columns) = (&table.name, &table.columns);
+        match self.new_column(name, columns, def, wanted).await {
+            Err(error) if error.state == SqlState::UNDEFINED_TABLE => late_defaults.push(def),
+            other => return other,
+        }
+        let bare = Box::new(ColumnDef {
+            default: None,
+            ..def.clone()
+        });
+        self.new_column(name, columns, &bare, wanted).await
     }
 
     /// Gives the columns of [`query_columns`] their collations, and the domains of the columns that they are

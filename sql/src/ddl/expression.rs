@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use sqlparser::ast;
 
+use super::definitions::DefinitionForm;
 use super::execute::Ddl;
-use crate::bind::stored::{are_equivalent, table_columns};
+use crate::bind::stored::{are_equivalent, table_columns, without_spellings};
 use crate::bind::tree::{Column, Expr};
 use crate::bind::{BindContext, StoredKind, bind_stored_expression, canonical, default_value};
 use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, TableDesc};
@@ -119,7 +120,31 @@ impl Ddl {
             eval: eval.as_ref(),
             virtual_table,
         };
-        canonical(&cx, expr, kind, table, columns)
+        let (bound, mut text) = canonical(&cx, expr, kind, table, columns)?;
+        // When an earlier release renames the column `days`, it replaces both words of `days => days`.
+        if self.stored_form() == DefinitionForm::Names
+            && kind != StoredKind::DomainCheck
+            && text.contains(" => ")
+        {
+            text = without_spellings(&cx, &bound, columns)?;
+        }
+        Ok((bound, text))
+    }
+
+    /// Runs `bind` so that a `regclass` constant can name `table` even if it is not yet written.
+    pub(super) fn with_table_visible<T>(
+        &mut self,
+        table: &TableDesc,
+        bind: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        if self.catalog().tables.contains_key(&table.oid) {
+            return bind(self);
+        }
+        self.change
+            .set_unwritten(table.oid, Some(Arc::new(table.clone())));
+        let bound = bind(self);
+        self.change.set_unwritten(table.oid, None);
+        bound
     }
 
     /// Binds a DEFAULT; returns the text to store and the bound expression.

@@ -1,7 +1,7 @@
 //! Clauses that sqlparser's syntax has no place for. The parser writes each as a *marker*: an expression in a
 //! nearby list of the syntax tree. The binder decodes the markers with this module.
 
-use sqlparser::ast::{Expr, Ident};
+use sqlparser::ast::{Expr, Ident, LockClause, ObjectName, ObjectNamePart};
 
 use super::cursor::{Parse, Parser};
 use super::expr::expr;
@@ -10,6 +10,7 @@ use crate::error::{SqlError, SqlState};
 
 /// The arguments of TABLESAMPLE.
 pub(crate) struct Sample<'q> {
+    pub(crate) method: &'q str,
     pub(crate) percent: &'q Expr,
     /// REPEATABLE.
     pub(crate) seed: Option<&'q Expr>,
@@ -24,10 +25,15 @@ pub(crate) struct TableHints<'q> {
 impl<'q> TableHints<'q> {
     pub(crate) fn of(hints: &'q [Expr]) -> Self {
         let sample = match hints.last() {
-            Some(Expr::Tuple(arguments)) => arguments.first().map(|percent| Sample {
-                percent,
-                seed: arguments.get(1),
-            }),
+            Some(Expr::Tuple(parts))
+                if let [Expr::Identifier(method), percent, seed @ ..] = parts.as_slice() =>
+            {
+                Some(Sample {
+                    method: &method.value,
+                    percent,
+                    seed: seed.first(),
+                })
+            }
             _ => None,
         };
         Self {
@@ -67,6 +73,7 @@ impl<'q> TableHints<'q> {
         if p.eat(&["repeatable"]) {
             arguments.push(p.parens(expr)?);
         }
+        arguments.insert(0, Expr::Identifier(method));
         Ok(Some(Expr::Tuple(arguments)))
     }
 }
@@ -117,5 +124,41 @@ impl Exclusion {
             Some((rest, Some(exclusion)))
         });
         found.unwrap_or((keys, None))
+    }
+}
+
+/// The parts of a locking clause that are in sqlparser's name after OF.
+pub(crate) struct LockTarget<'q> {
+    /// NO KEY UPDATE or KEY SHARE. The marker is an empty first part.
+    pub(crate) is_weak: bool,
+    /// Empty if the clause covers all items.
+    pub(crate) name: &'q [ObjectNamePart],
+}
+
+impl<'q> LockTarget<'q> {
+    pub(crate) fn of(clause: &'q LockClause) -> Self {
+        match clause
+            .of
+            .as_ref()
+            .map(|name| name.0.as_slice())
+            .unwrap_or_default()
+        {
+            [ObjectNamePart::Identifier(first), name @ ..] if first.value.is_empty() => Self {
+                is_weak: true,
+                name,
+            },
+            name => Self {
+                is_weak: false,
+                name,
+            },
+        }
+    }
+
+    pub(super) fn encoded(is_weak: bool, mut name: Option<ObjectName>) -> Option<ObjectName> {
+        if is_weak {
+            let parts = &mut name.get_or_insert(ObjectName(Vec::new())).0;
+            parts.insert(0, ObjectNamePart::Identifier(Ident::new("")));
+        }
+        name
     }
 }

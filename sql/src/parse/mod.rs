@@ -58,7 +58,7 @@ mod utility;
 pub(crate) mod with;
 
 pub use marker::Exclusion;
-pub(crate) use marker::{Sample, TableHints};
+pub(crate) use marker::{LockTarget, Sample, TableHints};
 pub(crate) use split::{cte_names, list_items, natural_joins, stored_policy};
 pub use split::{expression, parse_query, split};
 pub use statement::{Parsed, Statement};

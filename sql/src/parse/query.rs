@@ -12,6 +12,7 @@ use sqlparser::ast::{
 };
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use super::LockTarget;
 use super::cursor::{Parse, Parser};
 use super::depth::with_stack;
 use super::expr::expr;
@@ -210,6 +211,7 @@ fn fetch(p: &mut Parser<'_>) -> Parse<Fetch> {
 }
 
 fn lock(p: &mut Parser<'_>, locks: &mut Vec<LockClause>) -> Parse<()> {
+    let is_weak = matches!(p.word(), Some("no" | "key"));
     // NO KEY UPDATE and KEY SHARE are taken as the stronger UPDATE and SHARE.
     let lock_type = if p.eat(&["update"]) || p.eat(&["no", "key", "update"]) {
         LockType::Update
@@ -233,14 +235,14 @@ fn lock(p: &mut Parser<'_>, locks: &mut Vec<LockClause>) -> Parse<()> {
     if of.is_empty() {
         locks.push(LockClause {
             lock_type,
-            of: None,
+            of: LockTarget::encoded(is_weak, None),
             nonblock,
         });
     } else {
         for name in of {
             locks.push(LockClause {
                 lock_type,
-                of: Some(name),
+                of: LockTarget::encoded(is_weak, Some(name)),
                 nonblock,
             });
         }

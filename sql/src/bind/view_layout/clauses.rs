@@ -1,10 +1,10 @@
 //! Prints the clauses of a view's query, each on its own line.
 
 use sqlparser::ast::{
-    Distinct, Expr as Ast, FunctionArg, FunctionArgExpr, GroupByExpr, Ident, JoinConstraint,
-    JoinOperator, LimitClause, NamedWindowDefinition, NamedWindowExpr, ObjectName, OrderByKind,
-    Query, Select, SelectItem, SetExpr, SetQuantifier, TableAlias, TableFactor, TableWithJoins,
-    With,
+    Distinct, Expr as Ast, FunctionArg, GroupByExpr, Ident, JoinConstraint, JoinOperator,
+    LimitClause, LockClause, LockType, NamedWindowDefinition, NamedWindowExpr, NonBlock,
+    ObjectName, OrderByKind, Query, Select, SelectItem, SetExpr, SetQuantifier, TableAlias,
+    TableFactor, TableWithJoins, With,
 };
 
 use super::expression::{BREAK, QueryPrinter, append, indented, joined};
@@ -16,9 +16,12 @@ use crate::bind::names::Namespace;
 use crate::bind::output_name;
 use crate::bind::position::strip_parens;
 use crate::bind::query::output_position;
+use crate::bind::spelling::{label, named_value};
+use crate::bind::tree::Expr;
 use crate::catalog::names::parts;
-use crate::parse::TableHints;
 use crate::parse::depth::with_stack;
+use crate::parse::{LockTarget, Sample, TableHints};
+use crate::types::catalog_text::type_name;
 
 fn name_list<'q>(names: impl IntoIterator<Item = &'q str>) -> String {
     Vec::from_iter(names.into_iter().map(identifier)).join(", ")
@@ -41,8 +44,11 @@ fn alias_text(alias: &TableAlias) -> Option<String> {
 }
 
 /// The alias of an item in FROM, with all its columns.
-fn full_alias(names: &Namespace) -> Option<String> {
-    let columns = name_list(names.columns.iter().map(|column| &*column.name));
+fn full_alias(names: &Namespace, has_types: bool) -> Option<String> {
+    let columns = joined(&names.columns, ", ", |column| {
+        let ty = has_types.then(|| format!(" {}", type_name(column.expr.ty())));
+        Some(identifier(&column.name) + &ty.unwrap_or_default())
+    })?;
     Some(format!(
         "{}({columns})",
         identifier(&names.tables.first()?.alias)
@@ -58,7 +64,7 @@ fn prefixed(is_set: bool, keyword: &str, text: String) -> String {
 }
 
 /// The expression and the name of each column of a query, by its first SELECT.
-fn outputs(mut body: &SetExpr) -> Option<Vec<(&Ast, String)>> {
+pub(super) fn outputs(mut body: &SetExpr) -> Option<Vec<(&Ast, String)>> {
     let select = loop {
         match body {
             SetExpr::Select(select) => break select,
@@ -81,10 +87,53 @@ fn add_clause(out: &mut String, keywords: &str, text: &str) {
     append(out, text);
 }
 
+/// The body within any parentheses that have no clauses of their own.
+pub(super) fn unwrapped(mut body: &SetExpr) -> &SetExpr {
+    while let SetExpr::Query(query) = body
+        && query.with.is_none()
+        && query.order_by.is_none()
+        && query.limit_clause.is_none()
+        && query.fetch.is_none()
+        && query.locks.is_empty()
+    {
+        body = &query.body;
+    }
+    body
+}
+
+/// The keywords of a set operation; `None` for another body.
+fn set_keywords(body: &SetExpr) -> Option<String> {
+    match unwrapped(body) {
+        SetExpr::SetOperation {
+            op,
+            set_quantifier: SetQuantifier::All,
+            ..
+        } => Some(format!("{op} ALL")),
+        SetExpr::SetOperation { op, .. } => Some(op.to_string()),
+        _ => None,
+    }
+}
+
+/// The line of a locking clause for one item of FROM.
+pub(super) fn lock_text(clause: &LockClause, item: &str) -> String {
+    let strength = match (clause.lock_type, LockTarget::of(clause).is_weak) {
+        (LockType::Update, false) => "UPDATE",
+        (LockType::Update, true) => "NO KEY UPDATE",
+        (LockType::Share, false) => "SHARE",
+        (LockType::Share, true) => "KEY SHARE",
+    };
+    let wait = match clause.nonblock {
+        Some(NonBlock::Nowait) => " NOWAIT",
+        Some(NonBlock::SkipLocked) => " SKIP LOCKED",
+        None => "",
+    };
+    format!("{BREAK} FOR {strength} OF {}{wait}", identifier(item))
+}
+
 impl QueryPrinter<'_> {
     /// `names` replace those of the first output columns.
     pub(super) fn query(&self, query: &Query, names: &[&str]) -> Option<String> {
-        if query.settings.is_some() || !query.locks.is_empty() {
+        if query.settings.is_some() {
             return None;
         }
         let mut out = query
@@ -123,13 +172,20 @@ impl QueryPrinter<'_> {
                 false => add_clause(&mut out, " LIMIT", &count),
             }
         }
+        for clause in &query.locks {
+            out.push_str(self.layout.items.get(&address(clause))?);
+        }
         Some(out)
     }
 
     fn with(&self, with: &With) -> Option<String> {
+        let inner = QueryPrinter {
+            has_visible_names: true,
+            ..*self
+        };
         let queries = joined(&with.cte_tables, ", ", |cte| {
             let query = indented(
-                &format!("({BREAK}{}{BREAK})", self.query(&cte.query, &[])?),
+                &format!("({BREAK}{}{BREAK})", inner.query(&cte.query, &[])?),
                 8,
             );
             let option = cte.materialized.map(|option| format!("{option} "));
@@ -146,18 +202,10 @@ impl QueryPrinter<'_> {
     }
 
     fn body(&self, body: &SetExpr, names: &[&str]) -> Option<String> {
+        let body = unwrapped(body);
         with_stack(|| match body {
             SetExpr::Select(select) => self.select(select, body, names),
-            SetExpr::Query(query) => {
-                let has_clause = query.with.is_some()
-                    || query.order_by.is_some()
-                    || query.limit_clause.is_some()
-                    || query.fetch.is_some();
-                match (self.query(query, names)?, &*query.body) {
-                    (text, SetExpr::Select(_)) if !has_clause => Some(text),
-                    (text, _) => Some(format!("({text})")),
-                }
-            }
+            SetExpr::Query(query) => Some(format!("({})", self.query(query, names)?)),
             SetExpr::Values(values) => {
                 let rows = joined(&values.rows, ", ", |row| {
                     Some(format!(
@@ -167,19 +215,22 @@ impl QueryPrinter<'_> {
                 });
                 Some(format!(" VALUES {}", rows?))
             }
-            SetExpr::SetOperation {
-                left,
-                op,
-                set_quantifier,
-                right,
-            } => {
-                let all = if *set_quantifier == SetQuantifier::All {
-                    " ALL"
-                } else {
-                    ""
+            SetExpr::SetOperation { left, right, .. } => {
+                let nested =
+                    |text: String| format!("({}{BREAK})", indented(&format!("{BREAK}{text}"), 8));
+                let keywords = set_keywords(body)?;
+                let first = match (self.body(left, names)?, set_keywords(left)) {
+                    (text, Some(own)) if own != keywords => nested(text) + " ",
+                    (text, _) => text + BREAK,
                 };
-                let (left, right) = (self.body(left, names)?, self.body(right, names)?);
-                Some(format!("{left}{BREAK}{op}{all}{BREAK}{right}"))
+                let later = QueryPrinter {
+                    has_visible_names: false,
+                    ..*self
+                };
+                Some(match (later.body(right, names)?, set_keywords(right)) {
+                    (text, Some(_)) => format!("{first}{keywords} {}", nested(text)),
+                    (text, None) => format!("{first}{keywords}{BREAK}{text}"),
+                })
             }
             _ => None,
         })
@@ -254,9 +305,16 @@ impl QueryPrinter<'_> {
     /// An item of a select list whose name is `own`, or `of_view` if it is a column of the view.
     fn target(&self, e: &Ast, own: &str, of_view: Option<&str>) -> Option<String> {
         let (text, name) = (self.expr(e)?, of_view.unwrap_or(own));
+        if let row @ (Expr::Row(..) | Expr::Case { .. }) = self.bound(e)?
+            && text.ends_with(".*")
+        {
+            // Without the cast, the star would be expanded.
+            let ty = type_name(self.row_type(e).unwrap_or(row.ty()));
+            return Some(format!("{text}::{ty} AS {}", identifier(name)));
+        }
         let is_implied = match strip_parens(e) {
             Ast::Identifier(_) | Ast::CompoundIdentifier(_) => output_name::of(e) == name,
-            _ => of_view.is_none() && name == output_name::UNNAMED,
+            _ => !self.has_visible_names && name == output_name::UNNAMED,
         };
         Some(if is_implied {
             text
@@ -283,12 +341,18 @@ impl QueryPrinter<'_> {
         let (keywords, sets) = match key {
             Ast::Rollup(sets) => ("ROLLUP", sets),
             Ast::Cube(sets) => ("CUBE", sets),
+            Ast::GroupingSets(sets) if matches!(sets.as_slice(), [only] if only.is_empty()) => {
+                return Some("()".to_owned());
+            }
             Ast::GroupingSets(sets) => ("GROUPING SETS ", sets),
+
+            Ast::Tuple(keys) => return joined(keys, ", ", |key| self.group_key(key, body)),
             _ => return self.output_key(key, body),
         };
         let sets = joined(sets, ", ", |set| {
             let keys = joined(set, ", ", |key| self.group_key(key, body))?;
             Some(match (key, set.as_slice()) {
+                (_, [Ast::Tuple(_)]) => format!("({keys})"),
                 (Ast::Rollup(_) | Ast::Cube(_), [_])
                 | (_, [Ast::Rollup(_) | Ast::Cube(_) | Ast::GroupingSets(_)]) => keys,
                 _ => format!("({keys})"),
@@ -331,10 +395,13 @@ impl QueryPrinter<'_> {
                     out.extend([" ON ", &self.enclosed(self.expr(condition)?)])
                 }
                 JoinConstraint::Using(names) => {
-                    let names = joined(names, ", ", |name| {
-                        (name.0.len() == 1).then(|| qualified(name))
-                    });
-                    out.extend([" USING (", &names?, ")"]);
+                    let (columns, alias): (Vec<_>, Vec<_>) =
+                        names.iter().partition(|name| name.0.len() == 1);
+                    let columns = joined(columns, ", ", |name| Some(qualified(name)))?;
+                    out.extend([" USING (", &columns, ")"]);
+                    if let Some(alias) = alias.first() {
+                        out.extend([" AS ", &identifier(&alias.0.last()?.as_ident()?.value)]);
+                    }
                 }
                 JoinConstraint::Natural => return None,
             }
@@ -345,25 +412,27 @@ impl QueryPrinter<'_> {
 
     /// An operand of a join, which makes `names` visible.
     pub(super) fn item(&self, item: &TableFactor, names: &Namespace) -> Option<String> {
+        let mut sample = String::new();
         let (text, alias) = match item {
             TableFactor::Table {
                 name,
                 alias,
                 with_hints,
                 ..
-            } => match TableHints::of(with_hints) {
-                TableHints { only, sample: None } => {
-                    (prefixed(only, "ONLY", self.relation(name)?), alias)
+            } => {
+                let hints = TableHints::of(with_hints);
+                if let Some(own) = &hints.sample {
+                    sample = self.sample(own)?;
                 }
-                TableHints { .. } => return None,
-            },
+                (prefixed(hints.only, "ONLY", self.relation(name)?), alias)
+            }
             TableFactor::Derived {
                 lateral,
                 subquery,
                 alias,
                 ..
             } => (
-                prefixed(*lateral, "LATERAL", self.subquery(subquery)?),
+                prefixed(*lateral, "LATERAL", self.nested_query(subquery, true)?),
                 alias,
             ),
             TableFactor::NestedJoin {
@@ -380,9 +449,11 @@ impl QueryPrinter<'_> {
                 with_ordinality,
                 alias,
             } => {
-                alias
-                    .iter()
-                    .try_for_each(|alias| alias_text(alias).map(drop))?;
+                let has_types = alias.iter().any(|alias| alias_text(alias).is_none());
+                let name = match qualified(name) {
+                    name if name == "unnest" && args.len() > 1 => name.to_uppercase(),
+                    name => name,
+                };
                 let (args, is_correlated) = self.item_arguments(args)?;
                 let ordinality = if *with_ordinality {
                     " WITH ORDINALITY"
@@ -390,32 +461,44 @@ impl QueryPrinter<'_> {
                     ""
                 };
                 let text = format!(
-                    "{}({args}){ordinality} {}",
-                    qualified(name),
-                    full_alias(names)?
+                    "{name}({args}){ordinality} {}",
+                    full_alias(names, has_types)?
                 );
                 return Some(prefixed(*lateral || is_correlated, "LATERAL", text));
             }
             _ => return None,
         };
-        match alias {
-            Some(alias) if alias.columns.is_empty() => {
-                Some(format!("{text} {}", alias_text(alias)?))
-            }
-            Some(_) => Some(format!("{text} {}", full_alias(names)?)),
-            None => Some(text),
+        Some(
+            match alias {
+                Some(alias) if alias.columns.is_empty() => format!("{text} {}", alias_text(alias)?),
+                Some(_) => format!("{text} {}", full_alias(names, false)?),
+                None => text,
+            } + &sample,
+        )
+    }
+
+    fn sample(&self, sample: &Sample<'_>) -> Option<String> {
+        let mut out = format!(
+            " TABLESAMPLE {} ({})",
+            sample.method,
+            self.expr(sample.percent)?
+        );
+        if let Some(seed) = sample.seed {
+            out.extend([" REPEATABLE (", &self.expr(seed)?, ")"]);
         }
+        Some(out)
     }
 
     /// The arguments of a function in FROM, and whether they use a column.
     fn item_arguments(&self, args: &[FunctionArg]) -> Option<(String, bool)> {
         let mut is_correlated = false;
-        let text = joined(args, ", ", |arg| match arg {
-            FunctionArg::Unnamed(FunctionArgExpr::Expr(e)) => {
-                is_correlated |= !self.bound(e)?.columns().is_empty();
-                self.expr(e)
-            }
-            _ => None,
+        let text = joined(args, ", ", |arg| {
+            let (name, e) = named_value(arg)?;
+            is_correlated |= !self.bound(e)?.columns().is_empty();
+            Some(match (name, arg) {
+                (None, FunctionArg::Named { .. }) => format!("VARIADIC {}", self.expr(e)?),
+                _ => label(name) + &self.expr(e)?,
+            })
         })?;
         Some((text, is_correlated))
     }

@@ -15,7 +15,7 @@ use crate::bind::deparse::{Deparser, identifier};
 use crate::bind::expr::row_items;
 use crate::bind::names::Level;
 use crate::bind::position::{of_operator, strip_parens};
-use crate::bind::spelling::Spelling;
+use crate::bind::spelling::{Spelling, named_values};
 use crate::bind::tree::{CastKind, ColId, Expr};
 use crate::bind::user_function::{as_user_call, is_user_call};
 use crate::bind::view_text::table_of;
@@ -23,7 +23,7 @@ use crate::catalog::pretty::pretty;
 use crate::error::SqlError;
 use crate::parse::Exclusion;
 use crate::parse::lexer::lex_beginning;
-use crate::types::{Datum, catalog_text};
+use crate::types::{Datum, PgType, catalog_text};
 
 /// A line break of the layout, unlike one in a string constant. No SQL text has a NUL.
 pub(super) const BREAK: &str = "\0";
@@ -54,6 +54,8 @@ pub(super) struct QueryPrinter<'a> {
     pub(super) spellings: &'a [(Expr, Spelling)],
     /// Columns are printed without their table, as in a policy outside its subqueries.
     pub(super) has_bare_columns: bool,
+    /// The names of the output columns can be referred to, so even `?column?` is printed.
+    pub(super) has_visible_names: bool,
 }
 
 impl QueryPrinter<'_> {
@@ -93,6 +95,17 @@ impl QueryPrinter<'_> {
                 }
                 (Some(text), _) => Some(text.clone()),
                 (_, Expr::Case { .. }) => self.case(e, None),
+                (_, Expr::Subscript { array, .. }) if self.is_call_result(array) => {
+                    self.subscripted_call(e.clone())
+                }
+                // The cast of a whole row lists the present columns.
+                (
+                    _,
+                    Expr::Cast {
+                        kind: CastKind::Row,
+                        ..
+                    },
+                ) if !self.layout.row_types.is_empty() => None,
                 (_, Expr::Column(..) | Expr::Row(_, Some(_))) => None,
                 (_, Expr::Call { function, .. })
                     if function.name.starts_with("pontoon") && !is_user_call(function.name) =>
@@ -131,6 +144,31 @@ impl QueryPrinter<'_> {
         Some(out)
     }
 
+    fn is_call_result(&self, e: &Expr) -> bool {
+        matches!(e, Expr::Column(id, _) if self.layout.call_results.contains(id))
+    }
+
+    /// Prints `(array_agg(x))[1]`. An implicit cast makes the deparser write the parentheses that a column lacks.
+    fn subscripted_call(&self, mut e: Expr) -> Option<String> {
+        if let Expr::Subscript { array, .. } = &mut e {
+            **array = Expr::Cast {
+                arg: array.clone(),
+                kind: CastKind::Binary,
+                ty: array.ty(),
+                explicit: false,
+            };
+        }
+        self.deparsed(&e)
+    }
+
+    /// The type of the whole row that an expression names, if it does.
+    pub(super) fn row_type(&self, written: &Ast) -> Option<PgType> {
+        self.layout
+            .row_types
+            .get(&address(strip_parens(written)))
+            .copied()
+    }
+
     /// The text of an expression that its bound form does not determine; `Some(None)` for any other.
     pub(super) fn form(
         &self,
@@ -139,6 +177,18 @@ impl QueryPrinter<'_> {
         level: &Level<'_>,
     ) -> Option<Option<String>> {
         Some(Some(match written {
+            Ast::Identifier(name) if self.row_type(written).is_some() => {
+                identifier(&name.value) + ".*"
+            }
+            Ast::Cast { expr, .. }
+                if bound.ty().oid.is_composite() && self.row_type(expr) == Some(bound.ty()) =>
+            {
+                format!(
+                    "{}::{}",
+                    self.expr(expr)?,
+                    catalog_text::type_name(bound.ty())
+                )
+            }
             // The merged column of a FULL JOIN has no table.
             Ast::Identifier(name) if matches!(bound, Expr::Coalesce(..)) => identifier(&name.value),
             Ast::Identifier(name) => column(name, bound, level)?,
@@ -148,18 +198,7 @@ impl QueryPrinter<'_> {
                 subquery,
                 negated: false,
             } => format!("(EXISTS {})", self.subquery(subquery)?),
-            Ast::InSubquery {
-                expr,
-                subquery,
-                negated,
-            } => {
-                let test = self.comparison(expr, "IN", subquery)?;
-                if *negated {
-                    format!("(NOT {test})")
-                } else {
-                    test
-                }
-            }
+            Ast::InSubquery { expr, subquery, .. } => self.comparison(expr, "IN", subquery)?,
             Ast::AnyOp {
                 left,
                 compare_op,
@@ -188,8 +227,13 @@ impl QueryPrinter<'_> {
         }))
     }
 
-    pub(super) fn subquery(&self, query: &Query) -> Option<String> {
+    fn subquery(&self, query: &Query) -> Option<String> {
+        self.nested_query(query, false)
+    }
+
+    pub(super) fn nested_query(&self, query: &Query, has_visible_names: bool) -> Option<String> {
         let inner = QueryPrinter {
+            has_visible_names,
             has_bare_columns: false,
             ..*self
         };
@@ -256,7 +300,13 @@ impl QueryPrinter<'_> {
         if let FunctionArguments::Subquery(query) = &call.args {
             return Some(Some(format!("ARRAY{}", self.subquery(query)?)));
         }
-        let parts = split_among(call, &[]).ok()?;
+        let Ok(parts) = split_among(call, &[]) else {
+            // The named arguments of a user-defined function are a spelling.
+            let has_row = named_values(call)?
+                .iter()
+                .any(|(_, value)| matches!(value, Ast::QualifiedWildcard(..)));
+            return (!has_row).then_some(None);
+        };
         Some(Some(match (parts.name.as_str(), bound) {
             ("pg_typeof" | "pg_collation_for", _) => return None,
             ("grouping", _) => format!("GROUPING({})", self.list(parts.args)?),
@@ -353,7 +403,17 @@ impl QueryPrinter<'_> {
             (_, Expr::Const(_, ty)) if !text.contains("::") => {
                 format!("{text}::{}", catalog_text::type_name(*ty))
             }
+            (
+                _,
+                Expr::Cast {
+                    kind: CastKind::Function(_) | CastKind::Typmod,
+                    ..
+                },
+            ) if text.contains("::") => format!("({text})"),
             (Ast::Identifier(_) | Ast::CompoundIdentifier(_), _) | (_, Expr::Const(..)) => text,
+            (Ast::Function(_), _) if !self.layout.is_pretty && text.starts_with("GROUPING(") => {
+                text
+            }
             (Ast::Function(_), Expr::Call { .. } | Expr::Column(..)) => format!("({text})"),
             _ if self.layout.is_pretty => format!("({text})"),
             _ => text,

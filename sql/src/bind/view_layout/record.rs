@@ -3,13 +3,15 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use sqlparser::ast::{Expr as Ast, Query, SetExpr, TableFactor};
+use sqlparser::ast::{Expr as Ast, LockClause, Query, SetExpr, TableFactor};
 
+use super::clauses::{lock_text, outputs, unwrapped};
 use super::expression::{BREAK, QueryPrinter, indented};
 use crate::bind::context::{BindContext, Binder};
-use crate::bind::names::{Level, Namespace};
+use crate::bind::names::{Level, NamedTable, Namespace};
+use crate::bind::query::BoundSubquery;
 use crate::bind::same::same;
-use crate::bind::tree::{BoundQuery, Expr, Rel};
+use crate::bind::tree::{BoundQuery, ColId, Expr, Rel};
 use crate::bind::walk::any_expr;
 use crate::catalog::defined_names::StoredQuery;
 use crate::parse::parse_query;
@@ -23,10 +25,16 @@ pub(crate) struct ViewLayout {
     /// Whether the query is that of a policy.
     is_policy: bool,
     pub(super) bound: BTreeMap<usize, Expr>,
-    /// The text of each item in FROM.
+    /// The text of each item in FROM, and of each locking clause.
     pub(super) items: BTreeMap<usize, String>,
     /// The text of each expression that its bound form does not determine, such as a column or a subquery.
     forms: BTreeMap<Vec<FormId>, Vec<(Expr, String)>>,
+    /// The row type of each reference to a whole row.
+    pub(super) row_types: BTreeMap<usize, PgType>,
+    /// The columns that stand for calls, such as those of aggregates.
+    pub(super) call_results: BTreeSet<ColId>,
+    /// Whether a join has an alias, which hides its tables from a locking clause.
+    has_join_alias: bool,
     /// The names of the WITH queries, which hide tables.
     pub(super) cte_names: BTreeSet<String>,
 }
@@ -70,6 +78,7 @@ impl Binder<'_> {
             cx: &self.cx,
             spellings: &self.spellings,
             has_bare_columns: false,
+            has_visible_names: true,
         }
     }
 
@@ -89,6 +98,20 @@ impl Binder<'_> {
         self.record(|binder, layout| {
             let copy = binder.clone_within_limit(bound).ok()?;
             layout.bound.insert(address(written), copy);
+            match (written, bound) {
+                (Ast::Identifier(_), Expr::Row(..) | Expr::Case { .. }) => {
+                    let row = binder.with_row_type(written, bound.clone(), level).ok()?;
+                    layout.row_types.insert(address(written), row.ty());
+                }
+                (Ast::Function(_), Expr::Column(id, _)) => {
+                    layout.call_results.insert(*id);
+                }
+                _ => {}
+            }
+            let bound = match (written, bound) {
+                (Ast::InSubquery { .. }, Expr::Not(test)) => &**test,
+                _ => bound,
+            };
             let printer = QueryPrinter {
                 has_bare_columns: layout.is_policy && level.parent.is_none(),
                 ..binder.printer(layout)
@@ -110,16 +133,60 @@ impl Binder<'_> {
         });
     }
 
-    /// Records the type that a literal in a select list has received.
+    /// Records the type that a literal in a select list or in VALUES has received.
     pub(in crate::bind) fn record_target(&mut self, written: &Ast, bound: &Expr) {
         if let (Some(layout), Expr::Const(..)) = (&mut self.view_layout, bound) {
             layout.bound.insert(address(written), bound.clone());
         }
     }
 
+    /// Records the types that a set operation has given to the literals of its operands.
+    pub(in crate::bind) fn record_set_operands(
+        &mut self,
+        written: [&SetExpr; 2],
+        bound: [&BoundSubquery; 2],
+    ) {
+        for (written, bound) in written.into_iter().zip(bound) {
+            if self.view_layout.is_some()
+                && let (SetExpr::Select(_), Rel::Project { exprs, .. }) =
+                    (unwrapped(written), &bound.rel)
+            {
+                for ((item, _), (value, _)) in outputs(written).into_iter().flatten().zip(exprs) {
+                    self.record_target(item, value);
+                }
+            }
+        }
+    }
+
+    /// Records the casts of arguments that are printed from their syntax.
+    pub(in crate::bind) fn record_arguments<'q>(
+        &mut self,
+        written: impl Iterator<Item = &'q Ast>,
+        bound: &[Expr],
+    ) {
+        if let Some(layout) = &mut self.view_layout {
+            layout
+                .bound
+                .extend(written.map(address).zip(bound.iter().cloned()));
+        }
+    }
+
+    pub(in crate::bind) fn record_lock(&mut self, clause: &LockClause, covered: &[&NamedTable]) {
+        self.record(|_, layout| {
+            let locked = covered.iter().filter(|item| !item.lockable_keys.is_empty());
+            let text: String = locked.map(|item| lock_text(clause, &item.alias)).collect();
+            if text.is_empty() || layout.has_join_alias {
+                return None;
+            }
+            layout.items.insert(address(clause), text);
+            Some(())
+        });
+    }
+
     pub(in crate::bind) fn record_from_item(&mut self, item: &TableFactor, names: &Namespace) {
         self.record(|binder, layout| {
             let text = binder.printer(layout).item(item, names)?;
+            layout.has_join_alias |= matches!(item, TableFactor::NestedJoin { alias: Some(_), .. });
             layout.items.insert(address(item), text);
             Some(())
         });
