@@ -87,6 +87,7 @@ INSERT INTO p VALUES (1)
 WITH x AS (DELETE FROM u) SELECT
 DO 'BEGIN DELETE FROM u; END'
 COPY u FROM STDIN
+CREATE TABLE copied AS SELECT a FROM u
 SELECT nextval('s') > 0";
 
 /// An open transaction, a statement that may wait for its commit, and a query of the result.
@@ -194,6 +195,14 @@ const RACES: &[[&str; 3]] = &[
 
 /// What another session commits, and the statement of an older transaction.
 const LATER_OBJECTS: &[[&str; 2]] = &[
+    [
+        "CREATE TABLE n (t int REFERENCES t INITIALLY DEFERRED)",
+        "INSERT INTO n VALUES (77)",
+    ],
+    [
+        "ALTER TABLE t ADD UNIQUE (a) INITIALLY DEFERRED",
+        "INSERT INTO t (a) VALUES (7), (7)",
+    ],
     ["CREATE TABLE n (a int)", "SELECT count(*) FROM n"],
     [
         "CREATE TABLE n (id serial, a int)",

@@ -66,16 +66,17 @@ impl SharedSession {
         Ok(catalog)
     }
 
-    /// Records that the transaction writes or locks tables of `catalog`. If that is ahead, queries cannot go back to
-    /// older definitions, with which they would miss those writes.
+    /// Records that the transaction writes or locks tables of `catalog`. If that is ahead, it cannot go back to older
+    /// definitions, with which its queries and deferred checks would miss those writes.
     pub(crate) fn note_writes_under(&self, txn: &Txn, catalog: &CatalogSnapshot) {
         if is_ahead(txn, catalog) {
             self.snapshot_catalog.lock().left_at = Some(txn.read_timestamp());
         }
     }
 
-    pub(crate) fn may_use_older_definitions(&self, txn: &Txn) -> bool {
-        self.snapshot_catalog.lock().left_at != Some(txn.read_timestamp())
+    pub(crate) fn has_written_ahead(&self, txn: &Txn) -> bool {
+        let left_at = self.snapshot_catalog.lock().left_at;
+        left_at.is_some_and(|at| at == txn.read_timestamp())
     }
 
     /// The committed catalog as of now, which the node knows from then on, and the transaction that has read it.

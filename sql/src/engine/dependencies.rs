@@ -63,6 +63,11 @@ impl Dependencies {
         }
     }
 
+    /// Those of reading a table.
+    pub(crate) fn of_scan(catalog: &CatalogSnapshot, table: Oid) -> Self {
+        Self::of_objects(catalog, &[table].into(), BTreeSet::new())
+    }
+
     /// Those of adding rows or index entries to a table.
     pub(crate) fn of_load(catalog: &CatalogSnapshot, table: &TableDesc) -> Self {
         Self {

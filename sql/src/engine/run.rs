@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use pontoon_kv::{LockWait, Timestamp, Txn};
+use pontoon_kv::{LockMode, LockWait, Timestamp, Txn};
 
 use super::cancel::Interrupts;
 use super::catalog_view::valid_at;
@@ -22,6 +22,7 @@ use crate::catalog::rights::Rights;
 use crate::engine::context::{FunctionRunner, SharedSession, StatementContext};
 use crate::engine::node::virtual_table;
 use crate::error::SqlError;
+use crate::exec::write::table_lock::NoteOutcome;
 use crate::exec::{self, ExecContext, Executable};
 use crate::parse::{self, Statement};
 use crate::result::{Outcome, RowBatch, RowSource};
@@ -247,13 +248,25 @@ impl Runner {
         self.stream_readable(catalog, bind).await
     }
 
-    /// Streams a query whose catalog may be newer than the transaction's snapshot.
+    /// Streams the query that fills a table. Its catalog may be newer than the transaction's snapshot.
     async fn stream_readable(
         &self,
         catalog: &Arc<CatalogSnapshot>,
         bind: impl Fn(&Arc<CatalogSnapshot>) -> Result<BoundExecutable, SqlError>,
     ) -> Result<(Box<dyn RowSource>, Arc<[OutputColumn]>), SqlError> {
         let mut bound = bind(catalog)?;
+        let locks = Vec::from_iter(
+            bound
+                .dependencies
+                .tables()
+                .map(|table| (table, LockMode::AccessShare)),
+        );
+        if self.txn.options().as_of.is_none()
+            && self.shared.note_locks(&locks) == NoteOutcome::Contended
+        {
+            Box::pin(self.shared.wait_for_locks(&locks, self.lock_wait())).await?;
+            return Err(exec::rerun());
+        }
         let readable = self
             .shared
             .readable_catalog(&self.txn, catalog, &bound.dependencies);

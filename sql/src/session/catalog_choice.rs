@@ -178,9 +178,11 @@ impl Session {
                 })
         });
         match used {
-            // Functions such as `to_regclass` see the newest objects. A dump needs those of its snapshot.
+            // Functions such as `to_regclass` see the newest objects. A dump, which has locked its tables, needs
+            // those of its snapshot.
             Some(used) if used.objects.is_empty() => {
-                let keeps_snapshot = used.lists_catalog || runner.read_only;
+                let keeps_snapshot = used.lists_catalog
+                    || (runner.read_only && !self.transaction().used_tables.is_empty());
                 return if keeps_snapshot {
                     Ok(catalog)
                 } else {
@@ -189,9 +191,7 @@ impl Session {
             }
             Some(used)
                 if !is_affected
-                    || (!used.is_write
-                        && self.shared.may_use_older_definitions(txn)
-                        && self.loses_anything(&used, &catalog, &newest)) =>
+                    || (!used.is_write && self.loses_anything(&used, &catalog, &newest)) =>
             {
                 return self.shared.readable_catalog(txn, &catalog, &used).await;
             }

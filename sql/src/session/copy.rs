@@ -33,17 +33,20 @@ impl Session {
                     .await
             }
             CopySubject::Table(name, columns) => {
-                let (table, positions) = self
-                    .look_up(|runner, catalog| {
-                        let table = copied_table(catalog, runner, name, "from")?;
-                        copy_columns(&table, columns).map(|positions| (table, positions))
-                    })
-                    .await?;
+                let (mut runner, mut catalog) = self.catalog_for_lookup().await?;
+                self.choose_catalog(&mut runner, &mut catalog, &|runner, catalog| {
+                    let table = copied_table(catalog, runner, name, "from")?;
+                    copy_columns(&table, columns)?;
+                    Ok(Arc::new(Dependencies::of_scan(catalog, table.oid)))
+                })
+                .await?;
+                let table = copied_table(&catalog, &runner, name, "from")?;
                 if table.is_partitioned() {
                     let message = format!("cannot copy from partitioned table \"{}\"", table.name);
                     return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
                         .with_hint("Try the COPY (SELECT ...) TO variant."));
                 }
+                let positions = copy_columns(&table, columns)?;
                 let list: Vec<String> = positions
                     .iter()
                     .filter_map(|p| table.columns.get(*p))

@@ -268,7 +268,10 @@ impl Session {
         let catalog = match &tx.catalog {
             // A function keeps a newer catalog that its caller has chosen.
             Some(own)
-                if !is_new && (own.uncommitted.is_some() || (is_nested && is_ahead(&txn, own))) =>
+                if !is_new
+                    && (own.uncommitted.is_some()
+                        || shared.has_written_ahead(&txn)
+                        || (is_nested && is_ahead(&txn, own))) =>
             {
                 shared.newest_catalog(&txn, own).boxed().await?
             }
