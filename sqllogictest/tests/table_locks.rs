@@ -415,6 +415,23 @@ fn an_older_transaction_reads_its_snapshot_or_its_own_writes() {
 }
 
 #[test]
+fn a_foreign_key_that_is_newer_than_a_snapshot_has_no_orphans() {
+    let server = Server::start(Engine::Pontoon).unwrap();
+    let [mut old, mut other] = [(); 2].map(|()| server.session().unwrap());
+    let (add, remove) = ("INSERT INTO u VALUES (1)", "DELETE FROM t WHERE id = 1");
+    for (first, second) in [(add, remove), (remove, add)] {
+        run(&mut other, &format!("{SCHEMA}; DROP TABLE child"));
+        run(&mut old, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT");
+        run(
+            &mut other,
+            &format!("{first}; ALTER TABLE u ADD FOREIGN KEY (a) REFERENCES t"),
+        );
+        assert_eq!(answer(&mut old, second), "23503", "{second}");
+        run(&mut old, "ROLLBACK");
+    }
+}
+
+#[test]
 fn a_deadlock_of_table_locks_ends_one_transaction() {
     compare(|[mut first, mut second, mut observer]| {
         run(&mut first, SCHEMA);

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
-use pontoon_kv::{LockMode, Timestamp, Txn};
+use pontoon_kv::{LockMode, Timestamp, Txn, keys};
 
 use super::context::SharedSession;
 use super::dependencies::Dependencies;
@@ -34,6 +34,44 @@ pub(crate) fn valid_at(txn: &Txn, catalog: &CatalogSnapshot) -> Timestamp {
 /// Whether `catalog` may be newer than the rows that `txn` reads.
 pub(crate) fn is_ahead(txn: &Txn, catalog: &CatalogSnapshot) -> bool {
     catalog.read_at > txn.read_timestamp() && txn.options().as_of.is_none()
+}
+
+/// Fails if a write meets a foreign key that is newer than its snapshot, and its tables have changed since. Writers
+/// before that key have left none of the markers by which its checks detect a concurrent change.
+async fn check_new_foreign_keys(
+    txn: &Txn,
+    snapshot: &CatalogSnapshot,
+    newest: &CatalogSnapshot,
+    used: &Dependencies,
+) -> Result<(), SqlError> {
+    let tables = Vec::from_iter(used.tables().filter_map(|oid| newest.tables.get(&oid)));
+    let has_old_links = |new: &TableDesc| {
+        snapshot.tables.get(&new.oid).is_some_and(|old| {
+            (
+                &old.foreign_keys,
+                &old.disabled_constraints,
+                &old.inheritance.parents,
+            ) == (
+                &new.foreign_keys,
+                &new.disabled_constraints,
+                &new.inheritance.parents,
+            )
+        })
+    };
+    if tables.iter().all(|table| table.foreign_keys.is_empty())
+        || tables.iter().all(|table| has_old_links(table))
+    {
+        return Ok(());
+    }
+    let (spans, read) = (
+        Vec::from_iter(tables.iter().map(|table| keys::table_span(table.storage))),
+        txn.read_timestamp(),
+    );
+    drop(txn.guard(&spans).await?);
+    match txn.read_timestamp() == read {
+        true => Ok(()),
+        false => Err(schema_conflict()),
+    }
 }
 
 impl SharedSession {
@@ -123,10 +161,11 @@ impl SharedSession {
         if !is_ahead(txn, catalog) {
             return Ok(readable);
         }
+        let snapshot = self.catalog_of_snapshot(txn).await?;
         if used.is_write {
             self.note_writes_under(txn, catalog);
+            check_new_foreign_keys(txn, &snapshot, catalog.committed(), used).await?;
         }
-        let snapshot = self.catalog_of_snapshot(txn).await?;
         for oid in used.tables() {
             let Some((table, committed)) = catalog
                 .tables
