@@ -88,15 +88,15 @@ impl Contact {
             }
         }
         print_flushed(&cluster::nodes(&view));
+        if let Some(version) = version {
+            print_flushed(&format!("\n{}", cluster::version(version, &view)));
+        }
         let spans = overview
             .ranges
             .iter()
             .map(|range| range.descriptor.span.clone());
         let (names, _naming_error) = self.names(spans.collect()).await;
         print_flushed(&format!("\n{}", cluster::ranges(&overview.ranges, &names)));
-        if let Some(version) = version {
-            print_flushed(&format!("\n{}", cluster::version(version, &view)));
-        }
         print_flushed(&cluster::non_data_nodes_with_replicas(&view));
         if !overview.stuck.is_empty() {
             print_flushed(&format!("\n{}", cluster::stuck(&overview.stuck)));
