@@ -402,7 +402,7 @@ def list_tables(connection: psycopg.Connection, pattern: str) -> None:
 
 
 @check
-def schema_changes_of_others_fail_only_those_who_saw_them(connection: psycopg.Connection) -> None:
+def schema_changes_of_others_fail_no_unrelated_transaction(connection: psycopg.Connection) -> None:
     with psycopg.connect() as builder:
         list_tables(builder, "py\\_t")
         connection.execute("CREATE TABLE py_b (n int)")
@@ -421,10 +421,9 @@ def schema_changes_of_others_fail_only_those_who_saw_them(connection: psycopg.Co
 
         list_tables(builder, "py\\_b")
         connection.execute("CREATE TABLE py_b (n int)")
-        is_postgres = connection.execute("SELECT to_regnamespace('pontoon_internal') IS NULL").fetchone() == (True,)
-        if not is_postgres:
-            fails_with(errors.SerializationFailure, builder, "DROP TABLE py_t")
-            builder.rollback()
+        builder.execute("DROP TABLE py_t")
+        builder.commit()
+        assert connection.execute("SELECT to_regclass('py_t')").fetchone() == (None,)
 
 
 @check
