@@ -95,6 +95,16 @@ impl Drop for TableMarks {
 #[derive(Default)]
 pub(crate) struct MarkedTables(Mutex<Option<Arc<TableMarks>>>);
 
+/// Has `txn` validate its reads of a locked table and of its descendants, since the lock can be lost.
+fn validate_reads_of(txn: &Txn, catalog: &CatalogSnapshot, table: Oid) {
+    let committed = catalog.committed();
+    if let Some(table) = committed.tables.get(&table) {
+        for own in committed.descendants(table).into_iter().chain([table]) {
+            txn.validate_reads_of(own.storage);
+        }
+    }
+}
+
 impl SharedSession {
     /// Marks tables as contended on all nodes, until the end of the transaction.
     async fn mark_contended(&self, mut tables: Vec<Oid>) -> Result<(), SqlError> {
@@ -120,7 +130,7 @@ impl SharedSession {
         Ok(())
     }
 
-    /// Has `txn` validate its reads of the tables whose writers the session excludes, since a lock can be lost.
+    /// [`validate_reads_of`] all tables whose writers the session excludes, for a new attempt of its transaction.
     pub(crate) fn validate_locked_tables(&self, txn: &Txn, catalog: &CatalogSnapshot) {
         let Some(marks) = self.marked_tables.0.lock().clone() else {
             return;
@@ -131,13 +141,7 @@ impl SharedSession {
             .iter()
             .filter(|oid| self.excludes_writers_of(**oid))
         {
-            if let Some(table) = catalog.committed().tables.get(oid) {
-                txn.validate_reads_of(table.storage);
-                // Writes through a parent reach its descendants.
-                for descendant in catalog.committed().descendants(table) {
-                    txn.validate_reads_of(descendant.storage);
-                }
-            }
+            validate_reads_of(txn, catalog, *oid);
         }
     }
 
@@ -235,16 +239,18 @@ impl Runner {
     ) -> Result<bool, SqlError> {
         let (mut by_mode, mut contended) = (BTreeMap::<_, Vec<Key>>::new(), Vec::new());
         for (key, mode) in &locks.0 {
-            if self.shared.locks.covers(key, *mode) {
-                continue;
-            }
-            by_mode.entry(*mode).or_default().push(key.clone());
             let object = decode_key(key).and_then(|(lock, _)| lock.table());
-            contended.extend(
-                object.filter(|oid| mode.excludes_writers() && catalog.relation(*oid).is_some()),
-            );
+            let excluded =
+                object.filter(|oid| mode.excludes_writers() && catalog.relation(*oid).is_some());
+            // Also under a lock of an earlier run, before which the rows may have moved.
+            if let Some(table) = excluded {
+                validate_reads_of(&self.txn, catalog, table);
+            }
+            if !self.shared.locks.covers(key, *mode) {
+                by_mode.entry(*mode).or_default().push(key.clone());
+                contended.extend(excluded);
+            }
         }
-        let excludes_writers = !contended.is_empty();
         self.shared.mark_contended(contended).boxed().await?;
         for (mode, keys) in &by_mode {
             match queueing {
@@ -253,9 +259,6 @@ impl Runner {
                 }
                 Queueing::Yielding => self.lock_yielding(keys, *mode).boxed().await?,
             };
-        }
-        if excludes_writers {
-            self.shared.validate_locked_tables(&self.txn, catalog);
         }
         Ok(!by_mode.is_empty())
     }

@@ -180,7 +180,6 @@ impl Session {
             }
         }
         self.transaction().has_locked_tables = true;
-        self.shared.validate_locked_tables(&runner.txn, &catalog);
         self.move_snapshot(&runner.txn).await?;
         self.shared.note_writes_under(&runner.txn, &catalog);
         Ok(())

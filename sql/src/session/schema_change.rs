@@ -94,9 +94,6 @@ impl Session {
             self.shared.refresh_catalog().await?;
         }
         let catalog = self.adopt_newest(&txn, &catalog).await?;
-        if is_repeated {
-            self.shared.validate_locked_tables(&txn, &catalog);
-        }
         Ok((self.runner(txn), catalog))
     }
 
