@@ -54,7 +54,6 @@ pub mod shell;
 mod sim;
 pub mod storage;
 pub mod store;
-pub mod timestamp;
 pub mod txn;
 
 pub use cluster::{ClusterVersion, Feature};
@@ -63,10 +62,10 @@ pub use config::DbConfig;
 pub use db::{DataStats, Db};
 pub use error::{ConflictReason, Error};
 pub use keys::{Key, Span, Value};
+pub use pontoon_kv_api::timestamp::{self, Timestamp};
 pub use pontoon_raft::NodeId;
 pub use range::{PrefetchLock, PrefetchRow, StoredBytes, Watch};
 pub use storage::DiskStats;
-pub use timestamp::Timestamp;
 pub use txn::{
     AllocatedRowIds, CatalogCacheEntry, CommitInfo, FIRST_PRIVATE_TABLE_ID,
     ForeignKeyMarkerPrefixes, IsolationLevel, KvBatch, LeaderSpan, LongWait, ObjectLocks,

@@ -463,9 +463,9 @@ impl From<pontoon_kv::Error> for SqlError {
                      their table's retention period (one day by default) has passed.",
                 ),
             Kv::ReplicaFull { node } => error
-                .with_detail(format!("Node {node} holds a replica of these rows."))
+                .with_detail(format!("Node n{node} holds a replica of these rows."))
                 .with_hint(format!(
-                    "Drop or truncate a table, enlarge the disk of {node}, or add a node with free space."
+                    "Drop or truncate a table, enlarge the disk of n{node}, or add a node with free space."
                 )),
             Kv::ValueTooLong { .. } => error.with_hint("Split the value over several rows."),
             Kv::TooLarge { .. } => error.with_hint("Split the work into several transactions."),

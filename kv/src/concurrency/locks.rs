@@ -26,8 +26,8 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use tokio::sync::oneshot;
 
+use crate::concurrency::LockStrength;
 use crate::concurrency::compressed::{CompressedLocks, RUN_MIN};
-use crate::concurrency::strength::LockStrength;
 use crate::error::Error;
 use crate::timestamp::Timestamp;
 

@@ -18,7 +18,6 @@
 mod compressed;
 mod latches;
 mod locks;
-mod strength;
 mod waits;
 
 pub(crate) use compressed::RUN_MIN;
@@ -26,7 +25,7 @@ pub use latches::{LatchGuard, LatchRequest, Latches, ReadSpan};
 pub use locks::{
     LockInfo, LockOutcome, LockTable, LockTicket, LockWait, MovedLocks, Owner, blocking_sessions,
 };
-pub use strength::{LockMode, LockStrength};
+pub use pontoon_kv_api::{LockMode, LockStrength};
 pub use waits::{WaitGuard, Waits, WaitsFor};
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ impl Replica {
         // The default id means that no voter blocks writes.
         let node = NodeId(self.state().voter_with_full_disk.load(Ordering::Relaxed));
         if node != NodeId::default() && self.reserve_use(writes)?.is_none() {
-            return Err(Error::ReplicaFull { node });
+            return Err(Error::ReplicaFull { node: node.0 });
         }
         let Err(refusal) = self.disk_budget.admit(bytes) else {
             return Ok(());

@@ -89,13 +89,13 @@ pub use locking::{
     LockRequest, Locked, PrefetchLock, PrefetchRequest, PrefetchRow, PrefetchedRow, Unlock,
 };
 pub use machine::RangeMachine;
+pub use pontoon_kv_api::StoredBytes;
 pub use push::{Probe, Push, Status};
 pub(crate) use replica::into_error;
 pub use replica::{Refusal, Replica};
 pub(crate) use snapshot::bounds as snapshot_bounds;
 pub use split_merge::{FrozenRange, MergeOutcome};
 pub use state::{InitialState, RangeState, ReplicaEvent};
-pub use stored::StoredBytes;
 pub use two_phase::{DecidedBy, PrewriteRequest, Prewritten};
 pub use watch::Watch;
 pub use writes::{WriteEntry, Writes};

@@ -1,9 +1,8 @@
-//! [`StoredBytes`]: the storage size of a span in a replica.
+//! Estimates the storage size of a span in a replica.
 
-use std::ops::AddAssign;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+use pontoon_kv_api::StoredBytes;
 
 use crate::concurrency::ReadSpan;
 use crate::error::Error;
@@ -11,29 +10,6 @@ use crate::keys::Span;
 use crate::range::erase::version_spans;
 use crate::range::replica::{Refusal, Replica};
 use crate::storage::Space;
-
-/// The estimated bytes that the keys of a span occupy in the storage engine of one replica.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct StoredBytes {
-    /// Their newest versions.
-    pub rows: u64,
-    /// The versions that were replaced or deleted.
-    pub history: u64,
-}
-
-impl StoredBytes {
-    /// Both together.
-    pub fn total(self) -> u64 {
-        self.rows + self.history
-    }
-}
-
-impl AddAssign for StoredBytes {
-    fn add_assign(&mut self, other: Self) {
-        self.rows += other.rows;
-        self.history += other.history;
-    }
-}
 
 impl Replica {
     /// The storage size of a span of this range. Does not wake a quiescent range.

@@ -76,7 +76,7 @@ impl LockMode {
     }
 
     /// A row lock with at least its conflicts, for a cluster whose older nodes know no modes.
-    pub(crate) fn as_row_lock(self) -> LockStrength {
+    pub fn as_row_lock(self) -> LockStrength {
         match self {
             Self::AccessShare | Self::RowShare | Self::RowExclusive => LockStrength::KeyShare,
             Self::ShareUpdateExclusive => LockStrength::NoKeyUpdate,
@@ -97,7 +97,8 @@ impl LockStrength {
         }
     }
 
-    pub(super) fn conflicts_with(self, other: Self) -> bool {
+    /// Whether two transactions cannot hold these strengths at once.
+    pub fn conflicts_with(self, other: Self) -> bool {
         match (self.min(other), self.max(other)) {
             (weaker, Self::Object(mode)) => weaker.mode().conflicts_with(mode),
             (_, Self::Update) | (Self::Share | Self::NoKeyUpdate, Self::NoKeyUpdate) => true,
@@ -106,7 +107,7 @@ impl LockStrength {
     }
 
     /// The strength with the conflicts of both.
-    pub(super) fn union(self, other: Self) -> Self {
+    pub fn union(self, other: Self) -> Self {
         match self.max(other) {
             Self::Object(_) => Self::Object(self.mode().union(other.mode())),
             stronger => stronger,
