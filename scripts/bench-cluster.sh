@@ -71,15 +71,15 @@ load_all
 until_replicated
 
 # name clients script target
-workloads='insert-1 1 insert -
-insert-32 32 insert 0.7
-select-1 1 select -
-select-8 8 select -
-tpcb-1 1 tpcb 0.7
-tpcb-8 8 tpcb 0.7
-tpcb-32 32 tpcb 0.7
-orders-rc-8 8 orders-rc -
-orders-8 8 orders -'
+workloads='insert-1 1 insert 2.0
+insert-32 32 insert 2.0
+select-1 1 select 2.0
+select-8 8 select 2.0
+tpcb-1 1 tpcb 2.0
+tpcb-8 8 tpcb 2.0
+tpcb-32 32 tpcb 2.0
+orders-rc-8 8 orders-rc 2.0
+orders-8 8 orders 2.0'
 run_rounds
 for who in pg pn; do balance "$who"; done
 

@@ -186,7 +186,7 @@ report() {
     -v lo="$(stat_of "$base.ratio" 1 min)" -v mid="$(stat_of "$base.ratio" 1 median)" \
     -v hi="$(stat_of "$base.ratio" 1 max)" \
     -v pnf="$(failed_of "$base.pn")" -v pgf="$(failed_of "$base.pg")" 'BEGIN{
-      verdict = target == "-" ? "" : (mid + 0 >= target + 0 ? "reached" : "BELOW")
+      verdict = mid + 0 >= target + 0 ? "reached" : "BELOW"
       printf "%-22s %10.1f %10.1f   %5.2f (%.2f-%.2f)   %6s %-8s %9.1f %9.1f   %8s %8s\n",
         name, pn, pg, mid, lo, hi, target, verdict, pnc, pgc, pnf, pgf }'
 }
@@ -199,6 +199,13 @@ compare() {
   LC_ALL=C printf '%-22s %14.2f   %5.2f (%.2f-%.2f)   %14.2f\n' "$1" "$(stat_of "$ratios" 1 median)" \
     "$(stat_of "$ratios" 2 median)" "$(stat_of "$ratios" 2 min)" "$(stat_of "$ratios" 2 max)" \
     "$(stat_of "$ratios" 3 median)"
+}
+
+# geometric_mean SUFFIX COLUMN: of the workloads' medians in a column of their result files.
+geometric_mean() {
+  local name
+  while read -r name _; do stat_of "$work/results/$name.$1" "$2" median; done <<<"$workloads" |
+    awk '{sum += log($1)} END{printf "%.2f", exp(sum / NR)}'
 }
 
 # load_all: loads the same tables on each server.
@@ -242,9 +249,11 @@ run_rounds() {
   printf '\n%-22s %10s %10s   %-18s   %6s %-8s %9s %9s   %8s %8s\n' \
     workload pontoon/s postgres/s 'ratio (min-max)' target '' 'cpu us' 'pg cpu us' 'failed %' 'pg'
   while read -r name _ _ target; do report "$name" "$target"; done <<<"$workloads"
+  echo "geometric mean of the ratios: $(geometric_mean ratio 1)"
   if [ -n "$against" ]; then
     printf '\n%-22s %14s   %-17s   %14s\n' workload other/postgres this/other 'cpu this/other'
     while read -r name _; do compare "$name"; done <<<"$workloads"
+    echo "geometric mean of this/other: $(geometric_mean against 2), of its cpu: $(geometric_mean against 3)"
   fi
   echo "$stolen_before $(stolen)" |
     awk '{printf "CPU steal time: %.1f %%\n", 100 * ($3 - $1) / ($4 - $2)}'

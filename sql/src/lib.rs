@@ -2,7 +2,7 @@
 //! execution with DataFusion, sessions.
 //!
 //! The life of a statement: `parse` builds a syntax tree, `bind` resolves names and types by PostgreSQL's
-//! rules into the tree of [`bind::tree`], and that is run either by `exec::point` (reads and writes by unique
+//! rules into the tree of [`pontoon_bind::tree`], and that is run either by `pontoon_exec::point` (reads and writes by unique
 //! key, without a plan) or by `plan` and `exec` (row by row, or through DataFusion). `session` owns
 //! transactions, prepared statements and portals, and is the server's entry point.
 //!
@@ -22,26 +22,20 @@
     )
 )]
 
-pub mod bind;
-pub mod catalog;
 mod copy;
 mod ddl;
 pub mod engine;
-pub mod error;
-pub mod eval;
-pub mod exec;
-pub mod interrupt;
-pub mod memory_limit;
-pub mod parse;
-pub mod pg_catalog;
-pub mod plan;
 mod plpgsql;
-pub mod result;
-pub mod scheduling;
 pub mod session;
-pub mod settings;
-pub mod table;
-pub mod threads;
-pub mod types;
 
-pub use error::{SqlError, SqlState};
+// Links the bodies of the built-in functions.
+use pontoon_functions as _;
+
+pub use pontoon_base::error::{self, SqlError, SqlState};
+pub use pontoon_base::{memory_limit, scheduling, threads};
+pub use pontoon_bind as bind;
+pub use pontoon_catalog as catalog;
+pub use pontoon_exec as exec;
+pub use pontoon_pg_catalog as pg_catalog;
+pub use pontoon_plan::result;
+pub use pontoon_types as types;

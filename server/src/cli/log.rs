@@ -28,7 +28,7 @@ const REMEMBERED_MAX: usize = 4_096;
 const HEALTH: &str = "pontoon::health";
 
 /// Module path prefixes, each with the component name that its log lines show. The first match counts.
-const COMPONENTS: [(&str, &str); 22] = [
+const COMPONENTS: [(&str, &str); 24] = [
     (HEALTH, "cluster"),
     ("pontoon::rpc", "network"),
     ("pontoon::certs", "certificates"),
@@ -36,6 +36,8 @@ const COMPONENTS: [(&str, &str); 22] = [
     ("pontoon::admin", "admin"),
     ("pontoon::", "node"),
     ("pontoon_sql", "sql"),
+    ("pontoon_exec", "sql"),
+    ("pontoon_base", "sql"),
     ("pontoon_kv::coordinator", "cluster"),
     ("pontoon_kv::metadata", "cluster"),
     ("pontoon_kv::store::drain", "cluster"),

@@ -1,8 +1,8 @@
 //! Obtains from a client the proofs that the host rules demand: its certificate and its password.
 
 use bytes::{Buf, Bytes};
-use pontoon_sql::catalog::host_rules::CertificateDemand;
-use pontoon_sql::catalog::verifier::Verifier;
+use pontoon_sql::catalog::access::host_rules::CertificateDemand;
+use pontoon_sql::catalog::access::verifier::Verifier;
 use pontoon_sql::session::Login;
 use pontoon_sql::{SqlError, SqlState};
 

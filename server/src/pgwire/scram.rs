@@ -11,7 +11,7 @@
 //! certificate. It is therefore of no use in another exchange, or through a proxy with another certificate.
 
 use base64::prelude::{BASE64_STANDARD as BASE64, Engine};
-use pontoon_sql::catalog::verifier::Verifier;
+use pontoon_sql::catalog::access::verifier::Verifier;
 use pontoon_sql::{SqlError, SqlState};
 
 const PLAIN: &str = "SCRAM-SHA-256";

@@ -11,7 +11,7 @@ use std::task::{Context, Poll};
 
 use futures::FutureExt;
 use parking_lot::Mutex;
-use pontoon_sql::types::backend::Endpoints;
+use pontoon_sql::types::context::backend::Endpoints;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};

@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
 use futures::FutureExt;
-use pontoon_sql::catalog::host_rules::LoginRequest;
+use pontoon_sql::catalog::access::host_rules::LoginRequest;
 use pontoon_sql::engine::SessionStart;
 use pontoon_sql::error::Severity;
 use pontoon_sql::session::Session;
-use pontoon_sql::types::backend::Endpoints;
+use pontoon_sql::types::context::backend::Endpoints;
 use pontoon_sql::{SqlError, SqlState, scheduling};
 use rand::RngCore;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use pontoon_sql::types::backend::{ClientCertificate, Encryption};
+use pontoon_sql::types::context::backend::{ClientCertificate, Encryption};
 use ring::digest;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring::default_provider};

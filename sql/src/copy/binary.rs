@@ -1,8 +1,9 @@
 //! Parses COPY FROM input in PostgreSQL's binary format. The decoder does no IO: it accepts chunks split at
 //! any byte and returns complete tuples.
 
+use pontoon_base::error::SqlError;
+
 use super::format_error;
-use crate::error::SqlError;
 
 /// Incremental parser for PostgreSQL's binary format.
 #[derive(Default)]

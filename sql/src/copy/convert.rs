@@ -3,17 +3,18 @@
 
 use std::sync::Arc;
 
+use pontoon_base::error::SqlError;
+use pontoon_bind::tree::Expr;
+use pontoon_catalog::desc::TableDesc;
+use pontoon_exec::write::{ByPosition, null_row};
+use pontoon_plan::eval;
+use pontoon_types::registry::EvalContext;
+use pontoon_types::{Datum, io, typmod};
+
 use super::binary::Tuple;
 use super::decode::{BYTE_ORDER_MARK, Record};
 use super::format_error;
 use super::options::{CopyOptions, Header};
-use crate::bind::tree::Expr;
-use crate::catalog::desc::TableDesc;
-use crate::error::SqlError;
-use crate::eval;
-use crate::exec::write::{ByPosition, null_row};
-use crate::types::registry::EvalContext;
-use crate::types::{Datum, io, typmod};
 
 /// Rows between two interrupt checks; the client may send large chunks.
 const CHECK_ROWS: u64 = 64;

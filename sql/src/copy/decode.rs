@@ -4,12 +4,12 @@
 use std::ops::Range;
 
 use memchr::memchr3;
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_types::encoding::{Encoding, TextDecoder};
 
 use super::fields::Fields;
 use super::format_error;
 use super::options::{CopyFormat, CopyOptions, Header};
-use crate::error::{SqlError, SqlState};
-use crate::types::encoding::{Encoding, TextDecoder};
 
 /// What Windows programs write at the start of a file in UTF-8.
 pub(super) const BYTE_ORDER_MARK: &str = "\u{feff}";
@@ -259,7 +259,7 @@ impl Decoder {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::parse::statement::CopyOption;
+    use pontoon_parse::statement::CopyOption;
 
     /// The line number and the values of a record.
     type Decoded = (u64, Vec<Option<String>>);

@@ -55,7 +55,7 @@ pub(crate) fn csv_field(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::parse::statement::CopyOption;
+    use pontoon_parse::statement::CopyOption;
 
     #[test]
     fn quotes_and_escapes() {

@@ -3,9 +3,10 @@
 
 use std::ops::Range;
 
+use pontoon_base::error::{SqlError, SqlState};
+
 use super::format_error;
 use super::options::{CopyFormat, CopyOptions};
-use crate::error::{SqlError, SqlState};
 
 /// Where the value of a field is.
 enum Field {

@@ -4,27 +4,27 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::interrupt::Interrupts;
+use pontoon_base::privileges::Privileges;
+use pontoon_base::scheduling;
+use pontoon_bind::BindContext;
+use pontoon_bind::definitions::stored::position_columns;
+use pontoon_bind::tree::Column;
+use pontoon_catalog::desc::{CatalogSnapshot, Relation, TableDesc};
+use pontoon_catalog::names;
+use pontoon_exec::write::RowChange;
+use pontoon_exec::{self as exec, ExecContext};
+use pontoon_parse::statement::Name;
+use pontoon_plan::result::{CopySink, Outcome};
+use pontoon_types::context::backend::Progress;
 
 use super::convert::{RowConverter, shown};
 use super::options::{CopyFormat, CopyOptions};
 use super::reader::{Batch, Reader};
-use crate::bind::BindContext;
-use crate::bind::stored::position_columns;
-use crate::bind::tree::Column;
-use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
-use crate::catalog::names;
 use crate::ddl::column_default;
-use crate::engine::cancel::Interrupts;
 use crate::engine::node::virtual_table;
 use crate::engine::run::Runner;
-use crate::error::{SqlError, SqlState};
-use crate::exec::write::RowChange;
-use crate::exec::{self, ExecContext};
-use crate::parse::statement::Name;
-use crate::result::{CopySink, Outcome};
-use crate::scheduling;
-use crate::types::acl::Privileges;
-use crate::types::backend::Progress;
 
 /// Input beyond this size is converted on another thread, and this much is collected for it: several batches.
 const READ_AHEAD_BYTES: usize = 2 << 20;

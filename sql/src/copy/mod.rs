@@ -13,11 +13,11 @@ mod options;
 mod reader;
 mod to;
 
+use pontoon_base::error::{SqlError, SqlState};
+
 pub(crate) use from::{copied_table, copy_columns, copy_in};
 pub(crate) use options::CopyOptions;
 pub(crate) use to::CopyOut;
-
-use crate::error::{SqlError, SqlState};
 
 /// `22P04`: the input does not have the format that the options name.
 fn format_error(message: impl Into<std::borrow::Cow<'static, str>>) -> SqlError {

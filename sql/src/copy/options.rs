@@ -1,9 +1,9 @@
 //! The options of COPY, checked as PostgreSQL checks them.
 
-use crate::error::{SqlError, SqlState};
-use crate::parse::statement::CopyOption;
-use crate::settings::variables::option_flag;
-use crate::types::encoding::Encoding;
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_catalog::settings::variables::option_flag;
+use pontoon_parse::statement::CopyOption;
+use pontoon_types::encoding::Encoding;
 
 /// The FORMAT option.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -3,14 +3,15 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use pontoon_base::error::SqlError;
+use pontoon_exec::vector::batch_size::BATCH_BYTES;
+use pontoon_exec::write::RowChange;
+use pontoon_types::Datum;
+
 use super::binary::{BinaryDecoder, Tuple};
 use super::convert::{RowConverter, SHOWN_BYTES_MAX};
 use super::decode::Decoder;
 use super::options::CopyFormat;
-use crate::error::SqlError;
-use crate::exec::vector::batch_size::BATCH_BYTES;
-use crate::exec::write::RowChange;
-use crate::types::Datum;
 
 /// Rows inserted at once.
 const BATCH_ROWS: usize = 4_096;

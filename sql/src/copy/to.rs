@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::memory_limit;
+use pontoon_bind::tree::OutputColumn;
+use pontoon_exec::vector::batch_size::{BATCH_ROWS, next_batch_length};
+use pontoon_plan::result::{CopySource, RowSource};
+use pontoon_types::registry::EvalContext;
+use pontoon_types::{Datum, io};
 
 use super::binary::SIGNATURE;
 use super::encode::{csv_field, text_field};
 use super::options::{CopyFormat, CopyOptions, Header};
-use crate::bind::tree::OutputColumn;
 use crate::engine::run::rows_of;
-use crate::error::{SqlError, SqlState};
-use crate::exec::vector::batch_size::{BATCH_ROWS, next_batch_length};
-use crate::memory_limit;
-use crate::result::{CopySource, RowSource};
-use crate::types::registry::EvalContext;
-use crate::types::{Datum, io};
 
 /// Streams the rows of a query as COPY data.
 pub(crate) struct CopyOut {

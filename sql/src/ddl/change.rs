@@ -11,32 +11,32 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use pontoon_kv::{FIRST_PRIVATE_TABLE_ID, Feature, Key, Txn, Value, keys};
-
-use super::constraint::PRIMARY_INDEX_ID;
-use super::publish::is_outdated;
-use crate::catalog::database::{DatabaseDesc, POSTGRES_DATABASE};
-use crate::catalog::desc::{
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_catalog::access::role::{LoginDesc, RoleDesc};
+use pontoon_catalog::access::securable::Securable;
+use pontoon_catalog::database::{DatabaseDesc, POSTGRES_DATABASE};
+use pontoon_catalog::desc::{
     CatalogSnapshot, FIRST_USER_OID, PG_CATALOG, PG_TOAST, PONTOON_INTERNAL, PUBLIC, Relation,
     RelationKind, SchemaDesc, SequenceDesc, TableDesc,
 };
-use crate::catalog::descriptor::Descriptor;
-use crate::catalog::index::BoundCache;
-use crate::catalog::locks::LockSet;
-use crate::catalog::names;
-use crate::catalog::object::{LOGIN, ObjectId};
-use crate::catalog::placement::rule_of;
-use crate::catalog::role::{LoginDesc, RoleDesc};
-use crate::catalog::rows::{self, DroppedName, RowKind};
-use crate::catalog::securable::Securable;
-use crate::catalog::temporary::{self, TEMPORARY};
-use crate::catalog::uncommitted::{UncommittedChanges, unique_version};
+use pontoon_catalog::locks::LockSet;
+use pontoon_catalog::names;
+use pontoon_catalog::object::{LOGIN, ObjectId};
+use pontoon_catalog::relations::index::BoundCache;
+use pontoon_catalog::relations::placement::rule_of;
+use pontoon_catalog::relations::temporary::{self, TEMPORARY};
+use pontoon_catalog::store::descriptor::Descriptor;
+use pontoon_catalog::store::rows::{self, DroppedName, RowKind};
+use pontoon_catalog::store::uncommitted::{UncommittedChanges, unique_version};
+use pontoon_kv::{FIRST_PRIVATE_TABLE_ID, Feature, Key, Txn, Value, keys};
+use pontoon_parse::statement::Name;
+use pontoon_parse::{TEMPORARY_SCHEMA_NAME, is_temporary};
+use pontoon_types::Oid;
+
+use super::publish::is_outdated;
+use super::tables::constraint::PRIMARY_INDEX_ID;
 use crate::engine::run::Runner;
 use crate::engine::table_lock::Queueing;
-use crate::error::{SqlError, SqlState};
-use crate::parse::statement::Name;
-use crate::parse::{TEMPORARY_SCHEMA_NAME, is_temporary};
-use crate::types::Oid;
 
 /// The catalog while a statement changes it.
 pub(crate) struct CatalogChange {
@@ -233,7 +233,7 @@ impl CatalogChange {
     /// Takes the locks of the changes, and returns the changed catalog; `None` if no permanent object changed.
     ///
     /// # Errors
-    /// [`rerun`](crate::exec::rerun) if a conflicting change has committed meanwhile.
+    /// [`rerun`](pontoon_exec::rerun) if a conflicting change has committed meanwhile.
     pub(crate) async fn finish(
         mut self,
         runner: &Runner,
@@ -247,7 +247,7 @@ impl CatalogChange {
         own.add(&self.changed, locks);
         let (reader, newest) = runner.shared.refresh_catalog().await?;
         if is_outdated(&own, &runner.shared, &reader, &newest).await? {
-            return Err(crate::exec::rerun());
+            return Err(pontoon_exec::rerun());
         }
         self.snapshot.uncommitted = Some(Arc::new(own));
         Ok(Some(self.snapshot_so_far()))

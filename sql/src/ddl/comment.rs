@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_catalog::desc::{Relation, SchemaDesc, SequenceDesc, TableDesc};
+use pontoon_catalog::names;
+use pontoon_parse::statement::{Comment, CommentTarget, Name, ObjectKind};
 use sqlparser::ast::Ident;
 
-use super::alter::column;
+use super::alteration::alter::column;
 use super::execute::Ddl;
-use crate::catalog::desc::{Relation, SchemaDesc, SequenceDesc, TableDesc};
-use crate::catalog::names;
-use crate::error::{SqlError, SqlState};
-use crate::parse::statement::{Comment, CommentTarget, Name, ObjectKind};
 
 impl Ddl {
     pub(crate) fn comment(&mut self, comment: &Comment) -> Result<&'static str, SqlError> {
@@ -62,7 +62,7 @@ impl Ddl {
             }
             CommentTarget::Policy(name, table) => {
                 let mut new = Arc::unwrap_or_clone(self.table(table)?);
-                super::policy::policy_named(&mut new, &name.value)?.comment = text;
+                super::rights::policy::policy_named(&mut new, &name.value)?.comment = text;
                 self.change.put_table(new)?;
             }
             CommentTarget::Function(signature) => {
@@ -110,7 +110,7 @@ impl Ddl {
         };
         let table = match self.find(&table)? {
             Some(Relation::Table(t) | Relation::View(t) | Relation::Composite(t)) => t,
-            Some(other) => return Err(super::alter::not_a_table(&other)),
+            Some(other) => return Err(super::alteration::alter::not_a_table(&other)),
             None => return Err(self.missing("relation", &table)),
         };
         let position = column(&table, &ident)?;

@@ -8,24 +8,24 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use pontoon_base::error::SqlError;
+use pontoon_bind::definitions::stored::with_references;
+use pontoon_bind::expressions::domain::VALUE;
+use pontoon_bind::{BindContext, current_text, stored_view_text};
+use pontoon_catalog::access::securable::Securable;
+use pontoon_catalog::desc::{CatalogSnapshot, ColumnDesc, TableDesc};
+use pontoon_catalog::relations::inheritance::{PartitionBound, RangeLimit};
+use pontoon_catalog::relations::temporary::TEMPORARY;
+use pontoon_catalog::stored_sql::column_reference::with_column_names;
+use pontoon_catalog::stored_sql::constants::{with_alias_names, with_alias_numbers};
+use pontoon_catalog::stored_sql::defined_names::{DefinedNames, StoredQuery};
 use pontoon_kv::Feature;
+use pontoon_types::defined::catalog_text::{is_oid_alias, parse_value, value_text};
+use pontoon_types::{FunctionDesc, Oid, PgType, TypeDefinition, TypeDesc};
 
 use super::execute::Ddl;
-use super::expression::serial_default;
-use crate::bind::domain::VALUE;
-use crate::bind::stored::with_references;
-use crate::bind::{BindContext, current_text, stored_view_text};
-use crate::catalog::column_reference::with_column_names;
-use crate::catalog::constants::{with_alias_names, with_alias_numbers};
-use crate::catalog::defined_names::{DefinedNames, StoredQuery};
-use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, TableDesc};
-use crate::catalog::inheritance::{PartitionBound, RangeLimit};
-use crate::catalog::securable::Securable;
-use crate::catalog::temporary::TEMPORARY;
+use super::tables::expression::serial_default;
 use crate::engine::run::Runner;
-use crate::error::SqlError;
-use crate::types::catalog_text::{is_oid_alias, parse_value, value_text};
-use crate::types::{FunctionDesc, Oid, PgType, TypeDefinition, TypeDesc};
 
 /// How a definition refers to relations, columns and the objects of its constants.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -4,18 +4,19 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::sync::Arc;
 
-use super::execute::Ddl;
-use crate::catalog::desc::{
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_catalog::desc::{
     ColumnDesc, INFORMATION_SCHEMA, PG_CATALOG, PG_TOAST, PONTOON_INTERNAL, Relation, SequenceDesc,
     TableDesc,
 };
-use crate::catalog::foreign_key::ForeignKeyDesc;
-use crate::catalog::named_relations::uses_sequence;
-use crate::catalog::names;
-use crate::catalog::temporary::TEMPORARY;
-use crate::error::{SqlError, SqlState};
-use crate::parse::statement::{Drop, Name, ObjectKind};
-use crate::types::Oid;
+use pontoon_catalog::names;
+use pontoon_catalog::relations::foreign_key::ForeignKeyDesc;
+use pontoon_catalog::relations::temporary::TEMPORARY;
+use pontoon_catalog::stored_sql::named_relations::uses_sequence;
+use pontoon_parse::statement::{Drop, Name, ObjectKind};
+use pontoon_types::Oid;
+
+use super::execute::Ddl;
 
 /// The error of a DROP without CASCADE. `dependents` has each object that remains, and what it depends on.
 fn still_needed(
@@ -413,7 +414,7 @@ impl Ddl {
                     .map(|w| format!("drop cascades to {w}"))
                     .collect();
                 let notice = SqlError::notice(
-                    crate::error::Severity::Notice,
+                    pontoon_base::error::Severity::Notice,
                     SqlState::SUCCESSFUL_COMPLETION,
                     format!("drop cascades to {} other objects", many.len()),
                 )

@@ -3,20 +3,20 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
+use pontoon_base::error::{Severity, SqlError, SqlState};
+use pontoon_catalog::access::rights::Rights;
+use pontoon_catalog::access::securable::Securable;
+use pontoon_catalog::desc::{CatalogSnapshot, Relation, TableDesc};
+use pontoon_catalog::names;
+use pontoon_catalog::types::type_scope::TypeScope;
+use pontoon_parse::statement::{Name, SchemaChange};
+use pontoon_types::Oid;
 
-use super::alter_passes::ColumnChanges;
+use super::alteration::alter_passes::ColumnChanges;
 use super::change::CatalogChange;
-use super::index_build::IndexBuild;
-use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
-use crate::catalog::names;
-use crate::catalog::rights::Rights;
-use crate::catalog::securable::Securable;
-use crate::catalog::type_scope::TypeScope;
+use super::indexes::index_build::IndexBuild;
 use crate::engine::node::Engine;
 use crate::engine::run::Runner;
-use crate::error::{Severity, SqlError, SqlState};
-use crate::parse::statement::{Name, SchemaChange};
-use crate::types::Oid;
 
 /// The result of a schema change.
 pub(crate) struct DdlResult {
@@ -45,7 +45,7 @@ pub(crate) struct Ddl {
 /// Runs a schema change.
 ///
 /// # Errors
-/// [`rerun`](crate::exec::rerun) if `catalog` may be out of date. The caller undoes the writes and keeps the locks.
+/// [`rerun`](pontoon_exec::rerun) if `catalog` may be out of date. The caller undoes the writes and keeps the locks.
 pub(crate) async fn execute(
     statement: &SchemaChange,
     runner: Runner,
@@ -119,6 +119,8 @@ pub(crate) async fn execute(
         index_build: ddl.index_build,
     })
 }
+
+pontoon_catalog::user_types_by_scope!(Ddl);
 
 impl TypeScope for Ddl {
     fn lookup_role(&self) -> Option<Oid> {

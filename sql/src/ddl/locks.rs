@@ -1,29 +1,29 @@
 //! The table locks that a schema change takes before and while it runs: on the relations that it names, in
 //! PostgreSQL's modes, and on those whose rows it reads. The rest follows from what it has changed
-//! ([`crate::catalog::locks`]).
+//! ([`pontoon_catalog::locks`]).
 
 use futures::FutureExt;
+use pontoon_base::error::SqlError;
+use pontoon_base::privileges::Privileges;
+use pontoon_catalog::access::securable::Securable;
+use pontoon_catalog::desc::Relation;
+use pontoon_catalog::locks::LockSet;
+use pontoon_catalog::relations::temporary::TEMPORARY;
+use pontoon_catalog::store::rows::RowKind;
+use pontoon_catalog::table::key::table_span;
+use pontoon_exec::rerun;
 use pontoon_kv::LockMode::{self, AccessExclusive, ShareRowExclusive, ShareUpdateExclusive};
-
-use super::execute::Ddl;
-use crate::catalog::desc::Relation;
-use crate::catalog::locks::LockSet;
-use crate::catalog::rows::RowKind;
-use crate::catalog::securable::Securable;
-use crate::catalog::temporary::TEMPORARY;
-use crate::engine::catalog_view::is_ahead;
-use crate::engine::table_lock::Queueing;
-use crate::error::SqlError;
-use crate::exec::rerun;
-use crate::parse::index::ReindexScope;
-use crate::parse::inheritance::Relink;
-use crate::parse::statement::{
+use pontoon_parse::ddl::index::ReindexScope;
+use pontoon_parse::ddl::inheritance::Relink;
+use pontoon_parse::ddl::tuning::{Tune, TuneColumn};
+use pontoon_parse::statement::{
     AlterAction, AlterTable, ConstraintKind, Name, ObjectKind, SchemaChange,
 };
-use crate::parse::tuning::{Tune, TuneColumn};
-use crate::table::key::table_span;
-use crate::types::Oid;
-use crate::types::acl::Privileges;
+use pontoon_types::Oid;
+
+use super::execute::Ddl;
+use crate::engine::catalog_view::is_ahead;
+use crate::engine::table_lock::Queueing;
 
 /// A relation that a statement names, the mode of its lock, and whether that extends to its descendants.
 type NamedLock<'a> = (&'a Name, LockMode, bool);

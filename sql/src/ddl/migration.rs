@@ -6,19 +6,19 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use pontoon_base::error::SqlError;
+use pontoon_catalog::database::DatabaseDesc;
+use pontoon_catalog::settings::values::Settings;
+use pontoon_catalog::store::rows;
 use pontoon_kv::{Feature, IsolationLevel, TxnOptions};
+use pontoon_types::Oid;
 
 use super::change::CatalogChange;
 use super::definitions::{DefinitionForm, converted};
-use crate::catalog::database::DatabaseDesc;
-use crate::catalog::rows;
 use crate::engine::Engine;
 use crate::engine::context::now_micros;
 use crate::engine::run::Runner;
 use crate::engine::table_lock::Queueing;
-use crate::error::SqlError;
-use crate::settings::values::Settings;
-use crate::types::Oid;
 
 /// Interval at which a node tests the cluster version, and repeats a job that has failed.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

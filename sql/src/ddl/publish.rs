@@ -4,17 +4,17 @@
 //! it was checked against the others. So it commits only if the catalog is still the one that it was checked against.
 //! A lock on that row makes commits queue instead of fail.
 
+use pontoon_base::error::SqlError;
+use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_catalog::store::recent::RecentChanges;
+use pontoon_catalog::store::rows;
+use pontoon_catalog::store::uncommitted::{UncommittedChanges, schema_conflict};
 use pontoon_kv::{LockMode, LockWait, ObjectLocks, Txn};
 
 use super::change::CatalogChange;
-use crate::catalog::desc::CatalogSnapshot;
-use crate::catalog::recent::RecentChanges;
-use crate::catalog::rows;
-use crate::catalog::uncommitted::{UncommittedChanges, schema_conflict};
 use crate::engine::context::SharedSession;
 use crate::engine::run::Runner;
 use crate::engine::table_lock::Queueing;
-use crate::error::SqlError;
 
 /// Whether the changes conflict with any that `reader` sees. `newest` is its catalog of the session's database.
 pub(super) async fn is_outdated(

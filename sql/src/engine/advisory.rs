@@ -13,13 +13,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::FutureExt;
 use parking_lot::Mutex;
+use pontoon_base::error::{Severity, SqlError, SqlState};
+use pontoon_catalog::advisory::name;
 use pontoon_kv::{LockWait, SessionLock};
+use pontoon_types::context::advisory::{AdvisoryCall, AdvisoryLock};
 
 use super::lock_log::LockLog;
-use crate::catalog::advisory::name;
 use crate::engine::context::SharedSession;
-use crate::error::{Severity, SqlError, SqlState};
-use crate::types::advisory::{AdvisoryCall, AdvisoryLock};
 
 /// Maximum locks per session, and calls per transaction.
 const LOCKS_MAX: usize = 10_000;

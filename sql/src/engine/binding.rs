@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use pontoon_base::error::SqlError;
+use pontoon_bind::rights::policy::PolicyScope;
+use pontoon_bind::routines::variable::Variables;
+use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_parse::Statement;
 
 use super::run::{BoundExecutable, Runner};
-use crate::bind::policy::PolicyScope;
-use crate::bind::variable::Variables;
-use crate::catalog::desc::CatalogSnapshot;
-use crate::error::SqlError;
-use crate::parse::Statement;
 
 struct CachedBinding {
     /// Versions of the shared catalog and of the session's temporary objects.

@@ -1,5 +1,5 @@
-//! Interrupts a waiting statement on a cancel request or timeout; CPU-bound statements poll instead
-//! ([`crate::interrupt`]). Also lets synchronous SQL functions block on a future ([`wait_blocking`]).
+//! Bounds the wait for a commit by `statement_timeout`.
+//! Also lets synchronous SQL functions block on a future ([`wait_blocking`]).
 
 use std::future::Future;
 use std::pin::pin;
@@ -8,50 +8,24 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 
-use crate::error::SqlError;
-use crate::interrupt::{cancelled, timed_out};
-use crate::scheduling;
+use pontoon_base::error::SqlError;
+use pontoon_base::interrupt::Interrupts;
+use pontoon_base::scheduling;
 
-pub(crate) use crate::interrupt::{CancelHandle, Interrupts};
-
-impl Interrupts {
-    /// Commits, and reports an unknown outcome if `statement_timeout` expires first. As in PostgreSQL, a
-    /// cancel request does not interrupt a commit.
-    pub(crate) async fn await_commit(
-        &self,
-        txn: &pontoon_kv::Txn,
-    ) -> Result<pontoon_kv::Timestamp, SqlError> {
-        let committed = match self.deadline {
-            None => txn.commit().await,
-            Some(deadline) => {
-                let committed = tokio::time::timeout_at(deadline.into(), txn.commit()).await;
-                committed.map_err(|_| ambiguous_commit_error())?
-            }
-        };
-        Ok(committed?.timestamp)
-    }
-
-    /// Runs `work` to completion, or drops it on a cancel request or timeout.
-    pub(crate) async fn run<T>(
-        &self,
-        work: impl Future<Output = Result<T, SqlError>>,
-    ) -> Result<T, SqlError> {
-        let work = self.scope(work);
-        tokio::pin!(work);
-        match self.deadline {
-            None => tokio::select! {
-                biased;
-                done = &mut work => done,
-                () = self.cancel.raised() => Err(cancelled()),
-            },
-            Some(deadline) => tokio::select! {
-                biased;
-                done = &mut work => done,
-                () = self.cancel.raised() => Err(cancelled()),
-                () = tokio::time::sleep_until(deadline.into()) => Err(timed_out()),
-            },
+/// Commits, and reports an unknown outcome if `statement_timeout` expires first. As in PostgreSQL, a
+/// cancel request does not interrupt a commit.
+pub(crate) async fn await_commit(
+    interrupts: &Interrupts,
+    txn: &pontoon_kv::Txn,
+) -> Result<pontoon_kv::Timestamp, SqlError> {
+    let committed = match interrupts.deadline {
+        None => txn.commit().await,
+        Some(deadline) => {
+            let committed = tokio::time::timeout_at(deadline.into(), txn.commit()).await;
+            committed.map_err(|_| ambiguous_commit_error())?
         }
-    }
+    };
+    Ok(committed?.timestamp)
 }
 
 /// The ambiguous-outcome error for a commit that timed out.
@@ -101,7 +75,7 @@ mod tests {
     use std::time::Instant;
 
     use super::*;
-    use crate::error::SqlState;
+    use pontoon_base::error::SqlState;
 
     #[tokio::test]
     async fn a_cancel_interrupts_until_cleared_and_a_deadline_times_out() {

@@ -8,14 +8,14 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
+use pontoon_base::error::SqlError;
+use pontoon_catalog::desc::{CatalogSnapshot, IndexDesc, TableDesc};
+use pontoon_catalog::relations::temporary::TEMPORARY;
+use pontoon_catalog::store::uncommitted::{schema_conflict, unique_version};
 use pontoon_kv::{LockMode, Timestamp, Txn, keys};
 
 use super::context::SharedSession;
 use super::dependencies::Dependencies;
-use crate::catalog::desc::{CatalogSnapshot, IndexDesc, TableDesc};
-use crate::catalog::temporary::TEMPORARY;
-use crate::catalog::uncommitted::{schema_conflict, unique_version};
-use crate::error::SqlError;
 
 /// What a transaction keeps of the catalog of its snapshot.
 #[derive(Default)]

@@ -4,14 +4,15 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::interrupt::Interrupts;
 use pontoon_kv::{Timestamp, Txn, TxnOptions};
+use pontoon_plan::result::Notification;
+use pontoon_types::Oid;
 
-use super::cancel::Interrupts;
+use super::cancel::await_commit;
 use super::context::SharedSession;
 use super::notifier::{Inbox, Message, NotificationBatch, Notifier, bytes_of};
-use crate::error::{SqlError, SqlState};
-use crate::result::Notification;
-use crate::types::Oid;
 
 /// PostgreSQL's limits.
 const CHANNEL_BYTES_MAX: usize = 63;
@@ -259,7 +260,7 @@ impl SharedSession {
             !batch.messages.is_empty() && txn.has_writes() && !txn.options().read_only
         });
         if let (Some(txn), None) = (txn, carrier) {
-            interrupts.await_commit(txn).await?;
+            await_commit(&interrupts, txn).await?;
         }
         let commit = match carrier {
             _ if batch.messages.is_empty() => None,

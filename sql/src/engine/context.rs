@@ -7,13 +7,46 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures::FutureExt;
 use parking_lot::Mutex;
+use pontoon_base::error::{Severity, SqlError, SqlState};
+use pontoon_base::interrupt::{CancelHandle, Interrupts};
+use pontoon_base::privileges::Privileges;
+use pontoon_bind::BindContext;
+use pontoon_bind::tree::Expr;
+use pontoon_catalog::CatalogCache;
+use pontoon_catalog::access::rights::{Rights, denied, denied_for};
+use pontoon_catalog::access::securable::Securable;
+use pontoon_catalog::desc::{CatalogSnapshot, Relation, SequenceDesc};
+use pontoon_catalog::relations::temporary::TEMPORARY;
+use pontoon_catalog::settings::modes::DeclaredModes;
+use pontoon_catalog::settings::values::{SavedSettings, SettingValues, Settings};
+use pontoon_catalog::settings::variables::check_settable;
+use pontoon_catalog::table::key;
+use pontoon_catalog::types::type_scope::TypeScope;
+use pontoon_exec::integrity::Deferred;
+use pontoon_exec::remote::{BackendsRequest, ForgetSequenceRequest, StatisticsRequest};
+use pontoon_exec::write::table_lock::TransactionLocks;
 use pontoon_kv::concurrency::blocking_sessions;
 use pontoon_kv::{Key, StoredBytes, Timestamp, Txn};
+use pontoon_parse::TEMPORARY_SCHEMA_NAME;
+use pontoon_pg_catalog::{system_relation_name, system_relation_oid};
+use pontoon_plan::eval::{NoRow, eval};
+use pontoon_plan::result::SideMessage;
+use pontoon_types::context::advisory::AdvisoryCall;
+use pontoon_types::context::backend::{
+    Activity, Backend, BackendState, Encryption, Endpoints, ListedCursor, ListedStatement,
+    Progress, Signal,
+};
+use pontoon_types::context::statistics::{StatementFilter, StatementStatistics};
+use pontoon_types::context::stored::StoredObject;
+use pontoon_types::datetime::{DateStyle, IntervalStyle, Zone};
+use pontoon_types::encoding::Encoding;
+use pontoon_types::registry::{CatalogLookup, EvalContext};
+use pontoon_types::{Datum, Oid, PgType, UserTypes};
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
 
 use super::advisory::{self, AdvisoryLocks};
-use super::cancel::{CancelHandle, Interrupts, wait_blocking};
+use super::cancel::wait_blocking;
 use super::catalog_view::SnapshotCatalog;
 use super::channels::Channels;
 use super::cursor_keys::CursorKeys;
@@ -25,41 +58,8 @@ use super::set_config::SettingsChanged;
 use super::state::{RetryFlags, SessionState};
 use super::table_lock::MarkedTables;
 use super::termination::Termination;
-use crate::bind::BindContext;
-use crate::bind::tree::Expr;
-use crate::catalog::CatalogCache;
-use crate::catalog::desc::{CatalogSnapshot, Relation, SequenceDesc};
-use crate::catalog::rights::{Rights, denied, denied_for};
-use crate::catalog::securable::Securable;
-use crate::catalog::temporary::TEMPORARY;
-use crate::catalog::type_scope::TypeScope;
 use crate::engine::node::Engine;
 use crate::engine::temporary::TemporaryObjects;
-use crate::error::{Severity, SqlError, SqlState};
-use crate::eval::{NoRow, eval};
-use crate::exec::integrity::Deferred;
-use crate::exec::remote::{BackendsRequest, ForgetSequenceRequest, StatisticsRequest};
-use crate::exec::write::table_lock::TransactionLocks;
-use crate::parse::TEMPORARY_SCHEMA_NAME;
-use crate::pg_catalog::{system_relation_name, system_relation_oid};
-use crate::result::SideMessage;
-use crate::settings::modes::DeclaredModes;
-use crate::settings::values::{SavedSettings, SettingValues, Settings};
-use crate::settings::variables::check_settable;
-use crate::table::key;
-use crate::types::UserTypes;
-use crate::types::acl::Privileges;
-use crate::types::advisory::AdvisoryCall;
-use crate::types::backend::{
-    Activity, Backend, BackendState, Encryption, Endpoints, ListedCursor, ListedStatement,
-    Progress, Signal,
-};
-use crate::types::datetime::{DateStyle, IntervalStyle, Zone};
-use crate::types::encoding::Encoding;
-use crate::types::registry::{CatalogLookup, EvalContext};
-use crate::types::statistics::{StatementFilter, StatementStatistics};
-use crate::types::stored::StoredObject;
-use crate::types::{Datum, Oid, PgType};
 
 /// State that a session shares with its statements.
 pub(crate) struct SharedSession {
@@ -412,8 +412,8 @@ impl EvalContext for StatementContext {
         self.shared.cursor_keys.listed()
     }
 
-    fn extra_float_digits(&self) -> crate::types::io::ExtraDigits {
-        crate::types::io::ExtraDigits(self.read_values(|values| values.extra_float_digits))
+    fn extra_float_digits(&self) -> pontoon_types::io::ExtraDigits {
+        pontoon_types::io::ExtraDigits(self.read_values(|values| values.extra_float_digits))
     }
 
     fn setting(&self, name: &str) -> Option<String> {
@@ -701,6 +701,8 @@ impl EvalContext for StatementContext {
     }
 }
 
+pontoon_catalog::user_types_by_scope!(StatementContext);
+
 impl TypeScope for StatementContext {
     fn lookup_role(&self) -> Option<Oid> {
         Some(self.current_role())
@@ -719,7 +721,7 @@ impl CatalogLookup for StatementContext {
                     .relation_in(self.catalog.schema_named(schema)?, name)
             }),
             None => system_relation_oid("pg_catalog", name).or_else(|| {
-                crate::catalog::names::path_schemas(&self.catalog, &self.values.search_path)
+                pontoon_catalog::names::path_schemas(&self.catalog, &self.values.search_path)
                     .find_map(|s| self.catalog.relation_in(s, name))
             }),
         }
@@ -766,7 +768,7 @@ impl CatalogLookup for StatementContext {
     }
 
     fn describe(&self, function: &str, args: &[Datum]) -> Result<Datum, SqlError> {
-        crate::pg_catalog::describe(
+        pontoon_pg_catalog::describe(
             &self.catalog,
             self,
             &self.values.search_path,

@@ -5,10 +5,9 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
-
-use crate::error::{SqlError, SqlState};
-use crate::types::backend::ListedCursor;
-use crate::types::{Datum, Oid};
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_types::context::backend::ListedCursor;
+use pontoon_types::{Datum, Oid};
 
 /// The keys of the rows that one cursor is on, one for each table that it can update.
 pub(crate) struct CursorKey {

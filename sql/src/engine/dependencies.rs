@@ -2,15 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use pontoon_base::privileges::Privileges;
+use pontoon_bind::rights::access::{Protected, Requirement};
+use pontoon_bind::tree::BoundStatement;
+use pontoon_catalog::desc::{CatalogSnapshot, RelationKind, TableDesc};
+use pontoon_catalog::object::ObjectId;
+use pontoon_catalog::store::rows::RowKind;
 use pontoon_kv::{IsolationLevel, Key, LockMode, Timestamp, Txn};
-
-use crate::bind::access::{Protected, Requirement};
-use crate::bind::tree::BoundStatement;
-use crate::catalog::desc::{CatalogSnapshot, RelationKind, TableDesc};
-use crate::catalog::object::ObjectId;
-use crate::catalog::rows::RowKind;
-use crate::types::Oid;
-use crate::types::acl::Privileges;
+use pontoon_types::Oid;
 
 /// What a statement uses of the catalog.
 #[derive(Default)]

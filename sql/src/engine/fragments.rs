@@ -6,20 +6,20 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use pontoon_base::error::SqlError;
+use pontoon_base::interrupt::Interrupts;
+use pontoon_catalog::database::TEMPLATE0;
+use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_catalog::settings::modes::DeclaredModes;
+use pontoon_catalog::settings::values::Settings;
+use pontoon_exec::ExecContext;
+use pontoon_exec::remote::{PlanFragment, SqlPeers, SqlTransport};
 use pontoon_kv::{NodeId, Txn};
+use pontoon_types::Oid;
 
-use super::cancel::Interrupts;
 use super::run::Runner;
-use crate::catalog::database::TEMPLATE0;
-use crate::catalog::desc::CatalogSnapshot;
 use crate::engine::context::SharedSession;
 use crate::engine::node::Engine;
-use crate::error::SqlError;
-use crate::exec::ExecContext;
-use crate::exec::remote::{PlanFragment, SqlPeers, SqlTransport};
-use crate::settings::modes::DeclaredModes;
-use crate::settings::values::Settings;
-use crate::types::Oid;
 
 impl Engine {
     /// Registers the transport to the SQL layers of peer nodes.

@@ -4,17 +4,17 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::privileges::Privileges;
+use pontoon_catalog::access::rights::denied;
+use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_catalog::settings::values::{SessionRoles, SettingValues};
+use pontoon_catalog::settings::variables::needs_superuser;
 use pontoon_kv::Txn;
+use pontoon_types::Oid;
 
 use super::context::SharedSession;
 use super::run::Runner;
-use crate::catalog::desc::CatalogSnapshot;
-use crate::catalog::rights::denied;
-use crate::error::{SqlError, SqlState};
-use crate::settings::values::{SessionRoles, SettingValues};
-use crate::settings::variables::needs_superuser;
-use crate::types::Oid;
-use crate::types::acl::Privileges;
 
 const ROLE: &str = "role";
 const SESSION_AUTHORIZATION: &str = "session_authorization";

@@ -3,11 +3,11 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use pontoon_catalog::advisory::decode_key;
 use pontoon_kv::{LongWait, WaitObserver, keys};
+use pontoon_pg_catalog::lock_mode;
 
-use crate::catalog::advisory::decode_key;
 use crate::engine::context::SharedSession;
-use crate::pg_catalog::lock_mode;
 
 /// Logs one session's lock waits. The reference is weak to avoid a cycle: the session owns its advisory
 /// locks, and each of them owns a `LockLog`.

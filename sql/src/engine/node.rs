@@ -3,6 +3,14 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use pontoon_base::error::SqlError;
+use pontoon_base::threads::LongThreads;
+use pontoon_catalog::Catalogs;
+use pontoon_catalog::database::POSTGRES_DATABASE;
+use pontoon_catalog::oids::OidAllocator;
+use pontoon_catalog::store::cache::bootstrap;
+use pontoon_catalog::virtual_tables::VirtualTable;
+use pontoon_exec as exec;
 use pontoon_kv::{Db, NodeId, Txn, TxnOptions};
 use tokio::sync::Notify;
 
@@ -10,14 +18,6 @@ use super::notifier::Notifier;
 use super::registry::OpenSessions;
 use super::sequences::Sequences;
 use super::statistics::StatementStatsTable;
-use crate::catalog::Catalogs;
-use crate::catalog::cache::bootstrap;
-use crate::catalog::database::POSTGRES_DATABASE;
-use crate::catalog::oids::OidAllocator;
-use crate::catalog::virtual_tables::VirtualTable;
-use crate::error::SqlError;
-use crate::exec;
-use crate::threads::LongThreads;
 
 /// Resource limits of an engine.
 #[derive(Clone, Debug)]
@@ -52,9 +52,9 @@ pub struct SessionStart {
     /// Backend process id.
     pub pid: i32,
     /// `None` for an internal session.
-    pub endpoints: Option<crate::types::backend::Endpoints>,
+    pub endpoints: Option<pontoon_types::context::backend::Endpoints>,
     /// `None` without TLS.
-    pub encryption: Option<crate::types::backend::Encryption>,
+    pub encryption: Option<pontoon_types::context::backend::Encryption>,
 }
 
 /// The SQL layer of a node.
@@ -156,5 +156,5 @@ impl Drop for Engine {
 
 /// Looks up a virtual table by name.
 pub(crate) fn virtual_table(schema: &str, name: &str) -> Option<&'static VirtualTable> {
-    crate::pg_catalog::find(schema, name)
+    pontoon_pg_catalog::find(schema, name)
 }

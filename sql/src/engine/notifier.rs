@@ -11,18 +11,19 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::interrupt::Interrupts;
 use pontoon_kv::cluster::{Topic, WatchResponse, WatchedKind};
 use pontoon_kv::{Db, Timestamp, Txn, keys};
+use pontoon_plan::result::Notification;
+use pontoon_types::Oid;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 
-use super::cancel::Interrupts;
-use crate::error::{SqlError, SqlState};
-use crate::result::Notification;
-use crate::types::Oid;
+use super::cancel::await_commit;
 
 /// The most that may wait for one session.
 pub(super) const INBOX_BYTES_MAX: usize = 128 << 20;
@@ -146,7 +147,7 @@ impl Notifier {
             keys::notification_key(self.db.node().id().0, slot).into(),
             value.into(),
         )?;
-        let committed = interrupts.await_commit(txn).await;
+        let committed = await_commit(&interrupts, txn).await;
         let written = match &committed {
             Ok(commit) => Some(*commit),
             // The slot may still be written, so it stays out of use.

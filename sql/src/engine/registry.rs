@@ -12,22 +12,22 @@ use std::time::{Duration, Instant};
 
 use futures::future::{BoxFuture, join, join_all};
 use parking_lot::Mutex;
+use pontoon_base::error::{Severity, SqlError, SqlState};
+use pontoon_exec::remote::{
+    BackendsRequest, DatabaseSessionsRequest, ForgetSequenceRequest, LocalSessions, SchemaNotice,
+    StatisticsRequest, ask_progress,
+};
 use pontoon_kv::NodeId;
 use pontoon_kv::cluster::NodeState;
+use pontoon_types::Oid;
+use pontoon_types::context::backend::{Backend, Signal};
+use pontoon_types::context::statistics::StatementStatistics;
 use tokio::time::{sleep, timeout};
 
 use super::statistics::summed;
 use super::termination::Cause;
 use crate::engine::context::SharedSession;
 use crate::engine::node::Engine;
-use crate::error::{Severity, SqlError, SqlState};
-use crate::exec::remote::{
-    BackendsRequest, DatabaseSessionsRequest, ForgetSequenceRequest, LocalSessions, SchemaNotice,
-    StatisticsRequest, ask_progress,
-};
-use crate::types::Oid;
-use crate::types::backend::{Backend, Signal};
-use crate::types::statistics::StatementStatistics;
 
 /// Timeout for a peer's response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);

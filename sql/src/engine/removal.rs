@@ -11,13 +11,13 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_catalog::store::rows;
 use pontoon_kv::{Key, ScanOptions, Span, Timestamp, Txn, TxnOptions, Value, keys};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use crate::catalog::rows;
 use crate::engine::node::Engine;
-use crate::error::{SqlError, SqlState};
 
 /// How long the record of a dropped table is kept.
 const UNDROP_RECORD_TTL_MS: u64 = 90 * 86_400_000;

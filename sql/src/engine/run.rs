@@ -5,31 +5,31 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use pontoon_base::error::SqlError;
+use pontoon_base::interrupt::Interrupts;
+use pontoon_bind::rights::policy::PolicyScope;
+use pontoon_bind::routines::user_function::FunctionCalls;
+use pontoon_bind::routines::variable::Variables;
+use pontoon_bind::tree::{BoundStatement, OutputColumn};
+use pontoon_bind::{BindContext, Binder, GuardedStatement, ViewText};
+use pontoon_catalog::access::rights::Rights;
+use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_catalog::settings::modes::DeclaredModes;
+use pontoon_catalog::settings::values::SettingValues;
+use pontoon_catalog::stored_sql::defined_names::StoredQuery;
+use pontoon_exec::write::table_lock::NoteOutcome;
+use pontoon_exec::{self as exec, ExecContext, Executable};
 use pontoon_kv::{LockMode, LockWait, Timestamp, Txn};
+use pontoon_parse::{self as parse, Statement};
+use pontoon_plan::result::{Outcome, RowBatch, RowSource};
+use pontoon_types::registry::EvalContext;
+use pontoon_types::{Datum, Oid, arrow};
 
-use super::cancel::Interrupts;
 use super::catalog_view::valid_at;
 use super::dependencies::Dependencies;
 use super::set_config::SettingsChanged;
-use crate::bind::policy::PolicyScope;
-use crate::bind::tree::{BoundStatement, OutputColumn};
-use crate::bind::user_function::FunctionCalls;
-use crate::bind::variable::Variables;
-use crate::bind::{BindContext, Binder, GuardedStatement, ViewText};
-use crate::catalog::defined_names::StoredQuery;
-use crate::catalog::desc::CatalogSnapshot;
-use crate::catalog::rights::Rights;
 use crate::engine::context::{FunctionRunner, SharedSession, StatementContext};
 use crate::engine::node::virtual_table;
-use crate::error::SqlError;
-use crate::exec::write::table_lock::NoteOutcome;
-use crate::exec::{self, ExecContext, Executable};
-use crate::parse::{self, Statement};
-use crate::result::{Outcome, RowBatch, RowSource};
-use crate::settings::modes::DeclaredModes;
-use crate::settings::values::SettingValues;
-use crate::types::registry::EvalContext;
-use crate::types::{Datum, Oid, arrow};
 
 /// The session and transaction state of one statement. Cheap to clone.
 #[derive(Clone)]
@@ -170,7 +170,7 @@ impl Runner {
         catalog: &Arc<CatalogSnapshot>,
         sql: &str,
     ) -> Result<ViewText, SqlError> {
-        self.with_bind_context(catalog, |cx| crate::bind::view_text(cx, sql))
+        self.with_bind_context(catalog, |cx| pontoon_bind::view_text(cx, sql))
     }
 
     /// Calls `bind` with the context of a statement without parameters.
@@ -325,7 +325,7 @@ impl BoundExecutable {
         executable.constant_error = executable
             .statement
             .source_mut()
-            .and_then(|source| crate::bind::constant_error(source, binder.cx.eval));
+            .and_then(|source| pontoon_bind::constant_error(source, binder.cx.eval));
         Ok(Self {
             is_long: binder.has_long_call.get(),
             calls: binder.function_calls,

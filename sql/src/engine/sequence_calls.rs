@@ -5,12 +5,13 @@
 
 use std::collections::BTreeMap;
 
+use pontoon_base::error::SqlError;
+use pontoon_catalog::desc::SequenceDesc;
+use pontoon_catalog::relations::temporary::TEMPORARY;
+use pontoon_types::Oid;
+
 use super::context::SharedSession;
 use super::sequences::Position;
-use crate::catalog::desc::SequenceDesc;
-use crate::catalog::temporary::TEMPORARY;
-use crate::error::SqlError;
-use crate::types::Oid;
 
 /// Maximum recorded calls per transaction. Another one prevents a replay.
 const CALLS_MAX: usize = 250_000;

@@ -13,15 +13,15 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_catalog::desc::SequenceDesc;
+use pontoon_catalog::relations::temporary::TEMPORARY;
+use pontoon_catalog::store::rows::{self, RowKind};
+use pontoon_catalog::store::uncommitted::schema_conflict;
 use pontoon_kv::{Db, Timestamp, Txn, TxnOptions};
+use pontoon_types::Oid;
 
 use super::cancel::wait_blocking;
-use crate::catalog::desc::SequenceDesc;
-use crate::catalog::rows::{self, RowKind};
-use crate::catalog::temporary::TEMPORARY;
-use crate::catalog::uncommitted::schema_conflict;
-use crate::error::{SqlError, SqlState};
-use crate::types::Oid;
 
 /// Block size under low demand.
 const BLOCK_MIN: i64 = 32;
@@ -388,11 +388,11 @@ async fn update_position<T>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalog::database::POSTGRES_DATABASE;
+    use pontoon_catalog::database::POSTGRES_DATABASE;
 
     fn sequence(increment: i64, min: i64, max: i64, cycle: bool) -> SequenceDesc {
         SequenceDesc {
-            grants: crate::types::acl::Grants::default(),
+            grants: pontoon_types::acl::Grants::default(),
             oid: Oid(1),
             name: "s".into(),
             schema: Oid(2200),

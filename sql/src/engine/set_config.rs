@@ -3,12 +3,13 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_catalog::settings::modes::{is_mode_variable, transaction_mode};
+use pontoon_catalog::settings::values::SettingValues;
+use pontoon_catalog::settings::variables::check_settable;
+
 use super::context::StatementContext;
 use super::identity::check_role_may_change;
-use crate::error::{SqlError, SqlState};
-use crate::settings::modes::{is_mode_variable, transaction_mode};
-use crate::settings::values::SettingValues;
-use crate::settings::variables::check_settable;
 
 /// Whether a statement has changed the session's variables.
 #[derive(Default)]

@@ -1,12 +1,12 @@
 //! Measures tables, indexes and databases in the store.
 
+use pontoon_base::error::SqlError;
+use pontoon_catalog::desc::RelationKind;
+use pontoon_catalog::table::key::PRIMARY;
 use pontoon_kv::{Span, StoredBytes, keys};
+use pontoon_types::context::stored::StoredObject;
 
-use crate::catalog::desc::RelationKind;
 use crate::engine::node::Engine;
-use crate::error::SqlError;
-use crate::table::key::PRIMARY;
-use crate::types::stored::StoredObject;
 
 impl Engine {
     /// The current storage size of an object, regardless of the caller's snapshot.

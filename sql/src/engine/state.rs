@@ -10,14 +10,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::{MappedMutexGuard, MutexGuard};
+use pontoon_base::error::SqlError;
+use pontoon_catalog::settings::values::Settings;
+use pontoon_exec::integrity::DeferredMark;
 use pontoon_kv::ConflictReason;
 use rand::rngs::SmallRng;
 
 use super::context::SharedSession;
 use super::sequence_calls::SequenceValues;
-use crate::error::SqlError;
-use crate::exec::integrity::DeferredMark;
-use crate::settings::values::Settings;
 
 /// The state that a retry rewinds. Cheap to clone.
 #[derive(Clone)]

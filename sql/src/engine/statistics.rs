@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use datafusion::common::HashMap;
+use hashbrown::HashMap;
 use parking_lot::Mutex;
-
-use crate::parse::normal;
-use crate::types::Oid;
-use crate::types::statistics::{Durations, StatementFilter, StatementStatistics};
+use pontoon_parse::normal;
+use pontoon_types::Oid;
+use pontoon_types::context::statistics::{Durations, StatementFilter, StatementStatistics};
 
 /// Number of independently locked shards.
 const SHARDS: usize = 16;

@@ -1,5 +1,5 @@
 //! Takes the table locks of statements, and tells all nodes which tables are *contended*: a transaction holds or
-//! wants a lock on them that excludes writers. [`crate::exec::write::table_lock`] has the writers' side.
+//! wants a lock on them that excludes writers. [`pontoon_exec::write::table_lock`] has the writers' side.
 //!
 //! `lock_timeout`, deadlock detection and the release after a node's death are those of row locks.
 
@@ -10,7 +10,16 @@ use std::time::{Duration, Instant};
 use futures::FutureExt;
 use futures::future::join_all;
 use parking_lot::Mutex;
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_catalog::advisory::decode_key;
+use pontoon_catalog::desc::{CatalogSnapshot, SequenceDesc};
+use pontoon_catalog::locks::LockSet;
+use pontoon_catalog::relations::temporary::TEMPORARY;
+use pontoon_exec::remote::{ContendedTablesRequest, SchemaNotice};
+use pontoon_exec::write::lock_wait;
+use pontoon_exec::write::table_lock::{CONTENDED_FOR, NoteOutcome};
 use pontoon_kv::{Key, LockMode, LockWait, Timestamp, Txn};
+use pontoon_types::Oid;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
@@ -19,15 +28,6 @@ use super::cancel::wait_blocking;
 use super::context::{SharedSession, StatementContext};
 use super::node::Engine;
 use super::run::Runner;
-use crate::catalog::advisory::decode_key;
-use crate::catalog::desc::{CatalogSnapshot, SequenceDesc};
-use crate::catalog::locks::LockSet;
-use crate::catalog::temporary::TEMPORARY;
-use crate::error::{SqlError, SqlState};
-use crate::exec::remote::{ContendedTablesRequest, SchemaNotice};
-use crate::exec::write::lock_wait;
-use crate::exec::write::table_lock::{CONTENDED_FOR, NoteOutcome};
-use crate::types::Oid;
 
 /// Interval at which the marks are renewed.
 const RENEW_INTERVAL: Duration = Duration::from_secs(CONTENDED_FOR.as_secs() / 4);

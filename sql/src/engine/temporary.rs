@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use parking_lot::Mutex;
+use pontoon_base::error::SqlError;
+use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_catalog::relations::temporary;
 use pontoon_kv::{PrivateRows, Txn};
 
-use crate::catalog::desc::CatalogSnapshot;
-use crate::catalog::temporary;
 use crate::engine::sequences::Sequences;
-use crate::error::SqlError;
 
 /// The temporary objects of a session.
 #[derive(Default)]

@@ -5,8 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 
 use futures::task::AtomicWaker;
-
-use crate::error::{SqlError, SqlState};
+use pontoon_base::error::{SqlError, SqlState};
 
 /// Why a session is ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_bind::routines::variable::{DeclaredType, VariableType};
+use pontoon_bind::tree::{Expr, OutputColumn};
+use pontoon_parse::plpgsql::tree::{Slot, Target};
+use pontoon_plan::eval::{NoRow, eval};
+use pontoon_types::defined::composite::attributes;
+use pontoon_types::record::field;
+use pontoon_types::{Datum, KEEPS_BLANKS_TYPMOD, Oid, PgType, RecordValue};
+
 use super::frame::Frame;
 use super::host::Environment;
 use super::part::PathPart;
-use crate::bind::tree::{Expr, OutputColumn};
-use crate::bind::variable::{DeclaredType, VariableType};
-use crate::error::{SqlError, SqlState};
-use crate::eval::{NoRow, eval};
-use crate::parse::plpgsql::tree::{Slot, Target};
-use crate::types::composite::attributes;
-use crate::types::record::field;
-use crate::types::{Datum, KEEPS_BLANKS_TYPMOD, Oid, PgType, RecordValue};
 
 /// The most rows that a record variable may hold within one another.
 const ROW_DEPTH_MAX: usize = 100;

@@ -2,23 +2,24 @@
 
 use std::sync::Arc;
 
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_bind::analysis::walk::is_volatile;
+use pontoon_bind::routines::user_function::FunctionCalls;
+use pontoon_bind::routines::variable::DeclaredType;
+use pontoon_bind::tree::{BoundStatement, Expr, Rel};
+use pontoon_parse::Statement;
+use pontoon_parse::plpgsql::dynamic_statements;
+use pontoon_parse::plpgsql::tree::{Command, Embedded, IntoClause};
+use pontoon_parse::statement::StatementClass;
+use pontoon_plan::eval::{NoRow, eval};
+use pontoon_types::defined::user_function::Language;
+use pontoon_types::{Datum, Oid, io};
+
 use super::assign::{TypedValue, Variable, row_value};
 use super::frame::Frame;
 use super::host::StatementResult;
-use crate::bind::tree::{BoundStatement, Expr, Rel};
-use crate::bind::user_function::FunctionCalls;
-use crate::bind::variable::DeclaredType;
-use crate::bind::walk::is_volatile;
 use crate::engine::binding::EmbeddedBinding;
 use crate::engine::run::BoundExecutable;
-use crate::error::{SqlError, SqlState};
-use crate::eval::{NoRow, eval};
-use crate::parse::Statement;
-use crate::parse::plpgsql::dynamic_statements;
-use crate::parse::plpgsql::tree::{Command, Embedded, IntoClause};
-use crate::parse::statement::StatementClass;
-use crate::types::user_function::Language;
-use crate::types::{Datum, Oid, io};
 
 /// The only expression of a query that needs no snapshot: it reads no table, and runs no function's body.
 fn simple_expression(bound: &BoundExecutable) -> Option<&Expr> {

@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
-use super::assign::row_value;
-use super::frame::Frame;
-use crate::bind::element_of;
-use crate::bind::variable::DeclaredType;
-use crate::error::{SqlError, SqlState};
-use crate::parse::depth::with_stack;
-use crate::parse::plpgsql::tree::{
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::stack::with_stack;
+use pontoon_bind::element_of;
+use pontoon_bind::routines::variable::DeclaredType;
+use pontoon_parse::plpgsql::tree::{
     Choice, Embedded, Flow, Iteration, ScopeDepth, Step, StepKind, Target,
 };
-use crate::types::{ArrayValue, Datum, Oid, PgType, format_type};
+use pontoon_types::{ArrayValue, Datum, Oid, PgType, format_type};
+
+use super::assign::row_value;
+use super::frame::Frame;
 
 /// A loop's depth and steps.
 type LoopBody<'p> = (ScopeDepth, &'p [Step]);

@@ -1,15 +1,16 @@
 //! Raises errors and notices, and runs blocks. A block with handlers runs under a savepoint.
 
-use super::frame::Frame;
-use crate::bind::variable::DeclaredType;
-use crate::error::{RAISE_ROUTINE, Severity, SqlError, SqlState};
-use crate::memory_limit;
-use crate::parse::plpgsql::condition_state;
-use crate::parse::plpgsql::tree::{
+use pontoon_base::error::{RAISE_ROUTINE, Severity, SqlError, SqlState};
+use pontoon_base::memory_limit;
+use pontoon_bind::routines::variable::DeclaredType;
+use pontoon_catalog::settings::variables::option_flag;
+use pontoon_parse::plpgsql::condition_state;
+use pontoon_parse::plpgsql::tree::{
     Block, Embedded, ErrorField, Flow, Handler, Raise, Slot, Target,
 };
-use crate::settings::variables::option_flag;
-use crate::types::{Datum, Oid, PgType};
+use pontoon_types::{Datum, Oid, PgType};
+
+use super::frame::Frame;
 
 /// Whether a condition of a handler, `None` for OTHERS, takes an error.
 ///

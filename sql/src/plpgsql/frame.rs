@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
+use pontoon_base::error::SqlError;
+use pontoon_bind::routines::variable::DeclaredType;
+use pontoon_parse::plpgsql::tree::{Embedded, Slot, TypeOfVariable, VariableDef};
+use pontoon_types::defined::composite::attributes;
+use pontoon_types::defined::user_function::{CallSignature, Language};
+use pontoon_types::{Datum, Oid, UserTypes};
+
 use super::assign::{TypedValue, Variable};
 use super::host::{Environment, Host};
 use super::result::ResultType;
 use super::routine::Routine;
-use crate::bind::variable::DeclaredType;
-use crate::error::SqlError;
-use crate::parse::plpgsql::tree::{Embedded, Slot, TypeOfVariable, VariableDef};
-use crate::types::composite::attributes;
-use crate::types::user_function::{CallSignature, Language};
-use crate::types::{Datum, Oid, UserTypes};
 
 /// The line and the name of a step.
 pub(super) type StepPlace = (usize, &'static str);

@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
-use crate::bind::BindContext;
-use crate::bind::tree::OutputColumn;
-use crate::catalog::desc::CatalogSnapshot;
+use pontoon_base::error::SqlError;
+use pontoon_bind::BindContext;
+use pontoon_bind::tree::OutputColumn;
+use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_parse::Statement;
+use pontoon_types::Datum;
+use pontoon_types::registry::EvalContext;
+
 use crate::engine::binding::EmbeddedBinding;
 use crate::engine::node::virtual_table;
 use crate::engine::run::Runner;
-use crate::error::SqlError;
-use crate::parse::Statement;
-use crate::types::Datum;
-use crate::types::registry::EvalContext;
 
 /// The settings and the catalog between two statements.
 pub(crate) struct Environment {

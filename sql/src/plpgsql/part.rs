@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::memory_limit;
+use pontoon_bind::element_of;
+use pontoon_bind::routines::variable::{DeclaredType, no_field, unassigned_record};
+use pontoon_bind::tree::Expr;
+use pontoon_parse::plpgsql::tree::{Slot, TargetPart};
+use pontoon_plan::eval::{NoRow, eval};
+use pontoon_types::registry::registry;
+use pontoon_types::{ArrayValue, Datum, Oid, PgType, call, check_dimensions, format_type};
+
 use super::assign::{RowType, TypedValue, Variable, fields_of};
 use super::frame::Frame;
-use crate::bind::element_of;
-use crate::bind::tree::Expr;
-use crate::bind::variable::{DeclaredType, no_field, unassigned_record};
-use crate::error::{SqlError, SqlState};
-use crate::eval::{NoRow, eval};
-use crate::memory_limit;
-use crate::parse::plpgsql::tree::{Slot, TargetPart};
-use crate::types::registry::registry;
-use crate::types::{ArrayValue, Datum, Oid, PgType, call, check_dimensions, format_type};
 
 /// A [`TargetPart`] with the values of its subscripts.
 pub(super) enum PathPart<'p> {

@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::memory_limit;
+use pontoon_bind::routines::variable::DeclaredType;
+use pontoon_bind::tree::OutputColumn;
+use pontoon_parse::plpgsql::tree::{Command, Embedded};
+use pontoon_types::defined::user_function::Language;
+use pontoon_types::format_type::without_typmod;
+use pontoon_types::{Datum, FunctionDesc, Oid};
+
 use super::assign::{RowType, TypedValue, fields_of, row_value};
 use super::frame::Frame;
 use super::host::{Environment, StatementResult};
-use crate::bind::tree::OutputColumn;
-use crate::bind::variable::DeclaredType;
-use crate::error::{SqlError, SqlState};
-use crate::memory_limit;
-use crate::parse::plpgsql::tree::{Command, Embedded};
-use crate::types::format_type::without_typmod;
-use crate::types::user_function::Language;
-use crate::types::{Datum, FunctionDesc, Oid};
 
 /// The type of a call's result, or of one row of it.
 pub(super) struct ResultType {

@@ -4,20 +4,20 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use pontoon_base::error::SqlError;
+use pontoon_base::stack::with_ample_stack;
+use pontoon_bind::is_polymorphic;
+use pontoon_bind::routines::variable::{DeclaredType, VariableType, Variables};
+use pontoon_parse::plpgsql::tree::{Embedded, Program, StepKind, TypeOfVariable};
+use pontoon_parse::plpgsql::{Heading, parse_plpgsql, parse_sql};
+use pontoon_parse::statement::StatementClass;
+use pontoon_types::defined::user_function::{CallSignature, Language};
+use pontoon_types::{Datum, FunctionDesc, Oid};
 
 use super::frame::Frame;
 use super::host::{Environment, Host};
 use super::result::ResultType;
-use crate::bind::is_polymorphic;
-use crate::bind::variable::{DeclaredType, VariableType, Variables};
 use crate::engine::binding::EmbeddedBinding;
-use crate::error::SqlError;
-use crate::parse::depth::with_ample_stack;
-use crate::parse::plpgsql::tree::{Embedded, Program, StepKind, TypeOfVariable};
-use crate::parse::plpgsql::{Heading, parse_plpgsql, parse_sql};
-use crate::parse::statement::StatementClass;
-use crate::types::user_function::{CallSignature, Language};
-use crate::types::{Datum, FunctionDesc, Oid};
 
 /// The number of parsed bodies at which a session forgets them.
 const ROUTINES_MAX: usize = 1_000;

@@ -3,15 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use pontoon_catalog::settings::values::LoggedStatements;
+use pontoon_parse::statement::SchemaChange;
+use pontoon_parse::{Parsed, Statement};
+use pontoon_plan::result::TransactionStatus;
+use pontoon_types::context::backend::{Backend, BackendState, Endpoints};
+
 use super::explain::explain_options;
 use super::state::Session;
 use crate::engine::STATEMENT_LOG;
 use crate::engine::context::{SharedSession, now_micros};
-use crate::parse::statement::SchemaChange;
-use crate::parse::{Parsed, Statement};
-use crate::result::TransactionStatus;
-use crate::settings::values::LoggedStatements;
-use crate::types::backend::{Backend, BackendState, Endpoints};
 
 /// Bytes of a text that `pg_stat_activity` shows, as in PostgreSQL.
 const SHOWN_BYTES_MAX: usize = 1_023;

@@ -12,26 +12,26 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::FutureExt;
 use parking_lot::Mutex;
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::threads::RUNNING_TASKS_MAX;
+use pontoon_bind::routines::user_function::FunctionCalls;
+use pontoon_bind::tree::BoundStatement;
+use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_exec::on_demand::rows_on_demand;
+use pontoon_exec::query::Materialised;
+use pontoon_exec::{self as exec, Executable};
 use pontoon_kv::Txn;
+use pontoon_plan::result::{Outcome, RowSource};
+use pontoon_types::defined::user_function::CallSignature;
+use pontoon_types::{Datum, FunctionDesc, Oid};
 use tokio::sync::{Semaphore, TryAcquireError};
 
 use super::nested::{FunctionSettings, NestedSession, collected};
 use super::state::Session;
 use super::transaction::Transaction;
-use crate::bind::tree::BoundStatement;
-use crate::bind::user_function::FunctionCalls;
-use crate::catalog::desc::CatalogSnapshot;
 use crate::engine::context::{FunctionRunner, StatementContext};
 use crate::engine::run::{BoundExecutable, Runner};
-use crate::error::{SqlError, SqlState};
-use crate::exec::on_demand::rows_on_demand;
-use crate::exec::query::Materialised;
-use crate::exec::{self, Executable};
 use crate::plpgsql::{Routine, Routines};
-use crate::result::{Outcome, RowSource};
-use crate::threads::RUNNING_TASKS_MAX;
-use crate::types::user_function::CallSignature;
-use crate::types::{Datum, FunctionDesc, Oid};
 
 /// How deep calls may nest.
 const CALL_DEPTH_MAX: usize = 1_000;

@@ -6,19 +6,19 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
+use pontoon_base::error::SqlError;
+use pontoon_catalog::desc::{CatalogSnapshot, ColumnDesc, TableDesc};
+use pontoon_catalog::names;
+use pontoon_catalog::store::uncommitted::schema_conflict;
+use pontoon_exec::write::table_lock::NoteOutcome;
 use pontoon_kv::{IsolationLevel, LockMode, Timestamp, Txn};
+use pontoon_parse::Statement;
+use pontoon_types::Oid;
 
 use super::state::Session;
-use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, TableDesc};
-use crate::catalog::names;
-use crate::catalog::uncommitted::schema_conflict;
 use crate::engine::catalog_view::{is_ahead, valid_at};
 use crate::engine::dependencies::Dependencies;
 use crate::engine::run::Runner;
-use crate::error::SqlError;
-use crate::exec::write::table_lock::NoteOutcome;
-use crate::parse::Statement;
-use crate::types::Oid;
 
 /// Binds a statement to a catalog.
 pub(super) type TrialBind<'a> =

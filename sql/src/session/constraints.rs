@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_catalog::names;
+use pontoon_exec::integrity;
+use pontoon_parse::statement::Name;
+use pontoon_types::Oid;
 
 use super::state::Session;
 use super::transaction::warning;
-use crate::catalog::desc::CatalogSnapshot;
-use crate::catalog::names;
-use crate::error::{SqlError, SqlState};
-use crate::exec::integrity;
-use crate::parse::statement::Name;
-use crate::types::Oid;
 
 impl Session {
     /// SET CONSTRAINTS; empty `names` means ALL.

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use crate::catalog::names;
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_catalog::names;
+use pontoon_parse::Statement;
+use pontoon_parse::statement::{Copy, CopySubject, Name};
+use pontoon_plan::result::Outcome;
+
 use crate::copy::{CopyOptions, CopyOut, copied_table, copy_columns, copy_in};
 use crate::engine::dependencies::Dependencies;
-use crate::error::{SqlError, SqlState};
-use crate::parse::Statement;
-use crate::parse::statement::{Copy, CopySubject, Name};
-use crate::result::Outcome;
 use crate::session::{Session, StatementToRun, read_only_error};
 
 impl Session {
@@ -57,7 +58,7 @@ impl Session {
                     list.join(", "),
                     names::quote_qualified(&table.schema_name, &table.name)
                 );
-                let mut parsed = crate::parse::split(&sql)?;
+                let mut parsed = pontoon_parse::split(&sql)?;
                 let Some(parsed) = parsed.pop() else {
                     return Err(SqlError::internal("empty internal statement"));
                 };

@@ -7,19 +7,19 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_bind::tree::OutputColumn;
+use pontoon_parse::statement::{DeclareCursor, Fetch, FetchDirection};
+use pontoon_parse::{Parsed, Statement};
+use pontoon_plan::result::{Format, Outcome, ResultStream, RowSource, RowsTag};
+use pontoon_types::Datum;
+use pontoon_types::context::backend::ListedCursor;
 
 use super::calls::with_cursor_calls;
 use super::prepared::is_query_or_dml;
 use super::state::{Session, StatementToRun};
-use crate::bind::tree::OutputColumn;
 use crate::engine::cursor_keys::{CursorKey, no_cursor};
 use crate::engine::run::{ReadyRows, rows_of};
-use crate::error::{SqlError, SqlState};
-use crate::parse::statement::{DeclareCursor, Fetch, FetchDirection};
-use crate::parse::{Parsed, Statement};
-use crate::result::{Format, Outcome, ResultStream, RowSource, RowsTag};
-use crate::types::Datum;
-use crate::types::backend::ListedCursor;
 
 /// A cursor.
 pub(crate) struct Cursor {

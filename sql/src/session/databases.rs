@@ -7,18 +7,18 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_exec::remote::{BackendsRequest, DatabaseSessionsRequest};
 use pontoon_kv::Txn;
+use pontoon_parse::statement::DatabaseCommand;
 use tokio::time::sleep;
 
 use super::state::Session;
 use super::transaction::inside_block;
-use crate::catalog::desc::CatalogSnapshot;
 use crate::ddl::{authorize_database_command, template_name};
 use crate::engine::context::SharedSession;
 use crate::engine::termination::Cause;
-use crate::error::{SqlError, SqlState};
-use crate::exec::remote::{BackendsRequest, DatabaseSessionsRequest};
-use crate::parse::statement::DatabaseCommand;
 
 /// How long to wait for other sessions to exit, as in PostgreSQL.
 const SESSIONS_EXIT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,21 +1,22 @@
-//! EXPLAIN: parses the options and binds the explained statement. [`crate::exec`] formats the plan.
+//! EXPLAIN: parses the options and binds the explained statement. [`pontoon_exec`] formats the plan.
 
 use std::sync::Arc;
+
+use pontoon_base::error::{Severity, SqlError, SqlState};
+use pontoon_bind::tree::OutputColumn;
+use pontoon_catalog::settings::table::VARIABLES;
+use pontoon_catalog::settings::values::SettingValues;
+use pontoon_catalog::settings::variables::{Variable, option_flag};
+use pontoon_exec::{self as exec, ExplainOptions};
+use pontoon_parse::Statement;
+use pontoon_parse::statement::Explain;
+use pontoon_plan::result::{Outcome, RowsTag};
+use pontoon_types::{Datum, Oid, PgType};
 
 use super::prepared::is_query_or_dml;
 use super::state::{Session, StatementToRun};
 use super::statement::text_column;
-use crate::bind::tree::OutputColumn;
 use crate::engine::run::ReadyRows;
-use crate::error::{Severity, SqlError, SqlState};
-use crate::exec::{self, ExplainOptions};
-use crate::parse::Statement;
-use crate::parse::statement::Explain;
-use crate::result::{Outcome, RowsTag};
-use crate::settings::table::VARIABLES;
-use crate::settings::values::SettingValues;
-use crate::settings::variables::{Variable, option_flag};
-use crate::types::{Datum, Oid, PgType};
 
 /// Variables outside the category "Query Tuning" that PostgreSQL's SETTINGS option shows.
 const OTHER_PLANNER_SETTINGS: [&str; 10] = [

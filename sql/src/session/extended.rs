@@ -2,18 +2,19 @@
 
 use std::sync::Arc;
 
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::scheduling;
+use pontoon_bind::tree::OutputColumn;
+use pontoon_parse::{self as parse, Parsed, Statement};
+use pontoon_plan::result::{Format, Outcome, ResultStream, StatementDescription, WireValue};
+use pontoon_types::encoding::binary_is_text;
+use pontoon_types::registry::EvalContext;
+use pontoon_types::{Datum, Oid, PgType, io};
+
 use super::prepared::{Prepared, explained_or_declared_statement, is_query_or_dml};
 use super::state::{Session, StatementToRun};
-use crate::bind::tree::OutputColumn;
 use crate::engine::context::now_micros;
-use crate::error::{SqlError, SqlState};
-use crate::parse::{self, Parsed, Statement};
-use crate::result::{Format, Outcome, ResultStream, StatementDescription, WireValue};
-use crate::scheduling;
 use crate::session::prefetch::PipelinedStatement;
-use crate::types::encoding::binary_is_text;
-use crate::types::registry::EvalContext;
-use crate::types::{Datum, Oid, PgType, io};
 
 /// The columns of a portal and the format of each.
 type PortalColumns = (Arc<[OutputColumn]>, Vec<Format>);

@@ -7,23 +7,23 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::privileges::Privileges;
+use pontoon_catalog::access::securable::Securable;
+use pontoon_catalog::desc::{CatalogSnapshot, Relation, RelationKind, TableDesc};
+use pontoon_catalog::locks::LockSet;
+use pontoon_catalog::names;
+use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_kv::{LockMode, LockWait};
+use pontoon_parse::statement::{LockTable, Name};
+use pontoon_plan::result::Outcome;
+use pontoon_types::context::advisory::{AdvisoryCall, AdvisoryLock};
 
 use super::state::Session;
 use super::statement::done;
-use crate::catalog::desc::{CatalogSnapshot, Relation, RelationKind, TableDesc};
-use crate::catalog::locks::LockSet;
-use crate::catalog::names;
-use crate::catalog::securable::Securable;
-use crate::catalog::temporary::TEMPORARY;
 use crate::engine::advisory;
 use crate::engine::run::Runner;
 use crate::engine::table_lock::Queueing;
-use crate::error::{SqlError, SqlState};
-use crate::parse::statement::{LockTable, Name};
-use crate::result::Outcome;
-use crate::types::acl::Privileges;
-use crate::types::advisory::{AdvisoryCall, AdvisoryLock};
 
 fn not_available(table: &TableDesc) -> SqlError {
     let message = format!("could not obtain lock on relation \"{}\"", table.name);

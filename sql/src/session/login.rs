@@ -10,24 +10,25 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use pontoon_base::error::{Severity, SqlError, SqlState};
+use pontoon_base::privileges::Privileges;
+use pontoon_catalog::access::host_rules::{AuthMethod, CertificateDemand, LoginRequest};
+use pontoon_catalog::access::rights::denied;
+use pontoon_catalog::access::role::RoleDesc;
+use pontoon_catalog::access::verifier::Verifier;
+use pontoon_catalog::database::DatabaseDesc;
+use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_catalog::settings::values::{SessionRoles, Settings};
+use pontoon_catalog::settings::variables::check_settable;
+use pontoon_catalog::store::cache::SharedObjects;
+use pontoon_exec::remote::BackendsRequest;
+use pontoon_types::acl::POSTGRES_ROLE;
 use tokio::time::timeout;
 
 use super::state::Session;
-use crate::catalog::cache::SharedObjects;
-use crate::catalog::database::DatabaseDesc;
-use crate::catalog::desc::CatalogSnapshot;
-use crate::catalog::host_rules::{AuthMethod, CertificateDemand, LoginRequest};
-use crate::catalog::rights::denied;
-use crate::catalog::role::RoleDesc;
-use crate::catalog::verifier::Verifier;
 use crate::engine::context::{SharedSession, now_micros};
 use crate::engine::identity::is_role_variable;
 use crate::engine::node::{Engine, SessionStart};
-use crate::error::{Severity, SqlError, SqlState};
-use crate::exec::remote::BackendsRequest;
-use crate::settings::values::{SessionRoles, Settings};
-use crate::settings::variables::check_settable;
-use crate::types::acl::{POSTGRES_ROLE, Privileges};
 
 /// How long a login that needs no proof waits for the current roles. After that it uses the cached ones, so that
 /// a partitioned node still accepts its operator.

@@ -1,13 +1,14 @@
 //! VACUUM and ANALYZE. Background jobs remove old row versions, and the planner uses no column statistics, so
 //! these statements have no work. They check their options, tables and columns as PostgreSQL does.
 
+use pontoon_base::error::{Severity, SqlError, SqlState};
+use pontoon_catalog::settings::variables::option_flag;
+use pontoon_parse::statement::Maintenance;
+use pontoon_plan::result::Outcome;
+
 use super::state::Session;
 use super::statement::done;
 use crate::ddl;
-use crate::error::{Severity, SqlError, SqlState};
-use crate::parse::statement::Maintenance;
-use crate::result::Outcome;
-use crate::settings::variables::option_flag;
 
 /// The largest value of the option PARALLEL.
 const WORKERS_MAX: i32 = 1_024;
@@ -36,7 +37,7 @@ impl Session {
         for (name, columns) in &statement.tables {
             let table = self.table_named(name).await?;
             for column in columns {
-                ddl::alter::column(&table, column)?;
+                ddl::alteration::alter::column(&table, column)?;
             }
         }
         if options.verbose {

@@ -1,5 +1,5 @@
 //! The server's interface to the SQL layer: one [`Session`] per connection, with its transaction, variables,
-//! prepared statements and portals. [`crate::result`] defines the types they exchange.
+//! prepared statements and portals. [`pontoon_plan::result`] defines the types they exchange.
 //!
 //! * `activity`: reports statements to `pg_stat_activity`, `pg_stat_statements` and the log.
 //! * `operator`: serves the command `pontoon range`, which has no SQL connection.
@@ -38,13 +38,10 @@ mod schema_change;
 mod state;
 mod statement;
 mod temporary;
+#[cfg(test)]
+mod tests;
 mod transaction;
 
-pub use crate::interrupt::CancelHandle;
-pub use crate::parse::Parsed;
 pub use login::{Login, LoginFlags};
 pub use state::Session;
 pub(crate) use state::{StatementToRun, read_only_error};
-
-#[cfg(test)]
-mod tests;

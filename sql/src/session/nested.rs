@@ -4,24 +4,24 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::memory_limit;
+use pontoon_bind::routines::variable::Variables;
+use pontoon_catalog::settings::modes::is_mode_variable;
+use pontoon_catalog::settings::values::{SavedSettings, SessionRoles, SettingValues};
 use pontoon_kv::Txn;
+use pontoon_parse::Statement;
+use pontoon_plan::result::Outcome;
+use pontoon_types::{Datum, FunctionDesc};
 
 use super::calls::{CallEffects, Nesting};
 use super::prepared::is_query_or_dml;
 use super::state::{Session, StatementToRun};
-use crate::bind::variable::Variables;
 use crate::engine::binding::EmbeddedBinding;
 use crate::engine::cancel::wait_blocking;
 use crate::engine::context::{SharedSession, StatementContext};
 use crate::engine::run::rows_of;
-use crate::error::{SqlError, SqlState};
-use crate::memory_limit;
-use crate::parse::Statement;
 use crate::plpgsql::{Environment, Host, StatementResult};
-use crate::result::Outcome;
-use crate::settings::modes::is_mode_variable;
-use crate::settings::values::{SavedSettings, SessionRoles, SettingValues};
-use crate::types::{Datum, FunctionDesc};
 
 /// The name of every savepoint of a block. The latest one hides the others.
 const BLOCK: &str = "block";

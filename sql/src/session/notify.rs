@@ -1,9 +1,10 @@
 //! LISTEN, UNLISTEN and NOTIFY, and the notifications that the server sends to the client.
 
+use pontoon_base::error::SqlError;
+use pontoon_plan::result::Notification;
+
 use super::state::Session;
 use crate::engine::channels::ChannelChange;
-use crate::error::SqlError;
-use crate::result::Notification;
 
 impl Session {
     pub(super) fn change_channels(&mut self, change: ChannelChange) {

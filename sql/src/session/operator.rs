@@ -4,17 +4,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_catalog::database::POSTGRES_DATABASE;
+use pontoon_catalog::settings::values::Settings;
 use pontoon_kv::Span;
+use pontoon_parse::Statement;
+use pontoon_pg_catalog::{NamedSpan, name_spans};
+use pontoon_plan::result::SideMessage;
 
 use super::state::Session;
-use crate::catalog::database::POSTGRES_DATABASE;
 use crate::engine::context::SharedSession;
 use crate::engine::node::Engine;
-use crate::error::{SqlError, SqlState};
-use crate::parse::Statement;
-use crate::pg_catalog::{NamedSpan, name_spans};
-use crate::result::SideMessage;
-use crate::settings::values::Settings;
 
 /// Timeout for loading the catalog. An unhealthy cluster falls back to cached names.
 const CATALOG_TIME_MAX: Duration = Duration::from_secs(1);

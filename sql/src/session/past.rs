@@ -2,22 +2,22 @@
 
 use std::sync::Arc;
 
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_bind::BindContext;
+use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_kv::{IsolationLevel, Timestamp, TxnOptions};
+use pontoon_parse::statement::SchemaChange;
+use pontoon_parse::{Parsed, Statement};
+use pontoon_plan::eval::{self, NoRow};
+use pontoon_types::datetime::arith::add_interval_tz;
+use pontoon_types::registry::EvalContext;
+use pontoon_types::{Datum, Oid, PgType, io};
 use sqlparser::ast::Expr;
 
 use super::state::Session;
 use super::transaction::before_any_query;
-use crate::bind::BindContext;
-use crate::catalog::desc::CatalogSnapshot;
 use crate::engine::context::snapshot_named;
 use crate::engine::run::{AS_OF_CLAUSE, Runner};
-use crate::error::{SqlError, SqlState};
-use crate::eval::{self, NoRow};
-use crate::parse::statement::SchemaChange;
-use crate::parse::{Parsed, Statement};
-use crate::types::datetime::arith::add_interval_tz;
-use crate::types::registry::EvalContext;
-use crate::types::{Datum, Oid, PgType, io};
 
 /// Clock skew tolerance: a timestamp up to this far ahead of cluster time means now.
 const AHEAD_MAX_MS: u64 = 1_000;

@@ -4,17 +4,18 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use pontoon_base::error::{STALE_STATEMENT_ROUTINE, SqlError, SqlState};
+use pontoon_bind::tree::OutputColumn;
+use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_parse::statement::StatementClass;
+use pontoon_parse::{Parsed, Statement};
+use pontoon_types::Oid;
+use pontoon_types::context::backend::ListedStatement;
+
 use super::state::Session;
-use crate::bind::tree::OutputColumn;
-use crate::catalog::desc::CatalogSnapshot;
 use crate::engine::binding::BindCache;
 use crate::engine::context::now_micros;
 use crate::engine::run::{BoundExecutable, Runner, output_of};
-use crate::error::{STALE_STATEMENT_ROUTINE, SqlError, SqlState};
-use crate::parse::statement::StatementClass;
-use crate::parse::{Parsed, Statement};
-use crate::types::Oid;
-use crate::types::backend::ListedStatement;
 
 /// A prepared statement.
 pub(crate) struct Prepared {

@@ -4,26 +4,25 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::FutureExt;
+use pontoon_base::error::{Severity, SqlError, SqlState};
+use pontoon_bind::tree::BoundStatement;
+use pontoon_bind::{BindContext, KeyColumn};
+use pontoon_catalog::access::rights::denied;
+use pontoon_catalog::desc::{CatalogSnapshot, IndexDesc, Relation, TableDesc};
+use pontoon_catalog::names;
+use pontoon_catalog::relations::temporary::TEMPORARY;
+use pontoon_catalog::table::key;
+use pontoon_exec as exec;
 use pontoon_kv::{Db, Key, Span};
+use pontoon_parse::statement::{AlterSplitPoints, ObjectKind, SplitPoints};
+use pontoon_plan::result::Outcome;
+use pontoon_types::Datum;
+use sqlparser::ast::Query;
 
 use super::state::Session;
 use super::statement::done;
-use crate::bind::tree::BoundStatement;
-use crate::bind::{BindContext, KeyColumn};
-use crate::catalog::desc::{CatalogSnapshot, IndexDesc, Relation, TableDesc};
-use crate::catalog::names;
-use crate::catalog::rights::denied;
-use crate::catalog::temporary::TEMPORARY;
 use crate::engine::node::virtual_table;
 use crate::engine::run::{Runner, rows_of};
-use crate::error::{Severity, SqlError, SqlState};
-use crate::exec;
-use crate::result::Outcome;
-use sqlparser::ast::Query;
-
-use crate::parse::statement::{AlterSplitPoints, ObjectKind, SplitPoints};
-use crate::table::key;
-use crate::types::Datum;
 
 /// Maximum split points per statement.
 const POINTS_MAX: usize = 10_000;

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::privileges::Privileges;
+use pontoon_catalog::access::rights::Rights;
+use pontoon_catalog::access::securable::Securable;
+use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
+
 use super::state::Session;
-use crate::catalog::desc::{CatalogSnapshot, TableDesc};
-use crate::catalog::rights::Rights;
-use crate::catalog::securable::Securable;
-use crate::error::{SqlError, SqlState};
-use crate::types::acl::Privileges;
 
 /// Whether a role may read all rows and columns of a table, directly or through a parent.
 fn may_read(rights: &Rights<'_>, table: &Arc<TableDesc>) -> bool {

@@ -21,16 +21,16 @@ use std::sync::atomic::Ordering;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_bind::tree::OutputColumn;
+use pontoon_parse as parse;
+use pontoon_plan::result::{Outcome, RowBatch, RowSource};
+use pontoon_types::{Datum, arrow};
 use sqlparser::ast::{Query, SetExpr};
 
 use super::prepared::{Prepared, is_query_or_dml};
 use super::state::{Session, StatementToRun};
-use crate::bind::tree::OutputColumn;
 use crate::engine::state::SessionState;
-use crate::error::{SqlError, SqlState};
-use crate::parse;
-use crate::result::{Outcome, RowBatch, RowSource};
-use crate::types::{Datum, arrow};
 
 /// Maximum statements and savepoints logged per transaction.
 const STEPS_MAX: usize = 1_000;

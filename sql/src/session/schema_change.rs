@@ -5,19 +5,19 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
+use pontoon_base::error::SqlError;
+use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_catalog::store::uncommitted::schema_conflict;
+use pontoon_exec::{is_rerun, rerun};
+use pontoon_parse::statement::SchemaChange;
+use pontoon_plan::result::Outcome;
 
 use super::catalog_choice::is_validated;
 use super::state::Session;
-use crate::catalog::desc::CatalogSnapshot;
-use crate::catalog::uncommitted::schema_conflict;
 use crate::ddl;
 use crate::engine::catalog_view::is_ahead;
 use crate::engine::run::Runner;
 use crate::engine::state::SessionState;
-use crate::error::SqlError;
-use crate::exec::{is_rerun, rerun};
-use crate::parse::statement::SchemaChange;
-use crate::result::Outcome;
 
 /// Maximum runs of one statement in one attempt of its transaction.
 const RUNS_MAX: u32 = 64;

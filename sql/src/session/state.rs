@@ -15,24 +15,32 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-// This map's hash function is several times as fast as the standard one, and each statement looks names up.
-use datafusion::common::HashMap;
 use futures::FutureExt;
+use hashbrown::HashMap;
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::interrupt::{CancelHandle, Interrupts};
+use pontoon_base::scheduling;
+use pontoon_bind::analysis::walk::is_volatile_rel;
+use pontoon_bind::routines::user_function::FunctionCalls;
+use pontoon_bind::routines::variable::Variables;
+use pontoon_bind::tree::BoundStatement;
+use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_catalog::relations::temporary::TEMPORARY;
+use pontoon_catalog::settings::modes::DeclaredModes;
+use pontoon_exec as exec;
 use pontoon_kv::Timestamp;
+use pontoon_parse::statement::StatementClass;
+use pontoon_parse::{self as parse, Parsed, Statement};
+use pontoon_plan::result::{Outcome, RowsTag, SideMessage, TransactionStatus};
+use pontoon_types::registry::EvalContext;
+use pontoon_types::{Datum, Oid};
 
 use super::calls::{Caller, Nesting};
 use super::cursor::Cursor;
 use super::extended::Portal;
 use super::prepared::Prepared;
 use super::transaction::Transaction;
-use crate::bind::tree::BoundStatement;
-use crate::bind::user_function::FunctionCalls;
-use crate::bind::variable::Variables;
-use crate::bind::walk::is_volatile_rel;
-use crate::catalog::desc::CatalogSnapshot;
-use crate::catalog::temporary::TEMPORARY;
 use crate::engine::binding::EmbeddedBinding;
-use crate::engine::cancel::{CancelHandle, Interrupts};
 use crate::engine::catalog_view::{is_ahead, valid_at};
 use crate::engine::context::{SharedSession, StatementContext, now_micros};
 use crate::engine::identity::with_usable_path;
@@ -42,17 +50,8 @@ use crate::engine::run::{BoundExecutable, BoundedRows, Runner};
 use crate::engine::set_config::SettingsChanged;
 use crate::engine::state::SessionState;
 use crate::engine::termination::Termination;
-use crate::error::{SqlError, SqlState};
-use crate::exec;
-use crate::parse::statement::StatementClass;
-use crate::parse::{self, Parsed, Statement};
-use crate::result::{Outcome, RowsTag, SideMessage, TransactionStatus};
-use crate::scheduling;
 use crate::session::prefetch::PipelinedStatement;
 use crate::session::replay::is_conflict;
-use crate::settings::modes::DeclaredModes;
-use crate::types::registry::EvalContext;
-use crate::types::{Datum, Oid};
 
 /// Maximum restarts of a statement that has sent no results yet, and maximum runs within each restart.
 const ATTEMPTS_MAX: u32 = 64;
@@ -271,7 +270,7 @@ impl Session {
     /// The names and values to send as ParameterStatus at the start of the connection.
     pub fn parameter_statuses(&self) -> Vec<(&'static str, String)> {
         let values = self.shared.values();
-        crate::settings::table::VARIABLES
+        pontoon_catalog::settings::table::VARIABLES
             .iter()
             .filter(|v| v.reported)
             .map(|v| (v.name, values.show(v.name).unwrap_or_default()))
@@ -279,7 +278,7 @@ impl Session {
     }
 
     /// `client_encoding`, unless that needs no conversion.
-    pub fn client_encoding(&self) -> Option<crate::types::encoding::Encoding> {
+    pub fn client_encoding(&self) -> Option<pontoon_types::encoding::Encoding> {
         self.shared.settings().current().client_encoding
     }
 

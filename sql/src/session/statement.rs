@@ -3,28 +3,27 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
+use pontoon_base::error::{Severity, SqlError, SqlState};
+use pontoon_base::scheduling;
+use pontoon_bind::tree::OutputColumn;
+use pontoon_catalog::access::rights::denied;
+use pontoon_catalog::access::role::CHECKPOINT;
+use pontoon_catalog::desc::TableDesc;
+use pontoon_catalog::settings::modes::{is_mode_variable, transaction_mode};
+use pontoon_catalog::settings::table::VARIABLES;
+use pontoon_catalog::settings::variables::{self, join_set_values};
+use pontoon_parse::statement::{
+    DiscardWhat, Execute, Name, Prepare, SchemaChange, Set, StatementClass,
+};
+use pontoon_parse::{Parsed, Statement, normal};
+use pontoon_plan::result::{Outcome, RowsTag};
+use pontoon_types::{Datum, Oid, PgType};
 
 use super::prepared::Prepared;
 use super::state::{Session, StatementToRun, read_only_error};
-use crate::bind::tree::OutputColumn;
-use crate::catalog::desc::TableDesc;
-use crate::catalog::rights::denied;
-use crate::catalog::role::CHECKPOINT;
 use crate::engine::channels::ChannelChange;
 use crate::engine::identity::is_guarded_variable;
 use crate::engine::run::ReadyRows;
-use crate::error::{Severity, SqlError, SqlState};
-use crate::parse::statement::{
-    DiscardWhat, Execute, Name, Prepare, SchemaChange, Set, StatementClass,
-};
-use crate::parse::{Parsed, Statement, normal};
-use crate::result::{Outcome, RowsTag};
-use crate::scheduling;
-use crate::settings::modes::{is_mode_variable, transaction_mode};
-use crate::settings::table::VARIABLES;
-use crate::settings::variables;
-use crate::settings::variables::join_set_values;
-use crate::types::{Datum, Oid, PgType};
 
 /// A text result column with no source table.
 pub(crate) fn text_column(name: &str) -> OutputColumn {
@@ -32,7 +31,7 @@ pub(crate) fn text_column(name: &str) -> OutputColumn {
         name: Arc::from(name),
         ty: PgType::new(Oid::TEXT),
         origin: None,
-        collation: crate::bind::tree::Derivation::Default,
+        collation: pontoon_bind::tree::Derivation::Default,
     }
 }
 
@@ -270,7 +269,7 @@ impl Session {
         let (runner, catalog) = self.newest_for_lookup().await?;
         let scope = runner.eval(&catalog);
         for ty in &prepare.types {
-            let (ty, None) = crate::bind::resolve_with_domain(ty, scope.types())? else {
+            let (ty, None) = pontoon_bind::resolve_with_domain(ty, scope.types())? else {
                 return Err(SqlError::unsupported("a domain as the type of a parameter")
                     .with_hint("Cast the parameter in the statement."));
             };
@@ -344,7 +343,7 @@ impl Session {
         }
         let (runner, catalog) = self.newest_for_lookup().await?;
         let eval = runner.eval(&catalog);
-        let cx = crate::bind::BindContext {
+        let cx = pontoon_bind::BindContext {
             catalog: &catalog,
             search_path: &runner.values.search_path,
             params: &[],
@@ -356,17 +355,17 @@ impl Session {
             let expr = cx.bind(|binder| {
                 binder.standalone(
                     arg,
-                    Some((PgType::new(*oid), crate::bind::Assignee::Parameter(number))),
+                    Some((PgType::new(*oid), pontoon_bind::Assignee::Parameter(number))),
                     "EXECUTE parameters",
                 )
             })?;
             // A replay reuses the value, whatever the function would read then.
-            if crate::bind::user_function::calls_user_function(&expr) {
+            if pontoon_bind::routines::user_function::calls_user_function(&expr) {
                 self.shared.prevent_replay();
             }
-            values.push(crate::eval::eval(
+            values.push(pontoon_plan::eval::eval(
                 &expr,
-                &crate::eval::NoRow,
+                &pontoon_plan::eval::NoRow,
                 eval.as_ref(),
                 &[],
             )?);
@@ -391,7 +390,7 @@ impl Session {
     pub(super) async fn table_named(&mut self, name: &Name) -> Result<Arc<TableDesc>, SqlError> {
         let (runner, catalog) = self.newest_for_lookup().await?;
         runner.rights(&catalog).check_qualifier(name)?;
-        crate::catalog::names::table(&catalog, &runner.values.search_path, name).map_err(
+        pontoon_catalog::names::table(&catalog, &runner.values.search_path, name).map_err(
             |mut error| {
                 error.0.position = None;
                 error

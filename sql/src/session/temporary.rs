@@ -3,11 +3,11 @@
 //! Temporary objects are stored as the KV transaction's *private rows*: writes that reach no range, and that
 //! the session passes from each committed transaction to its next.
 
+use pontoon_base::error::SqlError;
 use pontoon_kv::PrivateRows;
 
 use super::state::Session;
 use crate::ddl::apply_on_commit;
-use crate::error::SqlError;
 
 impl Session {
     /// Applies each temporary table's ON COMMIT action.

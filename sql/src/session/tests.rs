@@ -1,20 +1,6 @@
 //! Sessions from query string to rows, over a store in memory.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicI32, Ordering};
-
-use bytes::Bytes;
-use pontoon_kv::{Db, DbConfig};
-
-use super::Session;
-use crate::engine::run::rows_of;
-use crate::engine::{Engine, EngineConfig, SessionStart};
-use crate::error::SqlError;
-use crate::result::{Format, Outcome, RowsTag, SideMessage, WireValue};
-use crate::types::io;
-
 mod catalog_cache;
-/// Lookups by OID or name in the tables of `pg_catalog`.
 mod catalog_keys;
 mod concurrent;
 mod copy_input;
@@ -26,9 +12,21 @@ mod limits;
 mod memory;
 mod online;
 mod partitions;
-/// AS OF SYSTEM TIME and UNDROP.
 mod past;
 mod policies;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI32, Ordering};
+
+use bytes::Bytes;
+use pontoon_base::error::SqlError;
+use pontoon_kv::{Db, DbConfig};
+use pontoon_plan::result::{Format, Outcome, RowsTag, SideMessage, WireValue};
+use pontoon_types::io;
+
+use super::Session;
+use crate::engine::run::rows_of;
+use crate::engine::{Engine, EngineConfig, SessionStart};
 
 async fn engine() -> Arc<Engine> {
     Engine::open(Db::in_memory(), EngineConfig::default())
@@ -688,7 +686,7 @@ async fn a_reader_may_write_after_a_schema_change() {
     b.check("SELECT id FROM t WHERE v = 7", "1\nSELECT 1").await;
 }
 
-fn loopback() -> crate::types::backend::Endpoints {
+fn loopback() -> pontoon_types::context::backend::Endpoints {
     let [client, server] = [1, 2].map(|port| ([127, 0, 0, 1], port).into());
-    crate::types::backend::Endpoints { client, server }
+    pontoon_types::context::backend::Endpoints { client, server }
 }

@@ -9,23 +9,24 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use parking_lot::Mutex;
+use pontoon_base::error::{Severity, SqlError, SqlState};
+use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_catalog::settings::modes::{DeclaredModes, isolation_name, on_or_off};
+use pontoon_catalog::settings::values::SavedSettings;
+use pontoon_exec::integrity::DeferredMark;
 use pontoon_kv::{IsolationLevel, Timestamp, Txn, TxnOptions};
+use pontoon_parse::statement::TransactionModes;
+use pontoon_types::Oid;
 
 use super::calls::CallEffects;
 use super::cursor::Cursor;
 use super::state::Session;
-use crate::catalog::desc::CatalogSnapshot;
 use crate::ddl;
 use crate::engine::advisory;
+use crate::engine::cancel::await_commit;
 use crate::engine::catalog_view::is_ahead;
 use crate::engine::context::now_micros;
-use crate::error::{Severity, SqlError, SqlState};
-use crate::exec::integrity::DeferredMark;
-use crate::parse::statement::TransactionModes;
 use crate::session::replay::ReplayLog;
-use crate::settings::modes::{DeclaredModes, isolation_name, on_or_off};
-use crate::settings::values::SavedSettings;
-use crate::types::Oid;
 
 /// A named savepoint, with the transaction state that ROLLBACK TO restores.
 pub(crate) struct SavepointEntry {
@@ -396,7 +397,7 @@ impl Session {
         let interrupts = self.interrupts();
         match txn {
             Some(txn) if !self.shared.channels.is_used() => {
-                interrupts.await_commit(txn).await.map(drop)
+                await_commit(&interrupts, txn).await.map(drop)
             }
             _ => {
                 self.shared

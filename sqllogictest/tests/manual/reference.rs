@@ -91,7 +91,7 @@ fn the_metrics_page_is_current() {
 
 #[test]
 fn the_errors_page_is_current() {
-    let lines = include_str!("../../../sql/src/error.rs").lines();
+    let lines = include_str!("../../../sql/base/src/error.rs").lines();
     let mut states: Vec<_> = lines
         .filter_map(|line| line.trim().strip_suffix("\";")?.split_once(" = b\""))
         .collect();

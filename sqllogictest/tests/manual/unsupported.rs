@@ -29,7 +29,7 @@ const MARKERS: [&str; 5] = [
 ];
 
 /// The file that selects the names of refused statements in `match` arms.
-const COMMANDS: &str = "sql/src/parse/command.rs";
+const COMMANDS: &str = "sql/parse/src/command.rs";
 
 /// The sections of the page, in order.
 const AREAS: [&str; 14] = [
@@ -204,7 +204,7 @@ fn page(table: &[Refusal<'_>]) -> String {
 fn the_refusals_are_as_pinned() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let mut files = BTreeMap::new();
-    scan(root, "sql/src", &mut files);
+    scan(root, "sql", &mut files);
     scan(root, "server/src", &mut files);
     let table = fs::read_to_string(root.join(TABLE)).unwrap();
     let lines = table.lines().filter(|line| !line.starts_with('#'));

@@ -1,12 +1,12 @@
-//! Pins what determines the bytes on disk and between nodes, in each crate's `formats.txt`.
+//! Pins what determines the bytes on disk and between nodes, in each top-level folder's `formats.txt`.
 //!
 //! postcard encodes fields and variants by position, so the definition of a serialized type is its format. The
 //! hand-written encodings keep their tags in `u8` constants. `docs/internals/formats.md` says what may change.
 
-use super::{golden, product_code};
+use super::{crates_in, golden, product_code};
 
 /// Files whose `u8` constants belong to no format of Pontoon.
-const NO_TAGS: [&str; 3] = ["threads.rs", "parse/expr.rs", "pgwire/startup.rs"];
+const NO_TAGS: [&str; 3] = ["threads.rs", "expressions/expr.rs", "pgwire/startup.rs"];
 
 fn without_visibility(line: &str) -> String {
     line.replace("pub ", "")
@@ -49,7 +49,7 @@ fn formats(name: &str) -> String {
         });
         let items: String = tags.chain(serialized_types(&code)).collect();
         if !items.is_empty() {
-            text += &format!("# {path}\n{items}");
+            text += &format!("# {name}/src/{path}\n{items}");
         }
     }
     text
@@ -58,6 +58,7 @@ fn formats(name: &str) -> String {
 #[test]
 fn serialized_types_and_tags_match_the_golden_files() {
     for name in ["raft", "kv", "sql", "server"] {
-        golden::assert_file(&format!("{name}/formats.txt"), &formats(name));
+        let text: String = crates_in(name).iter().map(|path| formats(path)).collect();
+        golden::assert_file(&format!("{name}/formats.txt"), &text);
     }
 }

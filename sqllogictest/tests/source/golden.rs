@@ -12,7 +12,9 @@ use std::{env, fs};
 /// Fails at the first line in which `actual` differs from the file at `path`, relative to the repository.
 /// `PONTOON_REWRITE=1` writes the file instead.
 pub(crate) fn assert_file(path: &str, actual: &str) {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name(path);
+    let mut folders = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
+    let root = folders.find(|folder| folder.join("Cargo.lock").exists());
+    let file = root.unwrap().join(path);
     if env::var_os("PONTOON_REWRITE").is_some() {
         fs::write(&file, actual).unwrap();
     }

@@ -1,11 +1,12 @@
-//! The top-level modules of each crate form no import cycle.
+//! The top-level modules of each crate form no import cycle, and each library has one owner.
 
 use std::collections::BTreeMap;
+use std::fs;
 
 use petgraph::algo::{astar, tarjan_scc};
 use petgraph::graph::DiGraph;
 
-use super::{CRATES, product_code};
+use super::{FOLDERS, crates_in, product_code, root};
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_alphanumeric() && c != '_')
@@ -72,9 +73,35 @@ fn cycle(files: &[(String, String)]) -> Option<Vec<String>> {
         .collect()
 }
 
+/// A package, and the only crates whose product code may depend on it.
+const OWNERS: [(&str, &[&str]); 8] = [
+    ("openraft", &["raft"]),
+    ("fjall", &["kv"]),
+    ("datafusion", &["sql/exec"]),
+    ("pontoon-functions", &["sql"]),
+    ("pontoon-exec", &["sql"]),
+    ("pgwire", &["server"]),
+    ("sqllogictest", &["sqllogictest"]),
+    ("pontoon-sqllogictest", &[]),
+];
+
+#[test]
+fn only_its_owner_depends_on_a_package() {
+    for (package, owners) in OWNERS {
+        let users = FOLDERS.into_iter().flat_map(crates_in).filter(|path| {
+            let manifest = fs::read_to_string(root().join(path).join("Cargo.toml")).unwrap();
+            let (_, rest) = manifest.split_once("[dependencies]").unwrap();
+            let mut lines = rest.lines().take_while(|line| !line.starts_with('['));
+            lines.any(|line| line.split(['.', ' ']).next() == Some(package))
+        });
+        assert_eq!(Vec::from_iter(users), owners, "{package}");
+    }
+}
+
+/// Each other crate is one layer, within which modules may recurse as SQL's grammar and values do.
 #[test]
 fn no_module_is_in_an_import_cycle() {
-    for name in CRATES {
+    for name in FOLDERS.into_iter().chain(["kv/api", "sql/base"]) {
         assert_eq!(cycle(&product_code(name)), None, "a cycle in {name}");
     }
 }

@@ -12,10 +12,22 @@ mod tables;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const CRATES: [&str; 5] = ["raft", "kv", "sql", "server", "sqllogictest"];
+const FOLDERS: [&str; 5] = ["raft", "kv", "sql", "server", "sqllogictest"];
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
+}
+
+/// The paths of the workspace's crates in a top-level folder.
+fn crates_in(folder: &str) -> Vec<String> {
+    let entries = fs::read_dir(root().join(folder)).unwrap();
+    let mut crates: Vec<_> = entries
+        .map(|entry| format!("{folder}/{}", entry.unwrap().file_name().display()))
+        .chain([folder.to_owned()])
+        .filter(|path| root().join(path).join("Cargo.toml").exists())
+        .collect();
+    crates.sort();
+    crates
 }
 
 fn rust_files(folder: &Path) -> Vec<PathBuf> {
@@ -60,7 +72,7 @@ fn product_code(name: &str) -> Vec<(String, String)> {
 
 #[test]
 fn files_stay_below_900_lines() {
-    for file in CRATES
+    for file in FOLDERS
         .iter()
         .flat_map(|name| rust_files(&root().join(name)))
     {

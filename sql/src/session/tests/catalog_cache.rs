@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use pontoon_catalog::Catalogs;
+use pontoon_catalog::database::POSTGRES_DATABASE;
+use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_kv::TxnOptions;
 
 use super::{connect, engine};
-use crate::catalog::Catalogs;
-use crate::catalog::database::POSTGRES_DATABASE;
-use crate::catalog::desc::CatalogSnapshot;
 use crate::engine::Engine;
 
 async fn load(catalogs: &Catalogs, engine: &Engine) -> Arc<CatalogSnapshot> {

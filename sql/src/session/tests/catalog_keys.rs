@@ -1,9 +1,10 @@
 //! For a condition such as `pg_class.oid = 5`, a catalog table computes only the rows of the matching objects; a
 //! column that allows this is a *key column*. Checks that this finds as many rows as a full scan.
 
+use pontoon_catalog::virtual_tables::VirtualRowSource;
+use pontoon_pg_catalog::TABLES;
+
 use super::{connect, engine};
-use crate::catalog::virtual_tables::VirtualRowSource;
-use crate::pg_catalog::TABLES;
 
 const SCHEMA: &str = "CREATE SCHEMA s; CREATE TYPE mood AS ENUM ('a'); CREATE TYPE s.pair AS (a int, b mood); \
     CREATE DOMAIN d int CHECK (VALUE > 0); \

@@ -2,9 +2,10 @@
 
 use std::slice::Chunks;
 
+use pontoon_plan::result::Outcome;
+
 use super::{Client, connect, engine};
 use crate::engine::SessionStart;
-use crate::result::Outcome;
 
 /// Loads `data` byte by byte into the emptied table. Returns its rows, or the error.
 async fn load(c: &mut Client, options: &str, data: &[u8]) -> String {

@@ -1,0 +1,23 @@
+//! Binds scalar expressions: operators, calls, casts, collations and subqueries.
+//!
+//! * `resolve`: overload resolution. `named_argument`: puts the named arguments of a call in order.
+//! * `collation`: derives the collation of an expression. `collated`: applies an ICU collation.
+//! * `json_row`: binds call arguments, and turns the whole row in `to_json(t)` into a JSON object.
+//! * `extension`: finds functions and operators by name, including those of extensions.
+
+pub(crate) mod call;
+mod cast;
+pub(crate) mod coerce;
+pub(crate) mod collated;
+pub mod collation;
+mod composite;
+pub mod domain;
+pub(crate) mod expr;
+pub(crate) mod extension;
+pub(crate) mod fold;
+mod json_row;
+pub(crate) mod named_argument;
+pub(crate) mod resolve;
+mod subquery;
+pub(crate) mod subscript;
+pub(crate) mod type_name;

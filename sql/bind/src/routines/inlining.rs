@@ -1,0 +1,272 @@
+//! Replaces the call of a scalar SQL function of one query by its body, as a view is expanded.
+//!
+//! A body without FROM becomes an expression, and any other a subquery. Either way it runs with the rights,
+//! policies and snapshot of the calling statement, and the planner sees into it. SQL that is only analyzed, such
+//! as the query of a new view, does not depend on the bodies and inlines none.
+
+use std::cell::Cell;
+use std::sync::Arc;
+
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_parse::{Parsed, Statement, split};
+use pontoon_types::defined::user_function::Language;
+use pontoon_types::{Datum, FunctionDesc, Oid, PgType};
+use sqlparser::ast::{Ident, Query};
+
+use super::user_function::FunctionCalls;
+use crate::analysis::walk::{any_expr, is_volatile, is_volatile_rel};
+use crate::context::Binder;
+use crate::expressions::coerce::{Context, is_polymorphic};
+use crate::queries::from::VIEW_DEPTH_MAX;
+use crate::tree::{CastKind, Expr, Rel, SubqueryKind};
+
+/// A call whose body is being bound.
+pub(crate) struct CallFrame {
+    function: Arc<FunctionDesc>,
+    /// Expressions that may be repeated.
+    arguments: Vec<Expr>,
+    /// The binder's `view_depth` in the body. The views that the body reads do not see the parameters.
+    depth: usize,
+}
+
+/// Decides whether the functions that read tables stay inlined in a statement.
+#[derive(Default)]
+pub struct InliningState {
+    /// Such functions run as statements of their own.
+    pub excludes_readers: bool,
+    has_inlined_reader: bool,
+    pub(crate) calls_set_config: Cell<bool>,
+}
+
+/// The query of a function that may be inlined.
+fn sole_query(function: &FunctionDesc) -> Option<Box<Query>> {
+    let is_plain = function.language == Language::Sql
+        && !(function.returns_set || function.is_security_definer)
+        && function.outputs.is_empty()
+        && function.settings.is_empty()
+        && function
+            .types()
+            .all(|ty| !(is_polymorphic(ty) || ty.is_record() || ty == Oid::VOID));
+    match is_plain.then(|| split(&function.body))?.ok()?.as_slice() {
+        [
+            Parsed {
+                statement: Statement::Query(query),
+                as_of: None,
+                ..
+            },
+        ] => Some(query.clone()),
+        _ => None,
+    }
+}
+
+impl Binder<'_> {
+    /// Whether the statement may change the role before an inlined body reads a table with the old role's rights
+    /// and policies. It must then be bound again, with [`InliningState::excludes_readers`].
+    pub fn has_inlined_under_changing_role(&self) -> bool {
+        self.inlining.has_inlined_reader
+            && (self.inlining.calls_set_config.get()
+                || self.function_calls == FunctionCalls::Volatile)
+    }
+
+    /// The value of a call as its body; `None` if the body has to run as a statement of its own.
+    pub(crate) fn inlined(
+        &mut self,
+        function: &Arc<FunctionDesc>,
+        arguments: &[Expr],
+    ) -> Result<Option<Expr>, SqlError> {
+        let is_recursive = self
+            .calls
+            .iter()
+            .any(|call| call.function.oid == function.oid);
+        let may_inline =
+            self.fold && self.applies_policies && !is_recursive && self.view_depth < VIEW_DEPTH_MAX;
+        let Some(query) = may_inline.then(|| sole_query(function)).flatten() else {
+            return Ok(None);
+        };
+        let mut arguments = arguments.to_vec();
+        let collation = self.result_derivation(&arguments, self.base_type(function.result));
+        // The body can use a parameter any number of times, so these arguments are computed once, before it.
+        let mut computed = Vec::new();
+        for argument in arguments
+            .iter_mut()
+            .filter(|e| is_volatile(e) || e.has_subquery())
+        {
+            let column = self.collated_column("?column?", argument.ty(), self.derivation(argument));
+            computed.push((
+                std::mem::replace(argument, Expr::Column(column.id, column.ty)),
+                column,
+            ));
+        }
+        let mut nulls = Vec::new();
+        for argument in arguments.iter().filter(|_| function.is_strict) {
+            nulls.push(Expr::IsNull {
+                arg: Box::new(self.clone_within_limit(argument)?),
+                negated: false,
+            });
+        }
+        let Some(mut value) = self.function_body(function, &query, arguments)? else {
+            return Ok(None);
+        };
+        let ty = value.ty();
+        if !nulls.is_empty() {
+            value = Expr::Case {
+                whens: vec![(Expr::Or(nulls), Expr::Const(Datum::Null, ty))],
+                otherwise: Some(Box::new(value)),
+                ty,
+            };
+        }
+        if !computed.is_empty() {
+            let input = Rel::Project {
+                input: Box::new(Rel::Unit),
+                exprs: computed,
+            };
+            value = self.value_per_row(input, value);
+        }
+        Ok(Some(match self.derivation(&value) == collation {
+            true => value,
+            false => Expr::Cast {
+                arg: Box::new(value),
+                kind: CastKind::Collate(collation),
+                ty,
+                explicit: false,
+            },
+        }))
+    }
+
+    /// The result of a function's body.
+    fn function_body(
+        &mut self,
+        function: &Arc<FunctionDesc>,
+        query: &Query,
+        arguments: Vec<Expr>,
+    ) -> Result<Option<Expr>, SqlError> {
+        self.count_view()?;
+        let (depth, earlier) = (self.view_depth + 1, self.requirements.len());
+        self.calls.push(CallFrame {
+            function: Arc::clone(function),
+            arguments,
+            depth,
+        });
+        let was_stored = std::mem::take(&mut self.is_in_stored_sql);
+        let value = self.in_other_text(None, |binder| binder.first_value(function, query));
+        self.is_in_stored_sql = was_stored;
+        self.calls.pop();
+        // Such a function sees the rows that the statement has written so far.
+        if self.is_in_write
+            && function.volatility == 'v'
+            && self.uses_relation_since(earlier)
+            && value.is_ok()
+        {
+            return Ok(None);
+        }
+        if self.uses_relation_since(earlier) && value.is_ok() {
+            if self.inlining.excludes_readers {
+                self.requirements.truncate(earlier);
+                return Ok(None);
+            }
+            self.inlining.has_inlined_reader = true;
+        }
+        value.map_err(|error| match error.context {
+            Some(_) => error,
+            None => error.with_context(format!("SQL function \"{}\"", function.name)),
+        })
+    }
+
+    /// The value in the first row of a function's query, or NULL without a row.
+    fn first_value(
+        &mut self,
+        function: &FunctionDesc,
+        query: &Query,
+    ) -> Result<Option<Expr>, SqlError> {
+        let bound = self.bind_query(query, None, true)?;
+        crate::analysis::size::check_depth(&bound.rel)?;
+        // The executor keeps the result of such a subquery for the statement, not for one call.
+        let is_volatile_subquery = |e: &Expr| match e {
+            Expr::Subquery(query) => {
+                !matches!(query.kind, SubqueryKind::PerRow) && is_volatile_rel(&query.rel)
+            }
+            _ => false,
+        };
+        let [column] = bound.columns.as_slice() else {
+            return Ok(None);
+        };
+        if any_expr(&bound.rel, &is_volatile_subquery)
+            || !self.is_assignable(column.ty.oid, self.base_type(function.result).oid)
+        {
+            return Ok(None);
+        }
+        let value = match bound.rel {
+            Rel::Project { input, mut exprs }
+                if matches!(*input, Rel::Unit)
+                    && matches!(&*exprs, [(value, _)] if !value.has_subquery()) =>
+            {
+                exprs.remove(0).0
+            }
+            rel => {
+                let limit = Some(Expr::Const(Datum::Int8(1), PgType::new(Oid::INT8)));
+                let first = Rel::Limit {
+                    input: Box::new(rel),
+                    limit,
+                    offset: None,
+                    with_ties: None,
+                };
+                self.value_per_row(first, Expr::Column(column.id, column.ty))
+            }
+        };
+        self.coerce_to_declared(value, function.result, Context::Assignment, 0)
+            .map(Some)
+    }
+
+    /// The call whose body is the text that is being bound.
+    fn current_call(&self) -> Option<&CallFrame> {
+        self.calls
+            .last()
+            .filter(|call| call.depth == self.view_depth)
+    }
+
+    /// In a function's body, the argument `$number`; `None` elsewhere.
+    pub(crate) fn numbered_argument(&mut self, number: usize) -> Option<Result<Expr, SqlError>> {
+        Some(
+            match self
+                .current_call()?
+                .arguments
+                .get(number.wrapping_sub(1))
+                .cloned()
+            {
+                Some(argument) => self.count_copy(&argument).map(|()| argument),
+                None => Err(SqlError::new(
+                    SqlState::UNDEFINED_PARAMETER,
+                    format!("there is no parameter ${number}"),
+                )),
+            },
+        )
+    }
+
+    /// The argument that a name means in a function's body. `error` says why the name is not that of a column.
+    pub(crate) fn named_argument(
+        &mut self,
+        name: &[Ident],
+        error: SqlError,
+    ) -> Result<Expr, SqlError> {
+        let is_unknown = matches!(
+            error.state,
+            SqlState::UNDEFINED_COLUMN | SqlState::UNDEFINED_TABLE
+        );
+        let index = self.current_call().filter(|_| is_unknown).and_then(
+            |CallFrame { function, .. }| {
+                let name = match name {
+                    [name] => name,
+                    [qualifier, name] if qualifier.value == function.name => name,
+                    _ => return None,
+                };
+                function
+                    .parameter_names
+                    .iter()
+                    .position(|own| *own == name.value)
+            },
+        );
+        index
+            .and_then(|index| self.numbered_argument(index + 1))
+            .unwrap_or(Err(error))
+    }
+}

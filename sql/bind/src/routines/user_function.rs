@@ -1,0 +1,473 @@
+//! Binds the call of a user-defined function: matches its arguments to the parameters, and builds the call.
+//!
+//! Unless its body is [inlined](super::inlining), the call is one of an internal function, which hands it to the
+//! session. Its first two arguments are the function's stored name and a [`CallSignature`].
+
+use std::sync::Arc;
+
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_catalog::names;
+use pontoon_catalog::relations::temporary::TEMPORARY;
+use pontoon_catalog::types::function::stored_name;
+use pontoon_parse::lexer::char_position;
+use pontoon_types::defined::domain::base_of;
+use pontoon_types::defined::user_function::CallSignature;
+use pontoon_types::registry::{Function, registry};
+use pontoon_types::{Datum, FunctionDesc, Oid, PgType};
+use sqlparser::ast::{ObjectName, TableAlias};
+
+use crate::context::{Binder, RecordFields};
+use crate::expressions::call::CallParts;
+use crate::expressions::coerce::{Assignee, Context, element_of, is_polymorphic};
+use crate::position_of;
+use crate::queries::from::{BoundFromItem, aliased_namespace, name_parts};
+use crate::queries::from_function::alias_name;
+use crate::scope::names::{Level, NamedColumn};
+use crate::tree::{BoundQuery, Expr, Rel};
+
+/// The start of the names of the internal functions.
+const CALL: &str = "pontoon_call";
+
+/// The most that the functions which a statement calls may do, apart from inlined ones.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FunctionCalls {
+    None,
+    Stable,
+    Volatile,
+}
+
+/// A function that takes the number and the names of a call's arguments.
+pub(crate) struct ArgumentMatch<'f> {
+    function: &'f Arc<FunctionDesc>,
+    /// The parameter of each argument.
+    parameters: Vec<usize>,
+    /// The type that each argument needs.
+    pub(crate) declared: Vec<Oid>,
+    /// The last arguments are the elements of a VARIADIC parameter.
+    pub(crate) expands_variadic: bool,
+}
+
+/// A call with one argument for each input parameter.
+pub(crate) struct UserCall {
+    pub(crate) function: Arc<FunctionDesc>,
+    pub(crate) arguments: Vec<Expr>,
+    signature: CallSignature,
+}
+
+/// Whether a built-in function of that name stands for a user-defined one.
+pub(crate) fn is_user_call(name: &str) -> bool {
+    name.starts_with(CALL)
+}
+
+/// The stored name and the arguments of the user-defined function that a call stands for, if it does.
+pub fn as_user_call<'e>(function: &Function, args: &'e [Expr]) -> Option<(&'e str, &'e [Expr])> {
+    match args {
+        [Expr::Const(Datum::Text(name), _), _, args @ ..] if is_user_call(function.name) => {
+            Some((name, args))
+        }
+        _ => None,
+    }
+}
+
+pub fn calls_user_function(e: &Expr) -> bool {
+    let mut found = matches!(e, Expr::Call { function, .. } if is_user_call(function.name));
+    pontoon_base::stack::with_stack(|| {
+        e.for_each_child(&mut |child| found |= calls_user_function(child))
+    });
+    found
+}
+
+impl<'a> Binder<'a> {
+    /// The user-defined functions that a name can mean. Stored SQL does not use the search path for them.
+    pub(crate) fn user_functions(&self, name: &ObjectName) -> Vec<&'a Arc<FunctionDesc>> {
+        let catalog = self.cx.catalog;
+        let path = if self.is_in_stored_sql {
+            &[]
+        } else {
+            self.cx.search_path
+        };
+        name_parts(name).map_or(Vec::new(), |(schema, name)| {
+            catalog.functions_named(path, schema, &name.value)
+        })
+    }
+
+    /// The type of the values of `declared`, which may be a domain.
+    pub(crate) fn base_type(&self, declared: Oid) -> PgType {
+        base_of(declared, self).unwrap_or(PgType::new(declared))
+    }
+
+    pub(crate) fn coerce_to_declared(
+        &mut self,
+        value: Expr,
+        declared: Oid,
+        context: Context,
+        position: usize,
+    ) -> Result<Expr, SqlError> {
+        let base = self.base_type(declared);
+        let value = self.coerce(value, base, context, position)?;
+        match base.oid == declared {
+            true => Ok(value),
+            false => self.cast_to_domain(value, declared),
+        }
+    }
+
+    fn argument_match<'f>(
+        &self,
+        function: &'f Arc<FunctionDesc>,
+        parts: &CallParts<'_>,
+    ) -> Option<ArgumentMatch<'f>> {
+        let (count, positional) = (
+            function.parameter_types.len(),
+            parts.args.len().checked_sub(parts.names.len())?,
+        );
+        let expands_variadic = function.is_variadic() && !parts.variadic && positional >= count;
+        let mut parameters = Vec::from_iter((0..positional).map(|at| {
+            if expands_variadic {
+                at.min(count - 1)
+            } else {
+                at
+            }
+        }));
+        for name in &parts.names {
+            let at = function.parameter_names.iter().position(|own| own == name);
+            parameters.push(at.filter(|at| *at >= positional)?);
+        }
+        let needed = |at: &usize| match self.base_type(*function.parameter_types.get(*at)?).oid {
+            ty if expands_variadic && at + 1 == count => variadic_element(ty),
+            ty => Some(ty),
+        };
+        let declared = parameters.iter().map(needed).collect::<Option<_>>()?;
+        let is_complete =
+            (0..count).all(|at| parameters.contains(&at) || function.default_of(at).is_some());
+        is_complete.then_some(ArgumentMatch {
+            function,
+            parameters,
+            declared,
+            expands_variadic,
+        })
+    }
+
+    /// The call of the user-defined function that `name` means, which takes the bound `args`. `None` if no such
+    /// function takes them, or if a built-in one fits at least as well.
+    pub(crate) fn user_call(
+        &mut self,
+        (name, parts): (&ObjectName, &CallParts<'_>),
+        args: &mut Vec<Expr>,
+        level: &Level<'_>,
+    ) -> Result<Option<UserCall>, SqlError> {
+        let matches = Vec::from_iter(
+            self.user_functions(name)
+                .into_iter()
+                .filter_map(|own| self.argument_match(own, parts)),
+        );
+        if matches.is_empty() {
+            return Ok(None);
+        }
+        for (arg, written) in args
+            .iter_mut()
+            .zip(&parts.args)
+            .filter(|(arg, _)| arg.ty().oid == Oid::RECORD)
+        {
+            *arg = self.with_row_type(written, arg.clone(), level)?;
+        }
+        let types = Vec::from_iter(args.iter().map(|arg| arg.ty().oid));
+        let Some(found) = self.user_overload(parts, matches, &types)? else {
+            return Ok(None);
+        };
+        let signature = self.call_signature(&found, &types)?;
+        let mut given = vec![Vec::new(); signature.inputs.len()];
+        for ((arg, written), at) in args.drain(..).zip(&parts.args).zip(&found.parameters) {
+            if let Some(values) = given.get_mut(*at) {
+                values.push((arg, position_of(written)));
+            }
+        }
+        let inputs = signature.inputs.iter().copied().enumerate().zip(given);
+        let arguments = inputs
+            .map(|(parameter, values)| self.argument(&found, parameter, values))
+            .collect::<Result<_, _>>()?;
+        self.note_call(found.function, name)?;
+        Ok(Some(UserCall {
+            function: Arc::clone(found.function),
+            arguments,
+            signature,
+        }))
+    }
+
+    fn call_signature(
+        &self,
+        found: &ArgumentMatch<'_>,
+        actual: &[Oid],
+    ) -> Result<CallSignature, SqlError> {
+        let resolved = |ty: &Oid| match is_polymorphic(*ty) {
+            false => Ok(*ty),
+            true => self
+                .polymorphic(&found.declared, actual, *ty)
+                .map(|(_, ty)| ty)
+                .ok_or_else(|| {
+                    SqlError::new(
+                        SqlState::DATATYPE_MISMATCH,
+                        "could not determine polymorphic type because input has type unknown",
+                    )
+                }),
+        };
+        let function = found.function;
+        Ok(CallSignature {
+            function: function.oid,
+            result: resolved(&function.result)?,
+            inputs: function
+                .parameter_types
+                .iter()
+                .map(resolved)
+                .collect::<Result<_, _>>()?,
+            columns: function
+                .outputs
+                .iter()
+                .map(|(_, ty)| resolved(ty))
+                .collect::<Result<_, _>>()?,
+        })
+    }
+
+    /// The argument for the parameter with an index and a type, from the written values and their positions.
+    fn argument(
+        &mut self,
+        found: &ArgumentMatch<'_>,
+        (at, ty): (usize, Oid),
+        mut values: Vec<(Expr, usize)>,
+    ) -> Result<Expr, SqlError> {
+        let base = self.base_type(ty);
+        if found.expands_variadic && found.parameters.last() == Some(&at) {
+            let element = PgType::new(element_of(base.oid).unwrap_or_default());
+            let items = values
+                .drain(..)
+                .map(|(value, position)| self.coerce(value, element, Context::Implicit, position));
+            let items = items.collect::<Result<_, _>>()?;
+            values.push((Expr::Array { items, ty: base }, 0));
+        }
+        let (value, position) = match values.pop() {
+            Some(written) => written,
+            None => {
+                let default =
+                    pontoon_parse::expression(found.function.default_of(at).unwrap_or_default())?;
+                let bind = |binder: &mut Self| {
+                    binder.standalone(
+                        &default,
+                        Some((base, Assignee::Parameter(at + 1))),
+                        "DEFAULT expressions",
+                    )
+                };
+                (
+                    self.in_other_text(None, |binder| binder.in_stored_sql(bind))?,
+                    0,
+                )
+            }
+        };
+        self.coerce_to_declared(value, ty, Context::Implicit, position)
+    }
+
+    /// Records that the statement depends on a function, which it names as `name`.
+    fn note_call(
+        &mut self,
+        function: &Arc<FunctionDesc>,
+        name: &ObjectName,
+    ) -> Result<(), SqlError> {
+        self.require_call(function);
+        let (_, last) = name_parts(name)?;
+        if let Some(edits) = &mut self.view_edits {
+            if function.schema == TEMPORARY {
+                return Err(SqlError::unsupported(
+                    "a temporary function in a view or a policy",
+                ));
+            }
+            edits.text.replace(
+                names::position(name),
+                char_position(last.span.end),
+                stored_name(function.oid, &last.value),
+            );
+        }
+        Ok(())
+    }
+
+    /// The internal function for a call, and its arguments.
+    fn handed_over(&mut self, call: UserCall) -> Result<(&'static Function, Vec<Expr>), SqlError> {
+        let UserCall {
+            function,
+            mut arguments,
+            signature,
+        } = call;
+        let (calls, volatility) = match function.volatility {
+            'v' => (FunctionCalls::Volatile, "_volatile"),
+            _ => (FunctionCalls::Stable, ""),
+        };
+        self.function_calls = self.function_calls.max(calls);
+        self.has_long_call.set(true);
+        let name = match function.oid {
+            Oid::INVALID => function.body.clone(),
+            oid => stored_name(oid, &function.name),
+        };
+        let leading = [
+            (Datum::text(name), Oid::TEXT),
+            (signature.to_datum(), Oid::OID_ARRAY),
+        ];
+        arguments.splice(
+            ..0,
+            leading.map(|(value, ty)| Expr::Const(value, PgType::new(ty))),
+        );
+        let shape = if function.returns_set { "_set" } else { "" };
+        Ok((
+            registry().sole_function(&format!("{CALL}{volatility}{shape}"))?,
+            arguments,
+        ))
+    }
+
+    /// The fields of the result of a function with several OUT parameters, from the arguments of the internal call.
+    pub(crate) fn output_fields(&self, args: &[Expr]) -> Option<RecordFields> {
+        let [_, Expr::Const(signature, _), inputs @ ..] = args else {
+            return None;
+        };
+        let signature = CallSignature::from_datum(signature, inputs.len())
+            .filter(|own| own.columns.len() > 1)?;
+        let names = self
+            .cx
+            .catalog
+            .functions
+            .get(&signature.function)?
+            .output_names();
+        Some(
+            names
+                .zip(signature.columns.iter().map(|ty| self.base_type(*ty)))
+                .collect(),
+        )
+    }
+
+    /// A call in an expression.
+    pub(crate) fn user_value(
+        &mut self,
+        call: UserCall,
+        position: usize,
+        level: &Level<'_>,
+    ) -> Result<Expr, SqlError> {
+        if let Some(value) = self.inlined(&call.function, &call.arguments)? {
+            return Ok(value);
+        }
+        let (own, ty) = (
+            Arc::clone(&call.function),
+            self.base_type(call.signature.result),
+        );
+        let (function, args) = self.handed_over(call)?;
+        if !own.returns_set {
+            return Ok(self.make_call(function, args, ty, None));
+        }
+        let fields = self.output_fields(&args);
+        self.set_call((&own.name, position), (function, args), (ty, fields), level)
+    }
+
+    /// The fields that the column definition list of `alias` gives to the result of a call.
+    fn defined_fields(
+        &mut self,
+        call: &mut UserCall,
+        alias: Option<&TableAlias>,
+    ) -> Result<Option<RecordFields>, SqlError> {
+        let has_list =
+            alias.is_some_and(|alias| alias.columns.iter().any(|own| own.data_type.is_some()));
+        let message = match call.signature.result {
+            Oid::RECORD if call.signature.columns.len() < 2 => {
+                let defined = self.defined_columns(alias)?;
+                call.signature.columns = defined.iter().map(|own| own.ty.oid).collect();
+                return Ok(Some(
+                    defined
+                        .into_iter()
+                        .map(|own| (own.name, PgType::new(own.ty.oid)))
+                        .collect(),
+                ));
+            }
+            _ if !has_list => return Ok(None),
+            Oid::RECORD => {
+                "a column definition list is redundant for a function with OUT parameters"
+            }
+            ty if ty.is_composite() => {
+                "a column definition list is redundant for a function returning a named composite type"
+            }
+            _ => "a column definition list is only allowed for functions returning \"record\"",
+        };
+        Err(SqlError::new(SqlState::SYNTAX_ERROR, message))
+    }
+
+    /// A call in FROM, of a function that is written as `label`.
+    pub(crate) fn user_item(
+        &mut self,
+        mut call: UserCall,
+        label: &str,
+        ordinality: bool,
+        alias: Option<&TableAlias>,
+    ) -> Result<BoundFromItem, SqlError> {
+        let defined = self.defined_fields(&mut call, alias)?;
+        if let Some(value) = self.inlined(&call.function, &call.arguments)? {
+            return self.scalar_item(value, label, ordinality, alias);
+        }
+        let name = match call.function.outputs.as_slice() {
+            [(name, _)] if !name.is_empty() => name,
+            _ => alias_name(alias).unwrap_or(label),
+        };
+        let column = self.new_column(name, self.base_type(call.signature.result));
+        let (function, args) = self.handed_over(call)?;
+        // A column definition list has named the fields already.
+        let (label, alias) = match defined {
+            Some(_) => (alias_name(alias).unwrap_or(label), None),
+            None => (label, alias),
+        };
+        let fields = defined.or_else(|| self.output_fields(&args));
+        self.records
+            .extend(fields.map(|fields| (column.id, fields)));
+        let ordinality = ordinality.then(|| self.new_column("ordinality", PgType::new(Oid::INT8)));
+        let visible = [&column].into_iter().chain(&ordinality);
+        let mut visible =
+            Vec::from_iter(visible.map(|own| {
+                NamedColumn::computed(Arc::clone(&own.name), Expr::Column(own.id, own.ty))
+            }));
+        let mut rel = Rel::FunctionScan {
+            function,
+            args,
+            columns: vec![column],
+            ordinality,
+        };
+        let is_scalar = !self.expand_composite(&mut rel, &mut visible) && visible.len() == 1;
+        Ok((
+            rel,
+            aliased_namespace(label.to_owned(), None, visible, alias, is_scalar)?,
+        ))
+    }
+
+    /// DO, as the query that calls a function without an OID. Its body takes the place of the stored name.
+    pub(crate) fn code_block(&mut self, body: &str) -> Result<BoundQuery, SqlError> {
+        let (function, args) = self.handed_over(UserCall {
+            function: Arc::new(FunctionDesc::code_block(body)),
+            arguments: Vec::new(),
+            signature: CallSignature {
+                result: Oid::VOID,
+                ..CallSignature::default()
+            },
+        })?;
+        let columns = vec![self.new_column("", PgType::new(Oid::VOID))];
+        let rel = Rel::FunctionScan {
+            function,
+            args,
+            columns,
+            ordinality: None,
+        };
+        Ok(BoundQuery {
+            rel,
+            columns: Vec::new(),
+            output: Arc::default(),
+            takes_locks: false,
+        })
+    }
+}
+
+/// The type of the arguments for a VARIADIC parameter; `None` if its type is not an array.
+pub fn variadic_element(array: Oid) -> Option<Oid> {
+    match array {
+        Oid::ANYARRAY => Some(Oid::ANYELEMENT),
+        Oid::ANYCOMPATIBLEARRAY => Some(Oid::ANYCOMPATIBLE),
+        _ => element_of(array),
+    }
+}

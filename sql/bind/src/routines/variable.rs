@@ -1,0 +1,298 @@
+//! Binds the variables in the SQL of a function's body, and the conversions of values that are assigned to them.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_catalog::names;
+use pontoon_parse::ddl::function::WrittenType;
+use pontoon_parse::lexer::char_position;
+use pontoon_parse::plpgsql::tree::{NameConflict, VariableReference};
+use pontoon_types::defined::composite::has_domain;
+use pontoon_types::defined::domain::base_of;
+use pontoon_types::{Datum, Oid, PgType, UserTypes};
+use sqlparser::ast::{Expr as Ast, Ident, ObjectName};
+
+use crate::context::{Binder, RecordFields};
+use crate::expressions::coerce::Context;
+use crate::expressions::type_name::resolve_with_domain;
+use crate::tree::{CastKind, Expr};
+
+/// The declared type of a variable, a parameter or a field.
+#[derive(Clone, Copy)]
+pub struct DeclaredType {
+    /// The type of its values.
+    pub base: PgType,
+    /// The type itself, if it is a domain or holds one.
+    pub domain: Option<Oid>,
+}
+
+impl DeclaredType {
+    pub fn plain(oid: Oid) -> Self {
+        Self {
+            base: PgType::new(oid),
+            domain: None,
+        }
+    }
+
+    pub fn of(oid: Oid, types: &dyn UserTypes) -> Self {
+        Self {
+            base: base_of(oid, types).unwrap_or(PgType::new(oid)),
+            domain: has_domain(oid, types).then_some(oid),
+        }
+    }
+
+    pub fn oid(self) -> Oid {
+        self.domain.unwrap_or(self.base.oid)
+    }
+}
+
+/// The type of the value that a variable has now.
+#[derive(Clone, PartialEq)]
+pub struct VariableType {
+    pub ty: PgType,
+    /// For the type `record`, the fields of the assigned row.
+    pub fields: Option<RecordFields>,
+}
+
+/// The variables that a statement may name. Each is a parameter.
+#[derive(Clone)]
+pub struct Variables {
+    pub references: Arc<[VariableReference]>,
+    pub types: Vec<VariableType>,
+    pub conflict: NameConflict,
+    /// For a statement that takes no parameters, such as CREATE TABLE AS, their values.
+    pub constants: Option<Arc<[Datum]>>,
+}
+
+/// The error for a field of a record variable that holds no row.
+pub fn unassigned_record(name: &str) -> SqlError {
+    SqlError::new(
+        SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+        format!("record \"{name}\" is not assigned yet"),
+    )
+    .with_detail("The tuple structure of a not-yet-assigned record is indeterminate.")
+}
+
+pub fn no_field(record: &str, field: &str) -> SqlError {
+    SqlError::new(
+        SqlState::UNDEFINED_COLUMN,
+        format!("record \"{record}\" has no field \"{field}\""),
+    )
+}
+
+impl Binder<'_> {
+    /// Resolves a type that may be that of a column or of a relation's rows.
+    pub fn declared_type(&self, written: &WrittenType) -> Result<DeclaredType, SqlError> {
+        let (relation, column) = match written {
+            WrittenType::Named(ty) => {
+                return resolve_with_domain(ty, self)
+                    .map(|(base, domain)| DeclaredType { base, domain });
+            }
+            WrittenType::OfRelation(relation, column) => (relation, column),
+        };
+        let catalog = self.cx.catalog;
+        catalog
+            .rights(self.cx.eval.current_role())
+            .check_qualifier(relation)?;
+        let (schema, name) = names::split(catalog, relation)?;
+        if (self.cx.virtual_table)(schema.as_deref().unwrap_or("pg_catalog"), &name).is_some() {
+            return Err(SqlError::unsupported(
+                "%TYPE or %ROWTYPE of a system catalog",
+            ));
+        }
+        let found = names::find(catalog, self.cx.search_path, schema.as_deref(), &name);
+        let found =
+            found.and_then(|found| catalog.tables.get(&found.oid()).zip(found.oid().row_type()));
+        let (table, row_type) =
+            found.ok_or_else(|| names::missing(catalog, "relation", schema.as_deref(), &name))?;
+        match column {
+            None => Ok(DeclaredType::of(row_type, self)),
+            Some(column) => match table.live_columns().find(|(_, own)| own.name == *column) {
+                Some((_, own)) => Ok(DeclaredType {
+                    base: own.ty,
+                    domain: own.domain,
+                }),
+                None => Err(SqlError::new(
+                    SqlState::UNDEFINED_COLUMN,
+                    format!("column \"{column}\" of relation \"{name}\" does not exist"),
+                )),
+            },
+        }
+    }
+
+    pub(crate) fn is_assignable(&self, from: Oid, to: Oid) -> bool {
+        self.can_coerce(from, to, Context::Assignment)
+    }
+
+    /// Converts a value by an assignment cast, or else through its text.
+    pub fn converted(&mut self, mut value: Expr, to: DeclaredType) -> Result<Expr, SqlError> {
+        if !self.is_assignable(value.ty().oid, to.base.oid) {
+            value = self.cast(value, CastKind::InOut, to.base.oid, false);
+        }
+        let value = self.coerce(value, to.base, Context::Assignment, 0)?;
+        match to.domain {
+            Some(domain) => self.cast_to_domain(value, domain),
+            None => Ok(value),
+        }
+    }
+
+    /// The variables that the current text sees. Views, policies and expanded functions see none.
+    pub(crate) fn visible_variables(&self) -> Option<&Variables> {
+        self.variables
+            .as_deref()
+            .filter(|_| self.view_depth == 0 && !self.is_in_stored_sql)
+    }
+
+    /// The variable whose name starts at a position with the part `first`.
+    pub(crate) fn variable_at(
+        &self,
+        position: usize,
+        first: &str,
+    ) -> Option<(Expr, &VariableReference)> {
+        let variables = self.visible_variables()?;
+        let at = variables
+            .references
+            .binary_search_by_key(&position, |own| own.position)
+            .ok()?;
+        let reference = variables
+            .references
+            .get(at)
+            .filter(|own| own.name.first().is_some_and(|own| own == first))?;
+        let (parameter, ty) = (
+            reference.parameter,
+            variables.types.get(reference.parameter)?.ty,
+        );
+        let value = match &variables.constants {
+            Some(constants) => Expr::Const(constants.get(parameter)?.clone(), ty),
+            None => Expr::Param(parameter, ty),
+        };
+        Some((value, reference))
+    }
+
+    /// The names and values of the fields of a variable.
+    fn fields_of_variable(
+        &self,
+        value: &Expr,
+        reference: &VariableReference,
+    ) -> Result<Vec<(Arc<str>, Expr)>, SqlError> {
+        let fields = self.record_fields(&Expr::Param(reference.parameter, value.ty()));
+        let fields = fields.ok_or_else(|| unassigned_record(&reference.name.join(".")))?;
+        let fields = fields.iter().cloned().enumerate();
+        Ok(fields
+            .map(|(index, (name, ty))| {
+                (
+                    name,
+                    Expr::Field {
+                        record: Box::new(value.clone()),
+                        index,
+                        ty,
+                    },
+                )
+            })
+            .collect())
+    }
+
+    /// The variable, or the field of one, that has a name.
+    fn variable_named(&self, name: &[Ident]) -> Option<Result<Expr, SqlError>> {
+        let first = name.first()?;
+        let (value, reference) = self.variable_at(char_position(first.span.start), &first.value)?;
+        match name.get(reference.name.len()..)? {
+            [] => Some(Ok(value)),
+            [field] if value.ty().oid.is_record() => {
+                Some(self.fields_of_variable(&value, reference).and_then(|all| {
+                    let found = all.into_iter().find(|(own, _)| **own == field.value);
+                    found
+                        .map(|(_, value)| value)
+                        .ok_or_else(|| no_field(&reference.name.join("."), &field.value))
+                }))
+            }
+            _ => None,
+        }
+    }
+
+    /// What a name means, of which `column` looks up the column.
+    pub(crate) fn column_or_variable(
+        &mut self,
+        name: &[Ident],
+        column: impl FnOnce() -> Result<Expr, SqlError>,
+    ) -> Result<Expr, SqlError> {
+        let conflict = self.visible_variables().map(|all| all.conflict);
+        let variable = match self.variable_named(name) {
+            None => return column().or_else(|error| self.named_argument(name, error)),
+            Some(Ok(variable)) if conflict == Some(NameConflict::UseVariable) => {
+                return Ok(variable);
+            }
+            Some(variable) => variable,
+        };
+        match column() {
+            Err(error)
+                if matches!(
+                    error.state,
+                    SqlState::UNDEFINED_COLUMN | SqlState::UNDEFINED_TABLE
+                ) =>
+            {
+                variable
+            }
+            Ok(_) if variable.is_ok() && conflict == Some(NameConflict::Error) => {
+                let written = ObjectName::from(name.to_vec());
+                let message = format!(
+                    "column reference \"{}\" is ambiguous",
+                    names::parts(&written).join(".")
+                );
+                Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, message)
+                    .with_detail("It could refer to either a PL/pgSQL variable or a table column.")
+                    .at(names::position(&written)))
+            }
+            column => column,
+        }
+    }
+
+    /// The items of a row, with the fields of each variable in place of `variable.*`.
+    pub(crate) fn with_variable_fields<'q>(
+        &self,
+        items: &'q [Ast],
+    ) -> Result<Cow<'q, [Ast]>, SqlError> {
+        if self.variables.is_none()
+            || !items
+                .iter()
+                .any(|item| matches!(item, Ast::QualifiedWildcard(..)))
+        {
+            return Ok(items.into());
+        }
+        let mut all = Vec::new();
+        for item in items {
+            let Ast::QualifiedWildcard(name, _) = item else {
+                all.push(item.clone());
+                continue;
+            };
+            for (field, _) in
+                self.variable_star(name, SqlError::unsupported("a row expansion in this place"))?
+            {
+                let parts = name.0.iter().filter_map(|part| part.as_ident().cloned());
+                all.push(Ast::CompoundIdentifier(
+                    parts.chain([Ident::new(&*field)]).collect(),
+                ));
+            }
+        }
+        Ok(all.into())
+    }
+
+    /// The fields for `name.*`. `error` says why the name is not that of a table.
+    pub(crate) fn variable_star(
+        &self,
+        name: &ObjectName,
+        error: SqlError,
+    ) -> Result<Vec<(Arc<str>, Expr)>, SqlError> {
+        let parts = names::parts(name);
+        match parts
+            .first()
+            .and_then(|first| self.variable_at(names::position(name), first))
+        {
+            Some((value, reference)) if reference.name == parts && value.ty().oid.is_record() => {
+                self.fields_of_variable(&value, reference)
+            }
+            _ => Err(error),
+        }
+    }
+}

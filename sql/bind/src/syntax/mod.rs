@@ -1,0 +1,7 @@
+//! Inspects syntax trees without the catalog.
+//!
+//! * `position`: where an expression starts in the statement's text.
+
+pub mod output_name;
+pub(crate) mod position;
+mod traversal;

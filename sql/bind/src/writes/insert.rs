@@ -1,0 +1,502 @@
+//! INSERT: builds rows with a value for each live (not dropped) column from VALUES or a query, filling in
+//! defaults.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::privileges::Privileges;
+use pontoon_catalog::desc::{ColumnDesc, Identity, TableDesc};
+use pontoon_parse::ddl::policy::PolicyCommand;
+use pontoon_parse::lexer::char_position;
+use pontoon_parse::statement::{Insert, InsertTarget, Overriding};
+use pontoon_types::{Datum, Oid, PgType};
+use sqlparser::ast::{Expr as Ast, Query, SetExpr};
+
+use super::view_write::{Destination, Write};
+use super::write::{column, column_position};
+use crate::context::Binder;
+use crate::expressions::coerce::Assignee;
+use crate::expressions::subscript::Source;
+use crate::position_of;
+use crate::queries::lock::TableKey;
+use crate::rights::access::attnums;
+use crate::rights::policy::TestedRow;
+use crate::scope::names::{Clause, Level, Namespace};
+use crate::scope::system_column::RowVersion;
+use crate::scope::table_oid::TableOid;
+use crate::tree::{BoundInsert, CastKind, Column, Expr, Rel};
+
+/// The columns that an INSERT supplies values for.
+pub(crate) struct Targets<'a> {
+    /// Their positions in the table. A column occurs once for each of its parts that is listed.
+    positions: Vec<usize>,
+    /// The statement's column list; empty if it has none.
+    listed: &'a [InsertTarget],
+    overriding: Option<Overriding>,
+    /// For a view without a column list: `positions` ends before the first column that cannot be assigned, such
+    /// as a computed one. This is the error if a row has a value for that column.
+    beyond: Option<SqlError>,
+}
+
+impl<'a> Targets<'a> {
+    /// The targets of an INSERT into the table or view `to`.
+    fn of(
+        to: &Destination,
+        listed: &'a [InsertTarget],
+        overriding: Option<Overriding>,
+    ) -> Result<Self, SqlError> {
+        if !to.is_view() {
+            return Self::new(&to.table, listed, overriding);
+        }
+        let are_listed = !listed.is_empty();
+        let names = match are_listed {
+            true => listed.iter().map(|target| target.name.clone()).collect(),
+            false => to.view_columns(),
+        };
+        let mut out = Self {
+            positions: Vec::new(),
+            listed,
+            overriding,
+            beyond: None,
+        };
+        for name in &names {
+            let position = to.column(name).and_then(|name| {
+                let position = column_position(&to.table, &name)?;
+                let message = format!("multiple assignments to same column \"{}\"", name.value);
+                match out.is_repeated(position) {
+                    true => Err(SqlError::new(SqlState::SYNTAX_ERROR, message)),
+                    false => Ok(position),
+                }
+            });
+            match position {
+                Ok(position) => out.positions.push(position),
+                Err(error) if are_listed => return Err(error),
+                Err(error) => {
+                    return Ok(Self {
+                        beyond: Some(error),
+                        ..out
+                    });
+                }
+            }
+        }
+        Ok(out)
+    }
+
+    pub(crate) fn new(
+        table: &TableDesc,
+        listed: &'a [InsertTarget],
+        overriding: Option<Overriding>,
+    ) -> Result<Self, SqlError> {
+        let mut out = Self {
+            positions: Vec::with_capacity(listed.len()),
+            listed,
+            overriding,
+            beyond: None,
+        };
+        for InsertTarget { name, .. } in listed {
+            let position = column_position(table, name)?;
+            if out.is_repeated(position) {
+                let message = format!("column \"{}\" specified more than once", name.value);
+                return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message)
+                    .at(char_position(name.span.start)));
+            }
+            out.positions.push(position);
+        }
+        if listed.is_empty() {
+            out.positions
+                .extend(table.live_columns().map(|(position, _)| position));
+        }
+        Ok(out)
+    }
+
+    /// The target with this number, if it is a part of a column.
+    fn part(&self, number: usize) -> Option<&InsertTarget> {
+        self.listed
+            .get(number)
+            .filter(|target| !target.path.is_empty())
+    }
+
+    /// Whether the next target, which is in the column at `position`, overlaps with an earlier one.
+    fn is_repeated(&self, position: usize) -> bool {
+        let earlier = self.positions.iter().position(|other| *other == position);
+        earlier.is_some_and(|earlier| {
+            self.part(earlier)
+                .and(self.part(self.positions.len()))
+                .is_none()
+        })
+    }
+
+    fn check_width(&self, values: usize, at: usize) -> Result<(), SqlError> {
+        if let Some(error) = self
+            .beyond
+            .as_ref()
+            .filter(|_| values > self.positions.len())
+        {
+            return Err(error.clone());
+        }
+        let message = match values.cmp(&self.positions.len()) {
+            Ordering::Greater => "INSERT has more expressions than target columns",
+            Ordering::Less if !self.listed.is_empty() => {
+                "INSERT has more target columns than expressions"
+            }
+            _ => return Ok(()),
+        };
+        Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at))
+    }
+}
+
+/// The attnums of the columns that an INSERT supplies: those `listed`, or else the first `width`.
+pub(crate) fn supplied_attnums(
+    table: &TableDesc,
+    listed: &[InsertTarget],
+    width: usize,
+) -> Vec<i16> {
+    match listed {
+        [] => table
+            .live_columns()
+            .take(width)
+            .map(|(_, c)| c.attnum)
+            .collect(),
+        _ => attnums(table, listed.iter().map(|target| &target.name)),
+    }
+}
+
+/// Fails for a constant that does not fit its column. As in PostgreSQL, no default draws a sequence value then.
+fn check_constant(value: &Expr) -> Result<(), SqlError> {
+    match value {
+        Expr::Cast {
+            arg,
+            kind: CastKind::Typmod,
+            ty,
+            explicit,
+        } if let Expr::Const(constant, _) = &**arg => {
+            pontoon_types::typmod::apply(constant.clone(), *ty, *explicit).map(drop)
+        }
+        _ => Ok(()),
+    }
+}
+
+impl Binder<'_> {
+    /// Binds INSERT. The caller has put its WITH queries in scope.
+    pub(crate) fn insert(&mut self, i: &Insert) -> Result<BoundInsert, SqlError> {
+        let Insert {
+            with: _,
+            table,
+            alias,
+            columns,
+            overriding,
+            source,
+            on_conflict,
+            returning,
+        } = i;
+        let to = self.destination(table, false, Write::Insert)?;
+        let (t, targets) = (
+            Arc::clone(&to.table),
+            Targets::of(&to, columns, *overriding)?,
+        );
+        let source = source.as_deref().map(|query| (query, plain_values(query)));
+        let width = match &source {
+            None => 0,
+            Some((_, rows)) => rows
+                .iter()
+                .flatten()
+                .next()
+                .map_or(usize::MAX, |row| row.len()),
+        };
+        let supplied = supplied_attnums(to.named(), columns, width);
+        self.require_write(&to, Privileges::INSERT, Some(supplied));
+        let rows = match source {
+            None => self.insert_values(&t, &[&[]], &targets)?,
+            Some((_, Some(rows))) => self.insert_values(&t, &rows, &targets)?,
+            Some((query, None)) => self.insert_query(&t, query, &targets)?,
+        };
+        let mut insert = self.insert_rows(Arc::clone(&t), rows)?;
+        insert.source = self.checked_rows(&to, insert.source, &insert.columns)?;
+        let alias = to.alias(alias.as_ref());
+        if let Some(clause) = on_conflict {
+            insert.on_conflict = Some(self.on_conflict(&to, alias, &insert.columns, clause)?);
+        }
+        let mut row = self.scope_of(&to, alias, &insert.columns)?;
+        if t.is_partitioned() && !to.is_view() {
+            let (_, table_oid) = self.new_oid_column(&t);
+            row.table_oid = Some(TableOid::of_column(&table_oid, t.oid));
+            insert.table_oid = Some(table_oid);
+        }
+        let mut version = RowVersion::Written;
+        if on_conflict.is_some() && !returning.is_empty() {
+            let existed = self.new_column("existed", PgType::new(Oid::BOOL));
+            insert.existed = Some(existed.clone());
+            version = RowVersion::Upserted(existed);
+        }
+        // A partition may have another key than its table.
+        let key = TableKey::within(&t, None, &insert.columns).filter(|_| !t.is_partitioned());
+        let row = row.with_system_columns(version, key);
+        insert.returning = self.returning(returning, Namespace::of_table(row))?;
+        self.apply_insert_policies(&to, &mut insert)?;
+        Ok(insert)
+    }
+
+    fn apply_insert_policies(
+        &mut self,
+        to: &Destination,
+        insert: &mut BoundInsert,
+    ) -> Result<(), SqlError> {
+        let Some(guarded) = self.guarded_destination(to)? else {
+            return Ok(());
+        };
+        let (commands, row) = (to.policy_commands(PolicyCommand::Insert), &insert.columns);
+        self.test_rows(
+            &mut insert.source,
+            &guarded,
+            &commands,
+            (TestedRow::New, row),
+        )?;
+        match insert.on_conflict.as_mut().and_then(|c| c.update.as_mut()) {
+            Some(update) => self.test_conflict_update(
+                update,
+                &guarded,
+                &to.policy_commands(PolicyCommand::Update),
+            ),
+            None => Ok(()),
+        }
+    }
+
+    /// An insert of `values` for each row of `input`, whose names are in `level`.
+    pub(crate) fn insert_for_each(
+        &mut self,
+        table: Arc<TableDesc>,
+        targets: &Targets<'_>,
+        values: &[Ast],
+        input: Rel,
+        level: &Level<'_>,
+    ) -> Result<BoundInsert, SqlError> {
+        let values = self.insert_row(&table, values, targets, level)?;
+        let exprs = values.into_iter().zip(self.new_row(&table)).collect();
+        self.insert_rows(
+            table,
+            Rel::Project {
+                input: Box::new(input),
+                exprs,
+            },
+        )
+    }
+
+    /// A new column for each live column of the table.
+    fn new_row(&mut self, table: &TableDesc) -> Vec<Column> {
+        table
+            .live_columns()
+            .map(|(_, c)| self.table_column(c))
+            .collect()
+    }
+
+    /// An insert of rows that have a value for each live column. It computes the generated ones.
+    fn insert_rows(
+        &mut self,
+        table: Arc<TableDesc>,
+        mut source: Rel,
+    ) -> Result<BoundInsert, SqlError> {
+        let positions = table.live_columns().map(|(position, _)| position);
+        let mut columns: Vec<_> = positions.zip(source.output()).collect();
+        let mut generated = self
+            .generated_values(&table, &columns)?
+            .into_iter()
+            .peekable();
+        if generated.peek().is_some() {
+            let mut exprs = Vec::with_capacity(columns.len());
+            for (position, column) in &mut columns {
+                let mut value = Expr::Column(column.id, column.ty);
+                if let Some((_, computed)) = generated.next_if(|(next, _)| next == position) {
+                    (value, column.id) = (computed, self.new_id());
+                    self.declare_collation(column);
+                }
+                exprs.push((value, column.clone()));
+            }
+            source = Rel::Project {
+                input: Box::new(source),
+                exprs,
+            };
+        }
+        Ok(BoundInsert {
+            table,
+            source,
+            columns,
+            table_oid: None,
+            existed: None,
+            on_conflict: None,
+            returning: None,
+        })
+    }
+
+    fn insert_values(
+        &mut self,
+        t: &TableDesc,
+        rows: &[&[Ast]],
+        targets: &Targets<'_>,
+    ) -> Result<Rel, SqlError> {
+        let (columns, level) = (self.new_row(t), Level::new(Namespace::default(), None));
+        let mut bound = Vec::with_capacity(rows.len());
+        for row in rows {
+            if rows.first().is_some_and(|first| first.len() != row.len()) {
+                let message = "VALUES lists must all be the same length";
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message)
+                    .at(row.first().map_or(0, position_of)));
+            }
+            let values = self.insert_row(t, &self.with_variable_fields(row)?, targets, &level)?;
+            values.iter().try_for_each(check_constant)?;
+            bound.push(values);
+        }
+        Ok(Rel::Values {
+            rows: bound,
+            columns,
+        })
+    }
+
+    /// One row of VALUES as values of all live columns.
+    fn insert_row(
+        &mut self,
+        t: &TableDesc,
+        row: &[Ast],
+        targets: &Targets<'_>,
+        level: &Level<'_>,
+    ) -> Result<Vec<Expr>, SqlError> {
+        targets.check_width(
+            row.len(),
+            row.get(targets.positions.len()).map_or(0, position_of),
+        )?;
+        level.clause.set(Clause::Plain("VALUES"));
+        let mut values = Vec::with_capacity(t.columns.len());
+        for (position, _) in t.live_columns() {
+            let given = self.given_value(
+                (t, position),
+                targets,
+                row.iter().map(Source::Written),
+                level,
+            )?;
+            values.push(self.inserted_value(t, position, given, targets)?);
+        }
+        Ok(values)
+    }
+
+    /// Projects the rows of a query to the live columns.
+    fn insert_query(
+        &mut self,
+        t: &TableDesc,
+        query: &Query,
+        targets: &Targets<'_>,
+    ) -> Result<Rel, SqlError> {
+        let row = self.new_row(t);
+        let mut bound = self.bind_query(query, None, false)?;
+        targets.check_width(bound.columns.len(), 0)?;
+        for (n, target) in t.columns_at(&targets.positions).enumerate() {
+            if targets.part(n).is_none()
+                && bound
+                    .columns
+                    .get(n)
+                    .is_some_and(|c| c.ty.oid == Oid::UNKNOWN)
+            {
+                self.coerce_output(&mut bound, n, PgType::new(target.ty.oid), 0)?;
+            }
+        }
+        let (mut exprs, level) = (
+            Vec::with_capacity(row.len()),
+            Level::new(Namespace::default(), None),
+        );
+        level.clause.set(Clause::Plain("INSERT"));
+        for ((position, _), new) in t.live_columns().zip(row) {
+            let outputs = bound.columns.iter().map(Source::Output);
+            let given = self.given_value((t, position), targets, outputs, &level)?;
+            exprs.push((self.inserted_value(t, position, given, targets)?, new));
+        }
+        Ok(Rel::Project {
+            input: Box::new(bound.rel),
+            exprs,
+        })
+    }
+
+    /// The value that `sources`, one for each target, give to a column, and its position in the text. Parts are
+    /// assigned to NULL, not to the default.
+    fn given_value<'s>(
+        &mut self,
+        (t, position): (&TableDesc, usize),
+        targets: &Targets<'_>,
+        sources: impl Iterator<Item = Source<'s>>,
+        level: &Level<'_>,
+    ) -> Result<Option<(Expr, usize)>, SqlError> {
+        let (ty, mut value) = (column(t, position)?.ty, None);
+        let all = targets.positions.iter().zip(sources).enumerate();
+        for (number, (_, source)) in all.filter(|(_, (own, _))| **own == position) {
+            match targets.part(number) {
+                None if source.is_default() => return Ok(None),
+                None => return self.source_value(source, level).map(Some),
+                Some(InsertTarget { name, path }) => {
+                    if value.is_none() {
+                        self.count_chain(
+                            targets
+                                .positions
+                                .iter()
+                                .filter(|own| **own == position)
+                                .count(),
+                        )?;
+                    }
+                    let before = value.unwrap_or(Expr::Const(Datum::Null, ty));
+                    value = Some(self.with_path((name, before), path, source, level)?);
+                }
+            }
+        }
+        Ok(value.map(|value| (value, 0)))
+    }
+
+    /// The value of a column: the `given` one, which comes with its position in the text, or the default. A
+    /// generated column gets NULL, for [`Self::insert_rows`] to replace.
+    fn inserted_value(
+        &mut self,
+        t: &TableDesc,
+        position: usize,
+        given: Option<(Expr, usize)>,
+        targets: &Targets<'_>,
+    ) -> Result<Expr, SqlError> {
+        let c = column(t, position)?;
+        match (given, c.identity, targets.overriding) {
+            (None, ..) if c.generated.is_some() => Ok(Expr::Const(Datum::Null, c.ty)),
+            (Some((_, at)), ..) if c.generated.is_some() => Err(generated_always(c).at(at)),
+            (None, ..) | (_, Some(_), Some(Overriding::User)) => self.default_of(t, position),
+            (Some((_, at)), Some(Identity::Always), None) => Err(generated_always(c).at(at)),
+            (Some((value, at)), ..) => {
+                self.coerce_assign(value, c.ty, at, Assignee::Column(&c.name))
+            }
+        }
+    }
+}
+
+fn generated_always(c: &ColumnDesc) -> SqlError {
+    let e = SqlError::new(
+        SqlState::GENERATED_ALWAYS,
+        format!(
+            "cannot insert a non-DEFAULT value into column \"{}\"",
+            c.name
+        ),
+    );
+    if c.generated.is_some() {
+        e.with_detail(format!("Column \"{}\" is a generated column.", c.name))
+    } else {
+        e.with_detail(format!(
+            "Column \"{}\" is an identity column defined as GENERATED ALWAYS.",
+            c.name
+        ))
+        .with_hint("Use OVERRIDING SYSTEM VALUE to override.")
+    }
+}
+
+/// The rows of a query that is only a VALUES list, without WITH, ORDER BY, LIMIT or a locking clause.
+fn plain_values(q: &Query) -> Option<Vec<&[Ast]>> {
+    let plain = q.with.is_none()
+        && q.order_by.is_none()
+        && q.limit_clause.is_none()
+        && q.fetch.is_none()
+        && q.locks.is_empty();
+    match (&*q.body, plain) {
+        (SetExpr::Values(v), true) => Some(v.rows.iter().map(|r| r.content.as_slice()).collect()),
+        _ => None,
+    }
+}

@@ -1,0 +1,255 @@
+//! Binds MERGE to *steps*: plain queries and writes that run in turn ([`super::steps`]). The first joins the
+//! source with the target, and gives each row the number of the WHEN clause that applies to it. Each action
+//! is then an ordinary write of the rows with its number.
+
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::privileges::Privileges;
+use pontoon_parse::ddl::policy::PolicyCommand;
+use pontoon_parse::queries::merge::{Merge, MergeAction, WhenClause};
+use pontoon_types::{Datum, Oid, PgType};
+use sqlparser::ast::Expr as Ast;
+
+use super::insert::supplied_attnums;
+use super::steps::{BoundSteps, Step};
+use super::update::Target;
+use super::write::scope_entry;
+use crate::context::Binder;
+use crate::position_of;
+use crate::rights::access::{assigned_names, attnums};
+use crate::rights::policy::{GuardedTable, TestedRow};
+use crate::scope::names::{Clause, Level, Namespace};
+use crate::tree::{BoundStatement, Expr, JoinKind, Rel};
+
+/// The command of [`BoundSteps`] that stand for a MERGE.
+pub const MERGE: &str = "MERGE";
+
+/// What the WHEN clauses are bound against.
+struct MergeScope {
+    target: Target,
+    /// Set if the target's policies apply.
+    guarded: Option<GuardedTable>,
+    /// The names for WHEN MATCHED.
+    both: Level<'static>,
+    /// The names for WHEN NOT MATCHED.
+    source: Level<'static>,
+}
+
+fn number(value: i32) -> Expr {
+    Expr::Const(Datum::Int4(value), PgType::new(Oid::INT4))
+}
+
+impl Binder<'_> {
+    pub(crate) fn merge(&mut self, merge: &Merge) -> Result<BoundSteps, SqlError> {
+        if merge.with.as_ref().is_some_and(|with| with.recursive) {
+            let message = "WITH RECURSIVE is not supported for MERGE statement";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        }
+        self.count_chain(merge.clauses.len())?;
+        let with_queries = self.enter_with(merge.with.as_ref(), None)?;
+        let (join, scope) = self.merge_join(merge)?;
+        let chosen = self.new_column("when_clause", PgType::new(Oid::INT4));
+        let passed = join.output().into_iter();
+        let mut exprs: Vec<_> = passed.map(|c| (Expr::Column(c.id, c.ty), c)).collect();
+        exprs.push((self.clause_number(&merge.clauses, &scope)?, chosen.clone()));
+        let numbered = Rel::Project {
+            input: Box::new(join),
+            exprs,
+        };
+        let (cte, mut steps) = (self.new_cte(), Vec::new());
+        for (own, clause) in (1..).zip(&merge.clauses) {
+            let Some(action) = &clause.action else {
+                continue;
+            };
+            let rows = Rel::Filter {
+                input: Box::new(Rel::CteRef {
+                    cte,
+                    columns: numbered.output(),
+                }),
+                predicate: self.compare("=", Expr::Column(chosen.id, chosen.ty), number(own), 0)?,
+            };
+            steps.push(Step {
+                cte: None,
+                statement: self.merge_action(action, rows, &scope)?,
+            });
+        }
+        // Deletes run first, then updates, then inserts, so that a row can take a unique key that is freed.
+        steps.sort_by_key(|step| match step.statement {
+            BoundStatement::Delete(_) => 0,
+            BoundStatement::Update(_) => 1,
+            _ => 2,
+        });
+        steps.push(self.query_step(cte, numbered));
+        self.leave_with_for_steps(with_queries, &mut steps)?;
+        Ok(BoundSteps {
+            command: MERGE,
+            steps,
+        })
+    }
+
+    fn merge_join(&mut self, merge: &Merge) -> Result<(Rel, MergeScope), SqlError> {
+        let relation = self.relation(&merge.table)?;
+        self.require_lookup(&relation);
+        let table = self.writable(relation)?;
+        let alias = merge
+            .alias
+            .as_ref()
+            .map_or(&table.name, |alias| &alias.value);
+        let (mut scan, target) = self.target_scan(&table, merge.only)?;
+        let guarded = self.guarded(&table, None)?;
+        if let Some(guarded) = &guarded {
+            self.hide_rows(&mut scan, guarded, &[PolicyCommand::Select], &target.old)?;
+        }
+        let mut scanned = scope_entry(&table, alias, &target.old);
+        self.require_scan(&table).watch(&mut scanned.columns);
+        let mut both = Namespace::of_table(scanned);
+        let (source, mut names) =
+            self.additional_tables(&both, std::slice::from_ref(&merge.source))?;
+        self.restrict_to_output(&source, &mut names);
+        both.add(names.clone())?;
+        let scope = MergeScope {
+            target,
+            guarded,
+            both: Level::new(both, None),
+            source: Level::new(names, None),
+        };
+        let on = self.merge_condition(&merge.on, &scope.both, ("JOIN conditions", "JOIN/ON"))?;
+        let kind = match merge.clauses.iter().all(|clause| clause.is_matched) {
+            true => JoinKind::Inner,
+            false => JoinKind::Left,
+        };
+        let (left, right) = (Box::new(source), Box::new(scan));
+        Ok((
+            Rel::Join {
+                kind,
+                left,
+                right,
+                on: Some(on),
+                lateral: false,
+            },
+            scope,
+        ))
+    }
+
+    fn merge_condition(
+        &mut self,
+        condition: &Ast,
+        level: &Level<'_>,
+        (clause, keyword): (&'static str, &str),
+    ) -> Result<Expr, SqlError> {
+        let bound = level.within(Clause::Plain(clause), || self.expr(condition, level))?;
+        self.coerce_to_bool(bound, keyword, position_of(condition))
+    }
+
+    /// The number of the first clause that applies to a joined row; NULL if none does.
+    fn clause_number(
+        &mut self,
+        clauses: &[WhenClause],
+        scope: &MergeScope,
+    ) -> Result<Expr, SqlError> {
+        let (mut matched, mut unmatched) = (Vec::new(), Vec::new());
+        for (own, clause) in (1..).zip(clauses) {
+            let (whens, level) = match clause.is_matched {
+                true => (&mut matched, &scope.both),
+                false => (&mut unmatched, &scope.source),
+            };
+            let condition = match &clause.condition {
+                Some(condition) => {
+                    self.merge_condition(condition, level, ("MERGE WHEN conditions", "WHEN"))?
+                }
+                None => Expr::Const(Datum::Bool(true), PgType::new(Oid::BOOL)),
+            };
+            whens.push((condition, number(own)));
+        }
+        // A column of the row's key is NULL only without a match.
+        let Target { table, tree, old } = &scope.target;
+        let key = old.iter().find(|(position, _)| match tree {
+            Some(tree) => *position == tree.oid_position(),
+            None => table.storage_key.contains(position),
+        });
+        let (_, key) = key.ok_or_else(|| SqlError::internal("a table without a key"))?;
+        let case = |whens| Expr::Case {
+            whens,
+            otherwise: None,
+            ty: PgType::new(Oid::INT4),
+        };
+        let kinds = [(true, matched), (false, unmatched)]
+            .into_iter()
+            .filter(|(_, whens)| !whens.is_empty());
+        let kinds = kinds.map(|(negated, whens)| {
+            let arg = Box::new(Expr::Column(key.id, key.ty));
+            (Expr::IsNull { arg, negated }, case(whens))
+        });
+        Ok(case(kinds.collect()))
+    }
+
+    fn merge_action(
+        &mut self,
+        action: &MergeAction,
+        mut source: Rel,
+        scope: &MergeScope,
+    ) -> Result<BoundStatement, SqlError> {
+        let target = scope.target.clone();
+        let (command, privilege, columns) = match action {
+            MergeAction::Delete => (PolicyCommand::Delete, Privileges::DELETE, None),
+            MergeAction::Update(set) => (
+                PolicyCommand::Update,
+                Privileges::UPDATE,
+                Some(attnums(&target.table, assigned_names(set))),
+            ),
+            MergeAction::Insert {
+                columns, values, ..
+            } => (
+                PolicyCommand::Insert,
+                Privileges::INSERT,
+                Some(supplied_attnums(&target.table, columns, values.len())),
+            ),
+        };
+        self.require_privilege((target.table.oid, None), privilege, columns);
+        if let Some(guarded) = scope
+            .guarded
+            .as_ref()
+            .filter(|_| command != PolicyCommand::Insert)
+        {
+            self.test_rows(
+                &mut source,
+                guarded,
+                &[command],
+                (TestedRow::Matched, &target.old),
+            )?;
+        }
+        Ok(match action {
+            MergeAction::Delete => BoundStatement::Delete(target.delete(source, None)),
+            MergeAction::Update(set) => {
+                let mut update = self.update_rows(target, source, set, &scope.both)?;
+                if let Some(guarded) = &scope.guarded {
+                    let (commands, new) = ([command, PolicyCommand::Select], update.new_row());
+                    self.test_rows(
+                        &mut update.source,
+                        guarded,
+                        &commands,
+                        (TestedRow::New, &new),
+                    )?;
+                }
+                BoundStatement::Update(update)
+            }
+            MergeAction::Insert {
+                columns,
+                overriding,
+                values,
+            } => {
+                let targets = super::insert::Targets::new(&target.table, columns, *overriding)?;
+                let mut insert =
+                    self.insert_for_each(target.table, &targets, values, source, &scope.source)?;
+                if let Some(guarded) = &scope.guarded {
+                    self.test_rows(
+                        &mut insert.source,
+                        guarded,
+                        &[command],
+                        (TestedRow::New, &insert.columns),
+                    )?;
+                }
+                BoundStatement::Insert(insert)
+            }
+        })
+    }
+}

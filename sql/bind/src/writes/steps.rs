@@ -1,0 +1,284 @@
+//! Binds a write to one or more *steps*: plain queries and writes that run in turn. A step reads the rows of an
+//! earlier one as a CTE.
+//!
+//! Each data-modifying statement in WITH is a step, and so is a WITH query that several steps read. RETURNING
+//! with subqueries is a query after its write. MERGE is a join, followed by a write for each action.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use pontoon_base::error::SqlError;
+use pontoon_base::interrupt;
+use pontoon_base::stack::with_stack;
+use pontoon_catalog::desc::TableDesc;
+use pontoon_parse::Statement;
+use pontoon_parse::queries::with::{WithItem, WithWrites};
+
+use crate::analysis::size::check_depth;
+use crate::analysis::walk::{every_expr_mut, every_rel_mut};
+use crate::context::Binder;
+use crate::queries::cte::{check_distinct_names, uses_of};
+use crate::tree::{BoundQuery, BoundStatement, Column, Expr, OutputColumn, Rel, Returning};
+
+/// A statement that runs as several.
+#[derive(Clone, Debug)]
+pub struct BoundSteps {
+    /// The name of the whole statement's command.
+    pub command: &'static str,
+    /// In the order of execution.
+    pub steps: Vec<Step>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Step {
+    /// The CTE that holds its rows; `None` if its rows and their count go to the client.
+    pub cte: Option<u32>,
+    pub statement: BoundStatement,
+}
+
+impl BoundSteps {
+    /// The table that each write names.
+    pub fn target_tables(&self) -> impl Iterator<Item = &TableDesc> {
+        self.steps
+            .iter()
+            .filter_map(|step| step.statement.target_table())
+    }
+}
+
+fn output_of(columns: &[Column]) -> Arc<[OutputColumn]> {
+    let output = |column: &Column| OutputColumn {
+        name: Arc::clone(&column.name),
+        ty: column.ty,
+        origin: None,
+        collation: column.collation,
+    };
+    columns.iter().map(output).collect()
+}
+
+impl Binder<'_> {
+    /// Binds a statement that writes.
+    pub(crate) fn write_statement(
+        &mut self,
+        statement: &Statement,
+    ) -> Result<BoundStatement, SqlError> {
+        let BoundSteps { command, mut steps } = self.steps_of(statement, None)?;
+        let mut depth = Ok(());
+        for step in &mut steps {
+            step.statement
+                .for_each_rel(&mut |rel| match check_depth(rel) {
+                    Ok(()) => self.add_reserved_columns(rel),
+                    too_deep => depth = too_deep,
+                });
+        }
+        depth?;
+        if matches!(steps.as_slice(), [Step { cte: None, .. }]) {
+            return Ok(steps.remove(0).statement);
+        }
+        Ok(BoundStatement::Steps(BoundSteps {
+            command,
+            steps: in_execution_order(steps),
+        }))
+    }
+
+    /// Binds a statement whose rows go to `cte`, or to the client.
+    fn steps_of(
+        &mut self,
+        statement: &Statement,
+        cte: Option<u32>,
+    ) -> Result<BoundSteps, SqlError> {
+        let (with_queries, mut statement) = match statement {
+            Statement::Query(query) => (0, BoundStatement::Query(self.top_query(query)?)),
+            Statement::Insert(i) => (
+                self.enter_with(i.with.as_ref(), None)?,
+                BoundStatement::Insert(self.insert(i)?),
+            ),
+            Statement::Update(u) => (
+                self.enter_with(u.with.as_ref(), None)?,
+                BoundStatement::Update(self.update(u)?),
+            ),
+            Statement::Delete(d) => (
+                self.enter_with(d.with.as_ref(), None)?,
+                BoundStatement::Delete(self.delete(d)?),
+            ),
+            Statement::Merge(merge) => return self.merge(merge),
+            Statement::WithWrites(with) => return self.with_writes(with),
+            _ => return Err(SqlError::internal("not a statement for the binder")),
+        };
+        let command = statement.command();
+        let mut steps = match self.split_returning(&mut statement) {
+            Some((written, query)) => vec![
+                Step {
+                    cte: Some(written),
+                    statement,
+                },
+                Step {
+                    cte,
+                    statement: query,
+                },
+            ],
+            None => vec![Step { cte, statement }],
+        };
+        self.leave_with_for_steps(with_queries, &mut steps)?;
+        Ok(BoundSteps { command, steps })
+    }
+
+    fn with_writes(&mut self, with: &WithWrites) -> Result<BoundSteps, SqlError> {
+        self.count_chain(with.items.len())?;
+        check_distinct_names(with.items.iter().map(WithItem::alias))?;
+        let mut steps = Vec::new();
+        for item in &with.items {
+            match item {
+                WithItem::Query(cte) => self.bind_cte(cte, with.recursive, None)?,
+                WithItem::Write(alias, write) => {
+                    let id = self.new_cte();
+                    steps.extend(self.steps_of(write, Some(id))?.steps);
+                    let own = steps.iter().rfind(|step| step.cte == Some(id));
+                    self.enter_write(id, alias, own.and_then(|step| step.statement.output()))?;
+                }
+            }
+        }
+        let body = self.steps_of(&with.body, None)?;
+        steps.extend(body.steps);
+        self.leave_with_for_steps(with.items.len(), &mut steps)?;
+        Ok(BoundSteps {
+            command: body.command,
+            steps,
+        })
+    }
+
+    /// A step that computes a CTE.
+    pub(crate) fn query_step(&self, cte: u32, rel: Rel) -> Step {
+        let columns = rel.output();
+        let query = BoundQuery {
+            rel,
+            output: output_of(&columns),
+            columns,
+            takes_locks: self.takes_locks,
+        };
+        Step {
+            cte: Some(cte),
+            statement: BoundStatement::Query(query),
+        }
+    }
+
+    /// Takes the `count` innermost CTEs out of scope. A WITH query that only the source of one step reads
+    /// becomes part of that source; any other is appended to `steps` as a step of its own.
+    pub(crate) fn leave_with_for_steps(
+        &mut self,
+        count: usize,
+        steps: &mut Vec<Step>,
+    ) -> Result<(), SqlError> {
+        for _ in 0..count {
+            interrupt::check()?;
+            let Some((cte, reference)) = self.innermost_with_query() else {
+                self.ctes.pop();
+                continue;
+            };
+            let mut uses = 0;
+            for step in steps.iter_mut() {
+                step.statement
+                    .for_each_rel(&mut |rel| uses += uses_of(cte, rel));
+            }
+            let mut sources = steps
+                .iter_mut()
+                .filter_map(|step| step.statement.source_mut());
+            if let Some(only) = sources.find_map(|rel| (uses_of(cte, rel) == uses).then_some(rel)) {
+                *only = self.leave_with(1, std::mem::replace(only, Rel::Unit))?;
+            } else {
+                let query = self.leave_with(1, reference)?;
+                steps.push(self.query_step(cte, query));
+            }
+        }
+        Ok(())
+    }
+
+    /// If RETURNING has a subquery, moves its whole list to a separate query. The write then returns the
+    /// columns that this query needs, as a new CTE. Returns the id of the CTE, and the query.
+    fn split_returning(&mut self, write: &mut BoundStatement) -> Option<(u32, BoundStatement)> {
+        let mut beside_row = Vec::new();
+        let (returning, source, row) = match write {
+            BoundStatement::Insert(i) => {
+                beside_row.extend(i.table_oid.iter().chain(&i.existed).cloned());
+                (&mut i.returning, &Rel::Unit, i.columns.as_slice())
+            }
+            BoundStatement::Update(u) => (&mut u.returning, &u.source, u.returning_row.as_slice()),
+            BoundStatement::Delete(d) => (&mut d.returning, &d.source, Default::default()),
+            BoundStatement::Query(_) | BoundStatement::Steps(_) => return None,
+        };
+        let Returning { exprs, output } =
+            returning.take_if(|r| r.exprs.iter().any(Expr::has_subquery))?;
+        let columns: Vec<Column> = output
+            .iter()
+            .map(|c| self.output_column(Arc::clone(&c.name), c.ty, c.collation))
+            .collect();
+        let mut rel = Rel::Project {
+            input: Box::new(Rel::Unit),
+            exprs: exprs.into_iter().zip(columns.clone()).collect(),
+        };
+        let mut used = HashSet::new();
+        every_expr_mut(&mut rel, &mut |expr| {
+            if let Expr::Column(id, _) = expr {
+                used.insert(*id);
+            }
+        });
+        let mut inputs = self.output_with_table_oids(source);
+        inputs.extend(
+            row.iter()
+                .map(|(_, column)| column.clone())
+                .chain(beside_row),
+        );
+        inputs.retain(|column| used.contains(&column.id));
+        let exprs = inputs.iter().map(|c| Expr::Column(c.id, c.ty)).collect();
+        *returning = Some(Returning {
+            exprs,
+            output: output_of(&inputs),
+        });
+        let cte = self.new_cte();
+        if let Rel::Project { input, .. } = &mut rel {
+            **input = Rel::CteRef {
+                cte,
+                columns: inputs,
+            };
+        }
+        let takes_locks = self.takes_locks;
+        Some((
+            cte,
+            BoundStatement::Query(BoundQuery {
+                rel,
+                columns,
+                output,
+                takes_locks,
+            }),
+        ))
+    }
+}
+
+/// Orders steps as PostgreSQL does: the main statement, then the other writes from last to first. Each comes
+/// after the steps that it reads.
+fn in_execution_order(steps: Vec<Step>) -> Vec<Step> {
+    fn append(mut step: Step, pending: &mut HashMap<u32, Step>, ordered: &mut Vec<Step>) {
+        step.statement.for_each_rel(&mut |rel| {
+            every_rel_mut(rel, &mut |rel| {
+                if let Rel::CteRef { cte, .. } = rel
+                    && let Some(input) = pending.remove(cte)
+                {
+                    with_stack(|| append(input, pending, ordered));
+                }
+                true
+            });
+        });
+        ordered.push(step);
+    }
+    let (main, others): (Vec<_>, Vec<_>) = steps.into_iter().partition(|step| step.cte.is_none());
+    let ids: Vec<u32> = others.iter().filter_map(|step| step.cte).collect();
+    let (mut pending, mut ordered) = (ids.iter().copied().zip(others).collect(), Vec::new());
+    for step in main {
+        append(step, &mut pending, &mut ordered);
+    }
+    for id in ids.iter().rev() {
+        if let Some(step) = pending.remove(id) {
+            append(step, &mut pending, &mut ordered);
+        }
+    }
+    ordered
+}

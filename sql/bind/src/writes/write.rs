@@ -1,0 +1,220 @@
+//! Shared binding for INSERT, UPDATE and DELETE: the target table and its alias, defaults, generated columns,
+//! RETURNING. A write is bound to a source query and an action on each row.
+
+use std::sync::Arc;
+
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_catalog::desc::{ColumnDesc, RelationKind, TableDesc};
+use pontoon_parse::lexer::char_position;
+use pontoon_types::{Datum, Oid, PgType};
+use sqlparser::ast::{Expr as Ast, Ident, SelectItem};
+
+use crate::context::Binder;
+use crate::expressions::coerce::{Assignee, Context};
+use crate::queries::from::Relation;
+use crate::scope::names::{Clause, Level, NamedColumn, NamedTable, Namespace};
+use crate::scope::table_oid::TableOid;
+use crate::syntax::position::strip_parens;
+use crate::tree::{Column, Expr, OutputColumn, Returning};
+
+pub(crate) fn is_default(e: &Ast) -> bool {
+    matches!(strip_parens(e), Ast::Identifier(i) if i.quote_style.is_none() && i.value == "default")
+}
+
+pub(crate) fn column_position(t: &TableDesc, name: &Ident) -> Result<usize, SqlError> {
+    t.live_columns()
+        .find(|(_, c)| c.name == name.value)
+        .map(|(i, _)| i)
+        .ok_or_else(|| {
+            SqlError::new(
+                SqlState::UNDEFINED_COLUMN,
+                format!(
+                    "column \"{}\" of relation \"{}\" does not exist",
+                    name.value, t.name
+                ),
+            )
+            .at(char_position(name.span.start))
+        })
+}
+
+pub(crate) fn column(t: &TableDesc, position: usize) -> Result<&ColumnDesc, SqlError> {
+    t.columns
+        .get(position)
+        .ok_or_else(|| SqlError::internal("column position"))
+}
+
+/// The scope entry for a table under `alias`. `columns` pairs positions in `t.columns` with the bound columns
+/// that their names resolve to. The hidden row id (attnum 0) is left out. The position after the table's
+/// columns is `tableoid`, as in a scan of the table with its partitions or inheriting tables.
+pub(crate) fn scope_entry(
+    t: &Arc<TableDesc>,
+    alias: &str,
+    columns: &[(usize, Column)],
+) -> NamedTable {
+    NamedTable {
+        alias: alias.to_owned(),
+        schema: (alias == t.name).then(|| t.schema_name.clone()),
+        columns: columns
+            .iter()
+            .filter_map(|(i, c)| {
+                let desc = t.columns.get(*i).filter(|d| d.attnum != 0)?;
+                Some(NamedColumn {
+                    name: Arc::clone(&c.name),
+                    expr: Expr::Column(c.id, c.ty),
+                    origin: Some((t.oid, desc.attnum)),
+                    watch: None,
+                })
+            })
+            .collect(),
+        table: Some(Arc::clone(t)),
+        lockable_keys: Vec::new(),
+        is_scalar_function: false,
+        whole_row: None,
+        position: 0,
+        table_oid: match columns
+            .iter()
+            .find(|(position, _)| *position == t.columns.len())
+        {
+            Some((_, column)) => Some(TableOid::of_column(column, t.oid)),
+            None => (!t.is_partitioned()).then(|| TableOid::constant(t.oid)),
+        },
+        row_version: None,
+        match_marker: None,
+    }
+}
+
+impl Binder<'_> {
+    /// Checks that a write may change the table. The tables that it may read or write through partitions and
+    /// foreign keys become dependencies of the statement.
+    pub(crate) fn writable(&self, relation: Relation) -> Result<Arc<TableDesc>, SqlError> {
+        match relation {
+            Relation::Table(t) if t.is_materialized() => {
+                let message = format!("cannot change materialized view \"{}\"", t.name);
+                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
+            }
+            Relation::Table(t) if t.kind == RelationKind::Table => {
+                if t.has_checks_after_write() || t.is_in_tree() {
+                    self.referenced_tables
+                        .borrow_mut()
+                        .extend(self.cx.catalog.tables_of_write(&t));
+                }
+                Ok(t)
+            }
+            Relation::Table(t) if self.cx.catalog.sequences.contains_key(&t.oid) => {
+                let message = format!("cannot change sequence \"{}\"", t.name);
+                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
+            }
+            // Other commands write through the view.
+            Relation::Table(t) => {
+                let message = format!("cannot execute MERGE on relation \"{}\"", t.name);
+                Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                    .with_detail("This operation is not supported for views."))
+            }
+            Relation::Virtual(v) => Err(SqlError::new(
+                SqlState::INSUFFICIENT_PRIVILEGE,
+                format!("permission denied: \"{}\" is a system catalog", v.name),
+            )),
+        }
+    }
+
+    /// An expression that casts the parameter `$1` from type `from` to type `to` as an assignment does. Foreign
+    /// key checks and actions evaluate it to convert a key value.
+    pub fn assigned_parameter(&mut self, from: PgType, to: PgType) -> Result<Expr, SqlError> {
+        self.coerce(Expr::Param(0, from), to, Context::Assignment, 0)
+    }
+
+    /// The default expression of a column.
+    pub fn default_of(&mut self, t: &TableDesc, position: usize) -> Result<Expr, SqlError> {
+        let c = column(t, position)?;
+        // Reference the sequence by OID, so that renames and the search path do not matter.
+        let serial = c
+            .default
+            .as_ref()
+            .is_some_and(|text| text.starts_with("nextval("));
+        if (c.identity.is_some() || serial)
+            && let Some(sequence) = c.sequence
+        {
+            let arg = Expr::Const(Datum::Oid(sequence), PgType::new(Oid::REGCLASS));
+            let call = self.internal_call("nextval", vec![arg], PgType::new(Oid::INT8))?;
+            return self.coerce(call, c.ty, Context::Assignment, 0);
+        }
+        match self.cx.catalog.default_of(c) {
+            Some(text) => {
+                let ast = pontoon_parse::expression(text)?;
+                let level = Level::new(Namespace::default(), None);
+                level.clause.set(Clause::Plain("DEFAULT expressions"));
+                let bound = self.in_stored_sql(|binder| binder.expr(&ast, &level))?;
+                let bound = self.coerce_assign(bound, c.ty, 0, Assignee::Default(&c.name));
+                bound.map_err(|mut e| {
+                    e.0.position = None;
+                    e
+                })
+            }
+            None => Ok(Expr::Const(Datum::Null, c.ty)),
+        }
+    }
+
+    /// The expression of a generated column over these columns of the table.
+    pub(crate) fn generated(
+        &mut self,
+        t: &TableDesc,
+        text: &str,
+        ty: PgType,
+        columns: &[(usize, Column)],
+    ) -> Result<Expr, SqlError> {
+        let ast = pontoon_parse::expression(text)?;
+        let columns: Vec<Column> = columns.iter().map(|(_, c)| c.clone()).collect();
+        columns
+            .iter()
+            .for_each(|column| self.declare_collation(column));
+        let level = Level::new(Namespace::of_columns(&t.name, &columns), None);
+        level
+            .clause
+            .set(Clause::Plain("column generation expressions"));
+        let bound = self.in_stored_sql(|binder| binder.expr(&ast, &level))?;
+        self.coerce(bound, ty, Context::Assignment, 0)
+    }
+
+    /// The positions and expressions of all generated columns, over the columns of the new `row`.
+    pub fn generated_values(
+        &mut self,
+        t: &TableDesc,
+        row: &[(usize, Column)],
+    ) -> Result<Vec<(usize, Expr)>, SqlError> {
+        let mut values = Vec::new();
+        for (position, c) in t.live_columns() {
+            if let Some(text) = &c.generated {
+                values.push((position, self.generated(t, text, c.ty, row)?));
+            }
+        }
+        Ok(values)
+    }
+
+    pub(crate) fn returning(
+        &mut self,
+        items: &[SelectItem],
+        ns: Namespace,
+    ) -> Result<Option<Returning>, SqlError> {
+        if items.is_empty() {
+            return Ok(None);
+        }
+        let level = Level::new(ns, None);
+        level.clause.set(Clause::Plain("RETURNING"));
+        let items = self.targets(items, &level, true)?;
+        let mut exprs = Vec::with_capacity(items.len());
+        let mut output = Vec::with_capacity(items.len());
+        for item in items {
+            output.push(OutputColumn {
+                name: item.name,
+                ty: item.expr.ty(),
+                origin: item.origin,
+                collation: self.derivation(&item.expr),
+            });
+            exprs.push(item.expr);
+        }
+        Ok(Some(Returning {
+            exprs,
+            output: output.into(),
+        }))
+    }
+}

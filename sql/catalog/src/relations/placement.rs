@@ -1,0 +1,40 @@
+//! Derives the placement rule of a table from its storage parameters (`WITH (...)`): the number and location
+//! of its replicas, and how long its old row versions are kept.
+
+use pontoon_kv::cluster::Rule;
+use pontoon_types::datetime::parse_interval;
+
+use crate::desc::TableDesc;
+
+/// Storage parameter: the number of replicas of each range.
+pub const REPLICAS: &str = "replicas";
+/// Storage parameter: the nodes that may hold a replica.
+pub const PLACEMENT: &str = "placement";
+/// Storage parameter: the preferred nodes for raft leaders.
+pub const LEADERS: &str = "leaders";
+
+/// Storage parameter: how long old row versions stay readable.
+pub const RETENTION: &str = "retention";
+
+/// A value of [`RETENTION`] in milliseconds.
+pub fn retention_ms(text: &str) -> Option<u64> {
+    let span = parse_interval(text, None).ok()?;
+    let days = i64::from(span.months) * 30 + i64::from(span.days);
+    let ms = days
+        .checked_mul(86_400_000)?
+        .checked_add(span.micros / 1_000)?;
+    u64::try_from(ms).ok()
+}
+
+/// The placement rule of a table; `None` if no such parameter is set.
+///
+/// Parse errors are ignored here, because DDL validates the values.
+pub fn rule_of(table: &TableDesc) -> Option<Rule> {
+    let rule = Rule {
+        replicas: table.option(REPLICAS).and_then(|n| n.parse().ok()),
+        constraint: table.option(PLACEMENT).and_then(|text| text.parse().ok()),
+        leaders: table.option(LEADERS).and_then(|text| text.parse().ok()),
+        retention_ms: table.option(RETENTION).and_then(retention_ms),
+    };
+    (rule != Rule::default()).then_some(rule)
+}

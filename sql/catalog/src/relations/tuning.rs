@@ -1,0 +1,33 @@
+//! Properties that tune PostgreSQL's storage, planner and logical replication. They have no effect in Pontoon,
+//! which keeps them so that `pg_catalog` and dumps show a schema as it was declared.
+
+use pontoon_types::Oid;
+use serde::{Deserialize, Serialize};
+
+/// The properties of a table, with the codes of `pg_class`; `None` is the default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct TableTuning {
+    pub is_unlogged: bool,
+    pub clustered_index: Option<Oid>,
+    pub replica_identity: Option<char>,
+    pub replica_identity_index: Option<Oid>,
+}
+
+impl TableTuning {
+    pub fn new(is_unlogged: bool) -> Self {
+        Self {
+            is_unlogged,
+            ..Self::default()
+        }
+    }
+}
+
+/// The properties of a column, with the codes of `pg_attribute`; `None` is the default.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct ColumnTuning {
+    pub statistics_target: Option<i32>,
+    pub storage: Option<char>,
+    pub compression: Option<char>,
+    /// Such as `n_distinct=5`.
+    pub options: Vec<String>,
+}

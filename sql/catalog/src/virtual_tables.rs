@@ -1,0 +1,78 @@
+//! Tables that are computed when they are read: pg_catalog, information_schema and
+//! pontoon_internal.
+
+use pontoon_base::error::SqlError;
+use pontoon_kv::cluster::Overview;
+use pontoon_kv::concurrency::LockInfo;
+use pontoon_types::registry::EvalContext;
+use pontoon_types::{Datum, Oid};
+
+use crate::desc::CatalogSnapshot;
+use crate::listing::{KeyKind, Listing};
+
+/// Computes rows from the catalog snapshot of the transaction.
+pub type CatalogRowsFn =
+    fn(&CatalogSnapshot, &dyn EvalContext) -> Result<Vec<Vec<Datum>>, SqlError>;
+/// Computes the rows of the listed objects of the catalog snapshot.
+pub type ListedRowsFn =
+    fn(&CatalogSnapshot, &Listing, &dyn EvalContext) -> Result<Vec<Vec<Datum>>, SqlError>;
+
+/// The names and kinds of a table's key columns.
+pub type KeyColumns = &'static [(&'static str, KeyKind)];
+
+/// Computes rows from the cluster as the coordinator, the node that collects heartbeats, sees it.
+pub type ClusterRowsFn =
+    fn(&Overview, &CatalogSnapshot, &dyn EvalContext) -> Result<Vec<Vec<Datum>>, SqlError>;
+
+/// Computes rows from the cluster's row locks that have waiters.
+pub type LockRowsFn =
+    fn(&[LockInfo], &CatalogSnapshot, &dyn EvalContext) -> Result<Vec<Vec<Datum>>, SqlError>;
+
+/// The source of a virtual table's rows.
+#[derive(Clone, Copy)]
+pub enum VirtualRowSource {
+    /// The catalog and the evaluation context.
+    Catalog(CatalogRowsFn),
+    /// The same for a table with key columns.
+    Listed(ListedRowsFn, KeyColumns),
+    /// Also the cluster state, fetched from the coordinator when the table is read.
+    Cluster(ClusterRowsFn),
+    /// The locks, fetched from all nodes when the table is read.
+    Locks(LockRowsFn),
+}
+
+/// A virtual table.
+pub struct VirtualTable {
+    /// Its OID; PostgreSQL's, if the table has a fixed one there.
+    pub oid: Oid,
+    /// "pg_catalog", "information_schema" or "pontoon_internal".
+    pub schema: &'static str,
+    /// Its name.
+    pub name: &'static str,
+    /// relkind in PostgreSQL: r for a table, v for a view.
+    pub kind: char,
+    /// Names and types of its columns.
+    pub columns: &'static [(&'static str, Oid)],
+    /// Computes its rows.
+    pub rows: VirtualRowSource,
+}
+
+impl VirtualTable {
+    /// The kind of the column at `position`, if it is a key column.
+    pub fn key_kind(&self, position: usize) -> Option<KeyKind> {
+        let (VirtualRowSource::Listed(_, keys), (name, _)) =
+            (self.rows, self.columns.get(position)?)
+        else {
+            return None;
+        };
+        keys.iter()
+            .find(|(key, _)| key == name)
+            .map(|(_, kind)| *kind)
+    }
+}
+
+impl std::fmt::Debug for VirtualTable {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}.{}", self.schema, self.name)
+    }
+}

@@ -1,0 +1,392 @@
+//! The per-statement execution context and the resources of a node.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use datafusion::execution::TaskContext;
+use datafusion::execution::disk_manager::DiskManager;
+use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
+use datafusion::prelude::SessionConfig;
+use parking_lot::{Mutex, RwLock};
+use pontoon_base::error::SqlError;
+use pontoon_bind::BindContext;
+use pontoon_bind::queries::table_tree::TableTree;
+use pontoon_bind::tree::Expr;
+use pontoon_catalog::desc::{CatalogSnapshot, ColumnDesc, TableDesc};
+use pontoon_catalog::table::Layout;
+use pontoon_kv::{Db, Txn};
+use pontoon_plan::append::Pruning;
+use pontoon_plan::eval::{NoRow, Row, eval};
+use pontoon_plan::node::Plan;
+use pontoon_types::defined::domain::CheckDesc;
+use pontoon_types::registry::EvalContext;
+use pontoon_types::{Datum, TypeDesc};
+
+use crate::integrity::{Deferred, Events};
+use crate::memory::QueryMemory;
+use crate::remote::{FragmentId, FragmentStats, SqlPeers};
+use crate::spill::SpillFiles;
+use crate::vector::batch_size::BATCH_ROWS;
+use crate::vector::cache::ColumnCache;
+use crate::write::table_lock::{ContendedTables, TransactionLocks};
+
+/// The context of one execution of a statement. Cheap to clone.
+#[derive(Clone)]
+pub struct ExecContext {
+    /// The transaction.
+    pub txn: Txn,
+    /// The transaction without the writes of the statement and of its functions, if its queries could see those.
+    pub reader: Option<Txn>,
+    /// The transaction's catalog snapshot.
+    pub catalog: Arc<CatalogSnapshot>,
+    /// The evaluation context for SQL functions.
+    pub eval: Arc<dyn EvalContext>,
+    /// Values of the parameters.
+    pub params: Arc<[Datum]>,
+    /// The memory pool, spill files and caches of the node.
+    pub node_resources: Arc<NodeResources>,
+    /// Whether a statement that accesses rows by key may bypass the planner ([`crate::point`]).
+    pub fast_path: bool,
+    /// Whether plan fragments may run on other nodes.
+    pub distribute: bool,
+    /// Maximum size of a broadcast join input, in bytes.
+    pub broadcast_max_bytes: usize,
+    /// Collects fragment statistics for EXPLAIN (DIST).
+    pub fragment_stats: Option<Arc<FragmentStats>>,
+    /// Constraint checks deferred to the end of the transaction.
+    pub deferred: Arc<Deferred>,
+    /// The transaction's table locks.
+    pub locks: Arc<TransactionLocks>,
+    /// Row changes that foreign keys, deferrable unique keys and exclusion constraints check at the end of
+    /// the statement; `None` if there are no such checks.
+    pub changes_to_check: Option<Arc<Events>>,
+    /// Set while a statement runs as several queries and writes (*steps*), as MERGE does: the state that they
+    /// share, such as the rows that earlier steps have written.
+    pub step: Option<crate::steps::CurrentStep>,
+}
+
+impl ExecContext {
+    /// Enables `changes_to_check` for a statement that writes `table`, if it has constraints to check
+    /// afterwards; `session_replication_role = replica` leaves only exclusion constraints. In an inheritance tree
+    /// it is always enabled, since the rows may go to a child with such constraints. The statement must
+    /// end with [`crate::integrity::run_actions_and_checks`].
+    pub fn collect_events(&mut self, table: &TableDesc) {
+        let is_checked = table.has_checks_after_write() && !self.eval.is_replica()
+            || table.is_in_tree()
+            || table.indexes.iter().any(|index| index.is_exclusion());
+        self.changes_to_check = is_checked.then(Arc::default);
+    }
+
+    /// The context for binding expressions stored in descriptors.
+    pub fn for_stored_expressions(&self) -> BindContext<'_> {
+        BindContext {
+            catalog: &self.catalog,
+            search_path: &[],
+            params: &[],
+            eval: self.eval.as_ref(),
+            virtual_table: |_, _| None,
+        }
+    }
+
+    /// A table with its partitions or inheriting tables.
+    pub(crate) fn tree(&self, root: &Arc<TableDesc>) -> Result<Arc<TableTree>, SqlError> {
+        TableTree::of(&self.for_stored_expressions(), root)
+    }
+
+    /// The branches of an `Append` that this execution reads. `outer` has the columns of enclosing rows.
+    pub(crate) fn selected_branches<'p>(
+        &self,
+        branches: &'p [Plan],
+        pruning: Option<&Pruning>,
+        outer: Option<&(dyn Row + Sync)>,
+    ) -> Vec<&'p Plan> {
+        let Some(pruning) = pruning else {
+            return branches.iter().collect();
+        };
+        let outer = outer.unwrap_or(&NoRow);
+        // An error ignored here recurs in the conditions of a branch.
+        let value = |operand: &Expr| eval(operand, outer, self.eval.as_ref(), &self.params).ok();
+        let flagged = branches.iter().zip(pruning.selects(&value));
+        flagged
+            .filter_map(|(branch, is_selected)| is_selected.then_some(branch))
+            .collect()
+    }
+
+    /// The layout of a table's rows.
+    pub fn layout(&self, table: &TableDesc) -> Result<Arc<Layout>, SqlError> {
+        self.node_resources.layout(table, self.eval.as_ref())
+    }
+}
+
+/// A CHECK constraint bound to the table's columns, with their positions as column ids.
+#[derive(Debug)]
+pub struct BoundCheck {
+    /// Its name.
+    pub name: String,
+    /// The condition.
+    pub condition: Expr,
+}
+
+/// Cached state derived from one version of a table.
+#[derive(Clone)]
+struct TableCache {
+    version: u32,
+    columns: Arc<[ColumnDesc]>,
+    layout: Arc<Layout>,
+    /// The constraints that `checks` is bound from.
+    constraints: Arc<[CheckDesc]>,
+    checks: Option<Arc<[BoundCheck]>>,
+    /// The user-defined types that `checks` is bound with.
+    types: Arc<[Arc<TypeDesc>]>,
+}
+
+impl TableCache {
+    /// Whether this entry was derived from `table`. A rolled-back and a committed `ALTER TABLE` make
+    /// descriptors of the same version, so the contents are compared too.
+    fn is_of(&self, table: &TableDesc) -> bool {
+        self.version == table.version
+            && *self.columns == *table.columns
+            && *self.constraints == *table.checks
+    }
+}
+
+/// Whether both column lists have the same row layout.
+fn same_slots(a: &[ColumnDesc], b: &[ColumnDesc]) -> bool {
+    let same = |(a, b): (&ColumnDesc, &ColumnDesc)| {
+        a.attnum == b.attnum && a.ty == b.ty && a.missing == b.missing
+    };
+    a.len() == b.len() && a.iter().zip(b).all(same)
+}
+
+/// Number of tables at which a cache is cleared.
+const CACHED_MAX: usize = 4_096;
+/// Total columns at which the table cache is cleared. [`CACHED_MAX`] alone bounds its memory poorly: dropped
+/// tables stay cached, each with up to 1,600 columns.
+const CACHED_COLUMNS_MAX: usize = 1 << 17;
+
+/// State shared by all statements of a node: DataFusion's memory pool and spill files, and caches.
+pub struct NodeResources {
+    environment: Arc<RuntimeEnv>,
+    config: SessionConfig,
+    /// Keyed by storage id (the table id in keys), because databases copied from one template share OIDs.
+    tables: Mutex<HashMap<u32, TableCache>>,
+    /// Row count estimates by storage id: the last full scan plus later inserts.
+    row_estimates: RwLock<HashMap<u32, AtomicU64>>,
+    memory_max: usize,
+    columns: ColumnCache,
+    /// The tables for which a schema change makes writers take locks.
+    pub contended_tables: ContendedTables,
+    sql_peers: OnceLock<SqlPeers>,
+    store: OnceLock<Db>,
+    /// Random incarnation id. With `fragment_counter` it identifies plan fragments.
+    incarnation: u64,
+    fragment_counter: AtomicU64,
+}
+
+impl NodeResources {
+    /// Creates the resources of a node whose queries may use `memory_max` bytes and spill the excess to `files`.
+    pub fn new(
+        memory_max: usize,
+        files: SpillFiles,
+        columns: ColumnCache,
+    ) -> Result<Self, SqlError> {
+        let disk = DiskManager::builder().with_temp_file_factory(Arc::new(files));
+        let environment = RuntimeEnvBuilder::new()
+            .with_memory_pool(Arc::new(QueryMemory::new(memory_max)))
+            .with_disk_manager_builder(disk)
+            .build_arc()
+            .map_err(crate::error::from_datafusion)?;
+        let config = SessionConfig::new()
+            .with_target_partitions(1)
+            .with_batch_size(BATCH_ROWS)
+            .with_collect_statistics(false)
+            // `QueryMemory` reserves the memory that a sort needs to merge its spill files.
+            .with_sort_spill_reservation_bytes(0);
+        Ok(Self {
+            environment,
+            config,
+            tables: Mutex::default(),
+            row_estimates: RwLock::default(),
+            memory_max,
+            columns,
+            contended_tables: ContendedTables::default(),
+            sql_peers: OnceLock::new(),
+            store: OnceLock::new(),
+            incarnation: rand::random(),
+            fragment_counter: AtomicU64::new(0),
+        })
+    }
+
+    /// A context for one execution by DataFusion.
+    pub fn task_context(&self) -> Arc<TaskContext> {
+        self.task_context_for(BATCH_ROWS)
+    }
+
+    /// A DataFusion context with a batch size of `batch_rows`.
+    pub fn task_context_for(&self, batch_rows: usize) -> Arc<TaskContext> {
+        let mut config = self.config.clone();
+        // Setting the batch size copies all options, which clones of the configuration otherwise share.
+        if batch_rows != config.batch_size() {
+            config = config.with_batch_size(batch_rows);
+        }
+        Arc::new(
+            TaskContext::default()
+                .with_session_config(config)
+                .with_runtime(Arc::clone(&self.environment)),
+        )
+    }
+
+    /// Registers the peers; set once.
+    pub fn set_peers(&self, sql_peers: SqlPeers) {
+        // A second call is ignored: the transport never changes.
+        let _ = self.sql_peers.set(sql_peers);
+    }
+
+    /// This node's id and the transport to the other nodes; `None` until [`Self::set_peers`].
+    pub fn sql_peers(&self) -> Option<SqlPeers> {
+        self.sql_peers.get().cloned()
+    }
+
+    /// Registers the store from which system views read locks and cluster state; set once.
+    pub fn set_store(&self, store: Db) {
+        // A second call is ignored: the store never changes.
+        let _ = self.store.set(store);
+    }
+
+    /// The store of this node.
+    pub fn store(&self) -> Option<&Db> {
+        self.store.get()
+    }
+
+    /// Allocates an id for a remote plan fragment.
+    pub fn next_fragment_id(&self) -> FragmentId {
+        (
+            self.incarnation,
+            self.fragment_counter.fetch_add(1, Ordering::Relaxed),
+        )
+    }
+
+    /// The cache of scanned table rows in columnar form.
+    pub fn column_cache(&self) -> &ColumnCache {
+        &self.columns
+    }
+
+    /// The size of the node's query memory pool in bytes. It also limits the rows that one statement holds
+    /// outside of DataFusion.
+    pub fn memory_max(&self) -> usize {
+        self.memory_max
+    }
+
+    /// A table's estimated row count, available after a full scan.
+    pub fn row_estimate(&self, storage: u32) -> Option<f64> {
+        self.row_estimates
+            .read()
+            .get(&storage)
+            .map(|n| n.load(Ordering::Relaxed) as f64)
+    }
+
+    /// Records the row count from a full scan.
+    pub fn set_row_estimate(&self, storage: u32, rows: usize) {
+        let rows = rows as u64;
+        if let Some(known) = self.row_estimates.read().get(&storage) {
+            known.store(rows, Ordering::Relaxed);
+            return;
+        }
+        let mut row_estimates = self.row_estimates.write();
+        if row_estimates.len() >= CACHED_MAX {
+            row_estimates.clear();
+        }
+        row_estimates.insert(storage, AtomicU64::new(rows));
+    }
+
+    /// Adds inserted rows to the estimate.
+    pub fn add_to_row_estimate(&self, storage: u32, rows: usize) {
+        if let Some(known) = self.row_estimates.read().get(&storage) {
+            known.fetch_add(rows as u64, Ordering::Relaxed);
+        }
+    }
+
+    /// The layout of a table's rows.
+    pub fn layout(
+        &self,
+        table: &TableDesc,
+        eval: &dyn EvalContext,
+    ) -> Result<Arc<Layout>, SqlError> {
+        Ok(self.table_cache(table, eval)?.layout)
+    }
+
+    fn table_cache(
+        &self,
+        table: &TableDesc,
+        eval: &dyn EvalContext,
+    ) -> Result<TableCache, SqlError> {
+        let fits = |table_cache: &&TableCache| table_cache.is_of(table);
+        if let Some(found) = self.tables.lock().get(&table.storage).filter(fits) {
+            return Ok(found.clone());
+        }
+        // A new version with the same slots (say, after adding an index) reuses the layout, because the
+        // column cache compares layouts by pointer.
+        let known = self.tables.lock().get(&table.storage).cloned();
+        let layout = match known.filter(|d| same_slots(&d.columns, &table.columns)) {
+            Some(known) => known.layout,
+            None => Arc::new(Layout::new(table, eval)?),
+        };
+        let table_cache = TableCache {
+            version: table.version,
+            columns: table.columns.clone().into(),
+            layout,
+            constraints: table.checks.clone().into(),
+            checks: None,
+            types: Arc::default(),
+        };
+        let mut tables = self.tables.lock();
+        let columns: usize = tables.values().map(|table| table.columns.len()).sum();
+        if tables.len() >= CACHED_MAX || columns >= CACHED_COLUMNS_MAX {
+            tables.clear();
+        }
+        tables.insert(table.storage, table_cache.clone());
+        Ok(table_cache)
+    }
+
+    /// The CHECK constraints of a table, bound once for each version of it.
+    pub fn checks(
+        &self,
+        table: &Arc<TableDesc>,
+        cx: &ExecContext,
+    ) -> Result<Arc<[BoundCheck]>, SqlError> {
+        if table.checks.is_empty() && table.columns.iter().all(|column| column.domain.is_none()) {
+            return Ok(Arc::new([]));
+        }
+        let table_cache = self.table_cache(table, cx.eval.as_ref())?;
+        let is_current = |ty: &Arc<TypeDesc>| {
+            cx.catalog
+                .types
+                .get(&ty.oid)
+                .is_some_and(|now| Arc::ptr_eq(now, ty) || now == ty)
+        };
+        if let Some(checks) = table_cache.checks
+            && table_cache.types.iter().all(is_current)
+        {
+            return Ok(checks);
+        }
+        let checks: Arc<[BoundCheck]> = crate::write::bind_checks(table, cx)?.into();
+        let used = cx.catalog.with_used_types(table.used_types());
+        if let Some(entry) = self.tables.lock().get_mut(&table.storage)
+            && entry.is_of(table)
+        {
+            entry.checks = Some(Arc::clone(&checks));
+            entry.types = used
+                .iter()
+                .filter_map(|oid| cx.catalog.types.get(oid).cloned())
+                .collect();
+        }
+        Ok(checks)
+    }
+}
+
+impl std::fmt::Debug for NodeResources {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("NodeResources")
+    }
+}

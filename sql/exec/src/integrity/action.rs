@@ -1,0 +1,98 @@
+//! [`ChildChange`]: applies CASCADE, SET NULL or SET DEFAULT to one child (referencing) row.
+
+use std::sync::Arc;
+
+use pontoon_base::error::SqlError;
+use pontoon_bind::definitions::stored::position_columns;
+use pontoon_bind::tree::Expr;
+use pontoon_parse::statement::ReferentialAction;
+use pontoon_plan::eval::eval;
+use pontoon_types::Datum;
+
+use super::children::action_of;
+use super::events::{Cause, Event};
+use super::link::Link;
+use crate::context::{BoundCheck, ExecContext};
+use crate::write::{ByPosition, RowChange, check_row};
+
+/// A referential action, with its expressions and the child table's CHECK constraints bound.
+pub(super) struct ChildChange {
+    /// Column positions and new values, generated columns last; empty if the child is deleted. In the n-th
+    /// expression, `$1` is the n-th value of the new key of the parent (referenced row).
+    set: Vec<(usize, Expr)>,
+    checks: Arc<[BoundCheck]>,
+    /// The expressions run as the child table's owner; `None` if that is the current role.
+    as_owner: Option<ExecContext>,
+    /// The action changes unique columns. All children are then written in one batch, because one may take a
+    /// key that another frees.
+    pub(super) changes_unique_keys: bool,
+}
+
+impl ChildChange {
+    pub(super) fn new(link: &Link<'_>, cause: Cause) -> Result<Self, SqlError> {
+        let (table, desc, cx) = (link.child, link.desc, link.cx);
+        let action = action_of(desc, cause);
+        let positions: &[usize] = match (cause, action) {
+            (Cause::ParentDeleted, ReferentialAction::Cascade) => &[],
+            (Cause::ParentDeleted, _) if !desc.delete_sets.is_empty() => &desc.delete_sets,
+            _ => &desc.columns,
+        };
+        let stored = cx.for_stored_expressions();
+        let pairs = table
+            .columns_at(positions)
+            .zip(link.parent.columns_at(&desc.parent_columns));
+        let mut set = Vec::with_capacity(positions.len());
+        for (position, (column, parent)) in positions.iter().zip(pairs) {
+            let value = match action {
+                ReferentialAction::Cascade => {
+                    stored.bind(|binder| binder.assigned_parameter(parent.ty, column.ty))?
+                }
+                ReferentialAction::SetDefault => {
+                    stored.bind(|binder| binder.default_of(table, *position))?
+                }
+                _ => Expr::Const(Datum::Null, column.ty),
+            };
+            set.push((*position, value));
+        }
+        if !positions.is_empty() {
+            set.extend(
+                stored.bind(|binder| binder.generated_values(table, &position_columns(table)))?,
+            );
+        }
+        let mut unique = table.indexes.iter().filter(|index| index.is_unique());
+        let as_owner = set.first().and_then(|_| cx.eval.acting_as(table.owner));
+        Ok(Self {
+            as_owner: as_owner.map(|eval| ExecContext { eval, ..cx.clone() }),
+            changes_unique_keys: unique
+                .any(|index| set.iter().any(|(position, _)| index.depends_on(*position))),
+            checks: cx.node_resources.checks(table, cx)?,
+            set,
+        })
+    }
+
+    /// The update or deletion of the child row `old`. `parent` is the parent's change, whose `related_key` is
+    /// its new key.
+    pub(super) fn of(
+        &self,
+        link: &Link<'_>,
+        old: Vec<Datum>,
+        parent: &Event,
+    ) -> Result<RowChange, SqlError> {
+        let mut new = (!self.set.is_empty()).then(|| old.clone());
+        let cx = self.as_owner.as_ref().unwrap_or(link.cx);
+        if let Some(row) = &mut new {
+            for (n, (position, expr)) in self.set.iter().enumerate() {
+                let params = parent.related_key.get(n..).unwrap_or_default();
+                let value = eval(expr, &ByPosition(row), cx.eval.as_ref(), params)?;
+                if let Some(place) = row.get_mut(*position) {
+                    *place = value;
+                }
+            }
+            check_row(link.child, &self.checks, row, cx)?;
+        }
+        Ok(RowChange {
+            old: Some(old),
+            new,
+        })
+    }
+}

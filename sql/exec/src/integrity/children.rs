@@ -1,0 +1,188 @@
+//! The parent side of a foreign key: finds the children of removed keys, and reports a violation or applies
+//! the referential action.
+//!
+//! A *parent* is a referenced row; its *children* are the rows that reference it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use pontoon_base::error::SqlError;
+use pontoon_base::interrupt::InterruptCounter;
+use pontoon_base::memory_limit;
+use pontoon_catalog::relations::foreign_key::ForeignKeyDesc;
+use pontoon_catalog::table::key;
+use pontoon_kv::{Key, SpanGuard};
+use pontoon_parse::statement::ReferentialAction;
+use pontoon_types::Datum;
+
+use super::action::ChildChange;
+use super::events::{Cause, Event, Events};
+use super::link::Link;
+use super::run::{ATTEMPTS_MAX, conflict};
+use crate::context::ExecContext;
+use crate::error::is_rerun;
+use crate::reader::RowReader;
+use crate::vector::batch_size::BATCH_BYTES;
+use crate::write::{apply, values_at};
+
+/// Children changed per batch; fewer if the rows are wide.
+const BATCH_ROWS: usize = 16_384;
+
+/// The row changes (events) that deleted a parent or changed its key, by the old key in the referenced index.
+type Removed<'a> = BTreeMap<Key, &'a Event>;
+
+/// The action of a foreign key for this cause.
+pub(super) fn action_of(foreign_key: &ForeignKeyDesc, cause: Cause) -> ReferentialAction {
+    match cause {
+        Cause::ParentDeleted => foreign_key.on_delete,
+        Cause::ParentUpdated => foreign_key.on_update,
+        _ => ReferentialAction::NoAction,
+    }
+}
+
+/// A running search for the children of removed parents.
+struct ChildSearch<'a> {
+    link: &'a Link<'a>,
+    removed: &'a Removed<'a>,
+    reader: RowReader,
+    /// After [`SpanGuard::validate_at_commit`], the commit fails if a concurrent transaction has added a child.
+    guard: SpanGuard,
+}
+
+impl<'a> ChildSearch<'a> {
+    async fn start(link: &'a Link<'a>, removed: &'a Removed<'a>) -> Result<Self, SqlError> {
+        link.cx
+            .lock_table(link.child.oid, pontoon_kv::LockMode::RowShare)
+            .await?;
+        let keys: Vec<Key> = removed.keys().cloned().collect();
+        let lists: Vec<&[Datum]> = removed.values().map(|parent| &*parent.values).collect();
+        let spans = link.child_spans(&lists, true)?;
+        let guard = link
+            .cx
+            .txn
+            .remove_parents(&link.relationship, &keys, &spans)
+            .await?;
+        Ok(Self {
+            link,
+            removed,
+            reader: link.read_children(spans),
+            guard,
+        })
+    }
+
+    /// The next children, each with its parent's event; perhaps none. `None` at the end.
+    async fn next(&mut self) -> Result<Option<Vec<(Vec<Datum>, &'a Event)>>, SqlError> {
+        let link = self.link;
+        link.cx.eval.check_cancelled()?;
+        let Some(block) = self.reader.next().await? else {
+            return Ok(None);
+        };
+        let (layout, mut children) = (link.cx.layout(link.child)?, Vec::new());
+        for n in 0..block.len() {
+            let row = layout.datums(block.value(n))?;
+            let parent = link.referenced_key(&values_at(&row, &link.desc.columns))?;
+            if let Some(event) = parent.and_then(|key| self.removed.get(&key)) {
+                children.push((row, *event));
+            }
+        }
+        Ok(Some(children))
+    }
+}
+
+/// Handles the children of parents that were deleted or whose key changed. Returns the events from the
+/// action's writes.
+pub(super) async fn handle(
+    link: &Link<'_>,
+    cause: Cause,
+    parents: &[Event],
+) -> Result<Arc<Events>, SqlError> {
+    let (mut removed, mut steps) = (Removed::new(), InterruptCounter::default());
+    for parent in parents {
+        steps.steps(1)?;
+        removed.extend(link.key_of_parent(&parent.values)?.map(|key| (key, parent)));
+    }
+    let (action, mut events) = (action_of(link.desc, cause), Arc::default());
+    if action.writes() {
+        events = act(link, &removed, &ChildChange::new(link, cause)?).await?;
+    }
+    match action {
+        ReferentialAction::Cascade | ReferentialAction::SetNull => return Ok(events),
+        ReferentialAction::Restrict => {}
+        // A key that another parent row holds by now is no violation. SET DEFAULT is checked too, because the
+        // default may equal the removed key.
+        ReferentialAction::NoAction | ReferentialAction::SetDefault => {
+            let keys: Vec<Key> = removed.keys().cloned().collect();
+            let mut stored = link.cx.txn.multi_get(&keys).await?.into_iter();
+            removed.retain(|_, _| stored.next().flatten().is_none());
+        }
+    }
+    if !removed.is_empty() {
+        refuse_children(link, &removed).await?;
+    }
+    Ok(events)
+}
+
+/// Fails if a removed parent still has a child.
+async fn refuse_children(link: &Link<'_>, removed: &Removed<'_>) -> Result<(), SqlError> {
+    let mut search = ChildSearch::start(link, removed).await?;
+    while let Some(children) = search.next().await? {
+        if let Some((row, parent)) = children.first() {
+            // The search is not in the read set, so add this row: the error reveals that it exists, and the
+            // client may roll back to a savepoint and still commit.
+            link.cx.txn.get(&key::row_key(link.child, row)?).await?;
+            return Err(link.still_referenced(&parent.values));
+        }
+    }
+    search.guard.validate_at_commit();
+    Ok(())
+}
+
+/// Applies the action to all children. Retries, keeping its locks, if another transaction changed one.
+async fn act(
+    link: &Link<'_>,
+    removed: &Removed<'_>,
+    change: &ChildChange,
+) -> Result<Arc<Events>, SqlError> {
+    let txn = &link.cx.txn;
+    for _ in 0..ATTEMPTS_MAX {
+        let (events, before) = (Arc::<Events>::default(), txn.savepoint());
+        let cx = ExecContext {
+            changes_to_check: Some(Arc::clone(&events)),
+            ..link.cx.clone()
+        };
+        match act_once(link, removed, change, &cx).await {
+            Ok(()) => {
+                txn.release(before)?;
+                return Ok(events);
+            }
+            Err(error) if is_rerun(&error) => txn.undo_writes(before)?,
+            Err(error) => return Err(error),
+        }
+    }
+    Err(conflict())
+}
+
+async fn act_once(
+    link: &Link<'_>,
+    removed: &Removed<'_>,
+    change: &ChildChange,
+    cx: &ExecContext,
+) -> Result<(), SqlError> {
+    let mut search = ChildSearch::start(link, removed).await?;
+    let (mut batch, mut batch_bytes) = (Vec::new(), 0);
+    while let Some(children) = search.next().await? {
+        for (row, parent) in children {
+            let bytes: usize = row.iter().map(Datum::memory).sum();
+            batch_bytes += bytes;
+            memory_limit::push(&mut batch, change.of(link, row, parent)?, bytes)?;
+        }
+        if (batch.len() >= BATCH_ROWS || batch_bytes >= BATCH_BYTES) && !change.changes_unique_keys
+        {
+            apply(link.child, &std::mem::take(&mut batch), cx).await?;
+            batch_bytes = 0;
+        }
+    }
+    apply(link.child, &batch, cx).await?;
+    search.guard.validate_at_commit();
+    Ok(())
+}

@@ -1,0 +1,216 @@
+//! Checks a foreign key: each new child (referencing row) has a parent (referenced row).
+
+use std::collections::{BTreeMap, HashSet};
+
+use futures::FutureExt;
+use pontoon_base::error::SqlError;
+use pontoon_catalog::relations::foreign_key::ForeignKeyDesc;
+use pontoon_catalog::table::key;
+use pontoon_kv::{Key, ParentLookup, ScanOptions};
+use pontoon_types::{Datum, Oid};
+
+use super::events::{Event, equality_key};
+use super::link::{Link, key_to};
+use super::run::{ATTEMPTS_MAX, conflict};
+use crate::context::ExecContext;
+use crate::write::{lock_wait, values_at};
+
+/// Children whose parents are looked up together.
+const BATCH_ROWS: usize = 16_384;
+
+/// Whether a child with these values needs a parent.
+pub(super) fn needs_parent(foreign_key: &ForeignKeyDesc, values: &[Datum]) -> bool {
+    match foreign_key.match_full {
+        true => !values.iter().all(Datum::is_null),
+        false => !values.iter().any(Datum::is_null),
+    }
+}
+
+/// Returns the orphans, and protects the other children's parents from removal. `None` if a parent was
+/// removed after the read timestamp.
+async fn look_up<'e>(
+    link: &Link<'_>,
+    children: &'e [Event],
+) -> Result<Option<Vec<&'e Event>>, SqlError> {
+    match link.parent.is_partitioned() {
+        true => look_up_in_partitions(link, children).boxed().await,
+        false => look_up_in_table(link, &Vec::from_iter(children)).await,
+    }
+}
+
+/// [`look_up`] for a partitioned table. A partitioned table's own storage is empty, so a child without a
+/// partition for its parent is found to be an orphan there.
+async fn look_up_in_partitions<'e>(
+    link: &Link<'_>,
+    children: &'e [Event],
+) -> Result<Option<Vec<&'e Event>>, SqlError> {
+    let mut groups = BTreeMap::new();
+    for child in children {
+        let table = link.table_of_parent(&child.values)?;
+        groups
+            .entry(table.oid)
+            .or_insert((table, Vec::new()))
+            .1
+            .push(child);
+    }
+    let mut orphans = Vec::new();
+    for (partition, children) in groups.into_values() {
+        let key = key_to(&partition, link.desc, link.cx)?;
+        let mut own = Link::new(link.child.oid, &key, link.cx)?;
+        own.relationship
+            .additions
+            .clone_from(&link.relationship.additions);
+        match look_up_in_table(&own, &children).await? {
+            Some(found) => orphans.extend(found),
+            None => return Ok(None),
+        }
+    }
+    Ok(Some(orphans))
+}
+
+async fn look_up_in_table<'e>(
+    link: &Link<'_>,
+    children: &[&'e Event],
+) -> Result<Option<Vec<&'e Event>>, SqlError> {
+    let keys = children
+        .iter()
+        .map(|child| link.referenced_key(&child.values));
+    let keys = keys.collect::<Result<Vec<_>, _>>()?;
+    let mut parents: Vec<Key> = keys.iter().flatten().cloned().collect();
+    parents.sort_unstable();
+    parents.dedup();
+    link.cx
+        .lock_table(link.parent.oid, pontoon_kv::LockMode::RowShare)
+        .await?;
+    let wait = lock_wait(link.cx.eval.as_ref());
+    let lookup = link
+        .cx
+        .txn
+        .reference_parents(&link.relationship, &parents, wait);
+    let ParentLookup::Missing(missing) = lookup.await? else {
+        return Ok(None);
+    };
+    let missing: HashSet<&Key> = missing.iter().filter_map(|n| parents.get(*n)).collect();
+    let orphans = children
+        .iter()
+        .zip(&keys)
+        .filter(|(_, key)| key.as_ref().is_none_or(|key| missing.contains(key)));
+    Ok(Some(orphans.map(|(child, _)| *child).collect()))
+}
+
+/// Looks parents up before the statement ends. Returns the children to check again at its end: the orphans,
+/// whose parents it may yet insert, or all of them if a parent was removed concurrently.
+pub(super) async fn pending_children(
+    link: &Link<'_>,
+    children: Vec<Event>,
+) -> Result<Vec<Event>, SqlError> {
+    Ok(match look_up(link, &children).await? {
+        Some(orphans) => orphans.into_iter().cloned().collect(),
+        None => children,
+    })
+}
+
+/// Fails if one of the children still exists and has no parent.
+pub(super) async fn check(link: &Link<'_>, children: &[Event]) -> Result<(), SqlError> {
+    let (txn, mut suspects, mut attempts) = (&link.cx.txn, Vec::new(), 1..ATTEMPTS_MAX);
+    for batch in children.chunks(BATCH_ROWS) {
+        link.cx.eval.check_cancelled()?;
+        loop {
+            if let Some(orphans) = look_up(link, batch).await? {
+                suspects.extend(orphans);
+                break;
+            }
+            attempts.next().ok_or_else(conflict)?;
+            txn.advance().await?;
+        }
+    }
+    if suspects.is_empty() {
+        return Ok(());
+    }
+    let Some(values) = surviving(link, &suspects).boxed().await? else {
+        return Ok(());
+    };
+    // Add the parent's key to the read set: the error reveals that it is missing, and the client may roll
+    // back to a savepoint and still commit.
+    let key = key_to(&*link.table_of_parent(&values)?, link.desc, link.cx)?;
+    let parent = Link::new(link.child.oid, &key, link.cx)?.referenced_key(&values)?;
+    if let Some(parent) = parent {
+        txn.get(&parent).await?;
+    }
+    Err(link.orphan_error(&values))
+}
+
+/// The values of a suspected orphan that still exists. The transaction may have deleted, changed or moved the
+/// row since the event.
+async fn surviving(link: &Link<'_>, suspects: &[&Event]) -> Result<Option<Vec<Datum>>, SqlError> {
+    let (table, columns) = (link.child, &link.desc.columns);
+    let lists: Vec<&[Datum]> = suspects.iter().map(|child| &*child.values).collect();
+    let wanted: HashSet<_> = lists
+        .iter()
+        .map(|values| equality_key(table, columns, values))
+        .collect();
+    let layout = link.cx.layout(table)?;
+    let matching = |stored: &[u8]| {
+        let values = values_at(&layout.datums(stored)?, columns);
+        Ok::<_, SqlError>(
+            wanted
+                .contains(&equality_key(table, columns, &values))
+                .then_some(values),
+        )
+    };
+    // The first suspect is usually still stored under its original key, `related_key`, which avoids a scan.
+    if let Some(first) = suspects.first()
+        && let Some(stored) = link
+            .cx
+            .txn
+            .get(&key::row_start(table, &first.related_key)?)
+            .await?
+        && let Some(values) = matching(&stored)?
+    {
+        return Ok(Some(values));
+    }
+    let mut reader = link.read_children(link.child_spans(&lists, false)?);
+    while let Some(block) = reader.next().await? {
+        link.cx.eval.check_cancelled()?;
+        for row in 0..block.len() {
+            if let Some(values) = matching(block.value(row))? {
+                return Ok(Some(values));
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// Fails if a row of the table `child` has no parent. The caller must be a schema change that writes the
+/// table's descriptor in the same transaction.
+pub async fn validate_rows(
+    child: Oid,
+    foreign_key: &ForeignKeyDesc,
+    cx: &ExecContext,
+) -> Result<(), SqlError> {
+    let mut link = Link::new(child, foreign_key, cx)?;
+    // Skip the marker keys that make new children conflict with a concurrent removal of their parent: the
+    // removing transaction already conflicts with the change of the descriptors.
+    link.relationship.additions = None;
+    let layout = cx.layout(link.child)?;
+    let rows = key::index_span(link.child.storage, key::PRIMARY);
+    let mut scan = cx.txn.scan(rows, ScanOptions::default());
+    while let Some(batch) = scan.next_batch().await? {
+        cx.eval.check_cancelled()?;
+        let mut children = Vec::with_capacity(batch.len());
+        for (_, stored) in batch.iter() {
+            let values = values_at(&layout.datums(stored)?, &foreign_key.columns);
+            if needs_parent(foreign_key, &values) {
+                children.push(Event {
+                    values,
+                    related_key: Vec::new(),
+                });
+            }
+        }
+        let orphans = look_up(&link, &children).await?.ok_or_else(conflict)?;
+        if let Some(orphan) = orphans.first() {
+            return Err(link.orphan_error(&orphan.values));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,97 @@
+//! Handles events until none is left: at the end of a statement, and when deferred ones are due.
+//!
+//! An event is a row change that a foreign key, a deferrable unique key or an exclusion constraint has yet to
+//! check.
+
+use std::collections::VecDeque;
+
+use futures::FutureExt;
+use pontoon_base::error::SqlError;
+use pontoon_base::scheduling;
+use pontoon_kv::ConflictReason;
+use pontoon_parse::statement::{Deferral, ReferentialAction};
+
+use super::children::{self, action_of};
+use super::events::{Cause, Event, Subject};
+use super::exclusion::Exclusion;
+use super::link::{Link, key_to};
+use super::{parents, unique};
+use crate::context::ExecContext;
+
+/// Maximum attempts of a check whose rows other transactions change.
+pub(super) const ATTEMPTS_MAX: usize = 64;
+
+/// The serialization failure for a concurrent update.
+pub(super) fn conflict() -> SqlError {
+    let reason = ConflictReason::ConcurrentUpdate;
+    pontoon_kv::Error::Conflict { reason }.into()
+}
+
+/// Ends a statement: runs the referential actions (such as CASCADE) of its events, and checks or defers the
+/// rest. A check that meets a concurrent change retries by itself, so the caller is never asked to rerun the
+/// statement.
+pub async fn run_actions_and_checks(cx: &ExecContext) -> Result<(), SqlError> {
+    let queue: VecDeque<_> = cx
+        .changes_to_check
+        .iter()
+        .flat_map(|events| events.take())
+        .collect();
+    match queue.is_empty() {
+        true => Ok(()),
+        false => handle(queue, true, cx).boxed().await,
+    }
+}
+
+/// Runs the pending checks that are no longer deferred, or all of them if the transaction `commits`.
+pub async fn check_deferred(commits: bool, cx: &ExecContext) -> Result<(), SqlError> {
+    handle(cx.deferred.take_due(commits).into(), false, cx)
+        .boxed()
+        .await
+}
+
+async fn handle(
+    mut queue: VecDeque<(Subject, Vec<Event>)>,
+    may_defer: bool,
+    cx: &ExecContext,
+) -> Result<(), SqlError> {
+    while let Some((subject, events)) = queue.pop_front() {
+        scheduling::yield_if_long().await;
+        let Subject {
+            cause, constraint, ..
+        } = subject;
+        // The transaction may have dropped the table or the constraint since a deferred event.
+        let Some(table) = cx.catalog.tables.get(&subject.table) else {
+            continue;
+        };
+        let foreign_key = table.foreign_keys.iter().find(|key| key.oid == constraint);
+        let index = table
+            .indexes
+            .iter()
+            .find(|i| i.constraint == Some(constraint));
+        let deferral = match (foreign_key, index) {
+            (Some(key), _) if action_of(key, cause) == ReferentialAction::NoAction => key.deferral,
+            (_, Some(index)) => index.deferral,
+            _ => Deferral::Never,
+        };
+        if may_defer && cx.deferred.defers(constraint, deferral) {
+            cx.deferred.postpone(subject, deferral, events);
+        } else if let Some(index) = index.filter(|index| index.is_exclusion()) {
+            Exclusion::new(table, index, cx)
+                .check_written(&events)
+                .boxed()
+                .await?;
+        } else if let Some(index) = index {
+            unique::check(table, index, &events, cx).boxed().await?;
+        } else if let Some(foreign_key) = foreign_key {
+            if cause == Cause::ChildWritten {
+                parents::check(&Link::new(table.oid, foreign_key, cx)?, &events).await?;
+            } else if let Some(written) = cx.catalog.tables.get(&subject.written_table) {
+                let key = key_to(written, foreign_key, cx)?;
+                let link = Link::new(table.oid, &key, cx)?;
+                let caused = children::handle(&link, cause, &events).boxed().await?;
+                queue.extend(caused.take());
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,159 @@
+//! Caches two things across executions of a bound statement: its plan, and its compiled key access, the fast
+//! path that reads or writes rows by key without a plan.
+
+use std::sync::{Arc, OnceLock};
+
+use pontoon_base::error::SqlError;
+use pontoon_bind::GuardedStatement;
+use pontoon_bind::analysis::walk::{any_expr, every_expr_mut, is_volatile};
+use pontoon_bind::rights::access::{self, Requirement, Requirements};
+use pontoon_bind::tree::{BoundStatement, Column, Expr, Rel};
+use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
+use pontoon_plan::build;
+use pontoon_plan::eval::{NoRow, eval};
+use pontoon_plan::node::Plan;
+use pontoon_types::Datum;
+use pontoon_types::registry::EvalContext;
+
+use crate::context::ExecContext;
+use crate::point::PointPlan;
+
+/// List length from which a custom plan for the parameter values is cheaper than comparing each row with
+/// every element.
+const LONG_LIST: usize = 100;
+
+/// A bound statement with its compiled key access, if it has one, and its plan, each made when first
+/// needed.
+pub struct Executable {
+    /// The statement.
+    pub statement: BoundStatement,
+    /// The privileges that it needs; `None` for a step of another statement.
+    requirements: Option<Requirements>,
+    /// The error with which each execution fails; see [`pontoon_bind::constant_error`].
+    pub constant_error: Option<SqlError>,
+    point: OnceLock<Option<PointPlan>>,
+    plan: OnceLock<Arc<Plan>>,
+    /// Whether the statement searches arrays built from parameters ([`is_parameter_array`]).
+    has_arrays: OnceLock<bool>,
+}
+
+#[cfg(test)]
+impl From<BoundStatement> for Executable {
+    fn from(statement: BoundStatement) -> Self {
+        Self::of_step(statement)
+    }
+}
+
+impl Executable {
+    pub fn new(bound: GuardedStatement) -> Self {
+        Self {
+            requirements: Some(bound.requirements),
+            ..Self::of_step(bound.statement)
+        }
+    }
+
+    /// A step of a statement that has been checked as a whole.
+    pub(crate) fn of_step(statement: BoundStatement) -> Self {
+        Self {
+            statement,
+            requirements: None,
+            constant_error: None,
+            point: OnceLock::new(),
+            plan: OnceLock::new(),
+            has_arrays: OnceLock::new(),
+        }
+    }
+
+    pub fn requirements(&self) -> &[Requirement] {
+        self.requirements.as_deref().unwrap_or_default()
+    }
+
+    /// Fails unless the current role may run it, and its constants have values.
+    pub fn check_runnable(
+        &self,
+        catalog: &CatalogSnapshot,
+        eval: &dyn EvalContext,
+    ) -> Result<(), SqlError> {
+        access::check(self.requirements(), catalog, eval.current_role())?;
+        self.constant_error.clone().map_or(Ok(()), Err)
+    }
+
+    /// The table that it writes; `None` for a query.
+    pub fn target_table(&self) -> Option<&TableDesc> {
+        self.statement.target_table()
+    }
+
+    /// The statement compiled to direct key access, which bypasses the planner; `None` if it needs a plan.
+    pub fn point(&self) -> Option<&PointPlan> {
+        let compiled = || crate::point::compile(&self.statement);
+        self.point.get_or_init(compiled).as_ref()
+    }
+
+    /// The plan for the statement's source relation, given this execution's parameters.
+    /// Also returns the columns that the statement needs.
+    pub fn plan(&self, cx: &ExecContext) -> Result<(Arc<Plan>, Vec<Column>), SqlError> {
+        let (source, wanted) = self
+            .statement
+            .source()
+            .ok_or_else(|| SqlError::internal("steps have no single plan"))?;
+        let sizes = |storage| cx.node_resources.row_estimate(storage);
+        if !cx.params.is_empty()
+            && *self.has_arrays.get_or_init(|| has_arrays(source))
+            && let Some(rel) = with_constant_arrays(source, cx)
+        {
+            return build::plan(&rel, &wanted, &sizes).map(|plan| (Arc::new(plan), wanted));
+        }
+        if let Some(plan) = self.plan.get() {
+            return Ok((Arc::clone(plan), wanted));
+        }
+        let made = build::plan(source, &wanted, &sizes)?;
+        Ok((Arc::clone(self.plan.get_or_init(|| Arc::new(made))), wanted))
+    }
+}
+
+/// Whether an array expression is a candidate for folding into a constant: it may be long and is the same for
+/// all rows, as in `x IN ($1, ..., $100)`. False for a constant or a bare parameter, which already is a
+/// value.
+fn is_parameter_array(array: &Expr) -> bool {
+    fn depends_on_rows(expr: &Expr) -> bool {
+        let mut found = matches!(expr, Expr::Column(..) | Expr::Subquery(_));
+        expr.for_each_child(&mut |child| found = found || depends_on_rows(child));
+        found
+    }
+    let is_long = match array {
+        Expr::Array { items, .. } => items.len() >= LONG_LIST,
+        Expr::Const(..) | Expr::Param(..) => false,
+        _ => true,
+    };
+    is_long && !depends_on_rows(array) && !is_volatile(array)
+}
+
+/// Folds arrays built from parameters into constants, which support set lookup ([`pontoon_types::order::elements`]);
+/// an unfolded array may differ at each evaluation. `None` if there is no long array to fold.
+fn with_constant_arrays(rel: &Rel, cx: &ExecContext) -> Option<Rel> {
+    let (mut rel, mut found) = (rel.clone(), false);
+    every_expr_mut(&mut rel, &mut |expr| {
+        let Expr::ArrayCompare { array, .. } = expr else {
+            return;
+        };
+        if !is_parameter_array(array) {
+            return;
+        }
+        // An error ignored here recurs on the first row, if there is one.
+        if let Ok(Datum::Array(value)) = eval(array, &NoRow, cx.eval.as_ref(), &cx.params)
+            && value.items.len() >= LONG_LIST
+        {
+            let ty = array.ty();
+            **array = Expr::Const(Datum::Array(value), ty);
+            found = true;
+        }
+    });
+    found.then_some(rel)
+}
+
+fn has_arrays(rel: &Rel) -> bool {
+    any_expr(
+        rel,
+        &|expr| matches!(expr, Expr::ArrayCompare { array, .. } if is_parameter_array(array)),
+    )
+}

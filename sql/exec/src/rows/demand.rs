@@ -1,0 +1,145 @@
+//! Decides which operators of a plan run as a [`Pipeline`](super::pipeline::Pipeline): those between a volatile
+//! call and a consumer that may stop early.
+
+use pontoon_base::stack::with_stack;
+use pontoon_bind::analysis::walk::{is_volatile, reads_cte};
+use pontoon_bind::tree::{Expr, SetOp};
+use pontoon_kv::LockWait;
+use pontoon_plan::node::{JoinType, Op, Plan};
+use pontoon_plan::prune::{children, for_each_expr};
+use pontoon_types::registry::Volatility;
+
+/// The largest constant LIMIT that starts a pipeline. The row engine holds the result in memory.
+const LIMIT_MAX: i64 = 100_000;
+
+/// The inputs that an operator takes one row at a time, in the order in which it reads them.
+pub(super) fn streamed_inputs(plan: &Plan) -> impl Iterator<Item = &Plan> {
+    let (pair, branches): ([Option<&Plan>; 2], &[Plan]) = match &plan.op {
+        Op::Project { input, .. }
+        | Op::ProjectSet { input, .. }
+        | Op::Filter { input, .. }
+        | Op::Distinct { input, .. }
+        | Op::Limit { input, .. }
+        | Op::Lock { input, .. }
+        | Op::With { body: input, .. } => ([Some(&**input), None], &[]),
+        Op::Join {
+            kind, left, keys, ..
+        } if !matches!(kind, JoinType::Right | JoinType::Full)
+            && !keys
+                .iter()
+                .any(|key| is_volatile(&key.left) || is_volatile(&key.right)) =>
+        {
+            ([Some(&**left), None], &[])
+        }
+        Op::SetOp {
+            op: SetOp::Union,
+            left,
+            right,
+            ..
+        } => ([Some(&**left), Some(&**right)], &[]),
+        Op::Append { branches, .. } => ([None, None], branches.as_slice()),
+        _ => ([None, None], &[]),
+    };
+    pair.into_iter().flatten().chain(branches)
+}
+
+/// Whether `test` holds for an operator whose rows reach `plan` one at a time.
+pub(super) fn any_streamed(plan: &Plan, test: &dyn Fn(&Plan) -> bool) -> bool {
+    test(plan) || streamed_inputs(plan).any(|input| with_stack(|| any_streamed(input, test)))
+}
+
+fn is_volatile_operator(plan: &Plan) -> bool {
+    let mut found = match &plan.op {
+        Op::Function { function, .. } => function.volatility == Volatility::Volatile,
+        Op::ProjectSet { sets, .. } => sets
+            .iter()
+            .any(|(f, _)| f.volatility == Volatility::Volatile),
+        _ => false,
+    };
+    for_each_expr(plan, &mut |expr| found = found || is_volatile(expr));
+    found
+}
+
+fn has_volatile_call(plan: &Plan) -> bool {
+    is_volatile_operator(plan) || with_stack(|| children(plan).into_iter().any(has_volatile_call))
+}
+
+fn reference_count(plan: &Plan, cte: u32) -> usize {
+    let mut count = usize::from(is_reference(plan, cte));
+    for_each_expr(plan, &mut |expr| count += usize::from(reads_cte(expr, cte)));
+    let below = children(plan).into_iter();
+    count
+        + below
+            .map(|input| with_stack(|| reference_count(input, cte)))
+            .sum::<usize>()
+}
+
+pub(super) fn is_reference(plan: &Plan, cte: u32) -> bool {
+    matches!(plan.op, Op::CteRef { cte: read, .. } if read == cte)
+}
+
+/// Whether `plan` defines a volatile CTE whose only reader takes one row at a time.
+pub(super) fn defines_streamed_cte(plan: &Plan) -> bool {
+    let Op::With {
+        cte,
+        query,
+        recursive,
+        body,
+    } = &plan.op
+    else {
+        return false;
+    };
+    (has_volatile_call(query) || recursive.iter().any(|(step, _)| has_volatile_call(step)))
+        && any_streamed(body, &|own| is_reference(own, *cte))
+        && reference_count(body, *cte) == 1
+}
+
+/// Whether a consumer that takes fewer rows of a plan causes fewer volatile calls.
+pub(super) fn calls_on_demand(plan: &Plan) -> bool {
+    any_streamed(plan, &|own| match &own.op {
+        Op::Scan(_) | Op::Sort { .. } | Op::Aggregate { .. } | Op::Window { .. } => false,
+        Op::With { .. } => defines_streamed_cte(own),
+        Op::Join {
+            lateral: true,
+            right,
+            ..
+        } if has_volatile_call(right) => true,
+        _ => is_volatile_operator(own),
+    })
+}
+
+/// The LIMIT below a SKIP LOCKED. It counts only the rows that get their locks.
+pub(super) fn limit_of_skip_locked(plan: &Plan) -> Option<&Plan> {
+    let Op::Lock { input, locks } = &plan.op else {
+        return None;
+    };
+    let skips = locks.iter().any(|lock| lock.wait == LockWait::SkipLocked);
+    (skips
+        && matches!(
+            input.op,
+            Op::Limit {
+                with_ties: None,
+                ..
+            }
+        ))
+    .then_some(&**input)
+}
+
+fn is_limit(plan: &Plan) -> bool {
+    match &limit_of_skip_locked(plan).unwrap_or(plan).op {
+        Op::Limit {
+            limit: Some(Expr::Const(count, _)),
+            ..
+        } => count.as_i64().is_some_and(|count| count <= LIMIT_MAX),
+        Op::Limit { limit, .. } => limit.is_some(),
+        _ => false,
+    }
+}
+
+/// Whether a plan starts a pipeline even if all its rows are wanted.
+pub fn limits_volatile_calls(plan: &Plan) -> bool {
+    match &plan.op {
+        Op::With { body, .. } => any_streamed(body, &is_limit) && defines_streamed_cte(plan),
+        _ => is_limit(plan) && calls_on_demand(plan),
+    }
+}

@@ -1,0 +1,44 @@
+//! The row engine: runs a plan row by row, materializing each operator's output.
+//!
+//! It supports every operator but exchange inputs. LATERAL and correlated subqueries run once per outer
+//! row; the latter are memoized by the outer values they use. It runs statements that touch few rows,
+//! where DataFusion's set-up would cost more than the work, and the operators of larger ones that DataFusion
+//! cannot express. Buffered rows count against the statement's memory limit (53200).
+//!
+//! * `computed`: the rows of virtual tables. `watch`: changes of the cluster metadata, as rows.
+//! * `diff`: compares a table at two timestamps. `sets`: set operations, DISTINCT, LIMIT and recursive CTEs.
+//! * `Pipeline`: runs operators one row at a time. `demand`: selects those that need it.
+//! * `Deep`: a future that grows the stack for nested plans.
+//! * `Env`: the current row and its outer rows. `Slots`: the position of each column in a row.
+//! * `RowFilter`: the hash-based filter of DISTINCT and the set operations.
+//! * `Grouper`: accumulates the groups of an aggregation. `keys_of`: computes the keys that a scan reads.
+
+mod aggregate;
+mod computed;
+mod deep;
+mod demand;
+mod diff;
+mod env;
+mod executor;
+mod join;
+mod lock;
+mod order;
+mod pipeline;
+mod row_filter;
+mod sets;
+mod subquery;
+mod watch;
+mod window;
+
+pub use aggregate::Grouper;
+pub use deep::Deep;
+pub use demand::limits_volatile_calls;
+pub use env::{Env, Slots};
+pub use executor::{Executor, keys_of};
+pub use order::{append_group_key, sort_rows};
+pub use pipeline::Pipeline;
+pub use row_filter::RowFilter;
+pub(crate) use subquery::Subqueries;
+
+/// One row of values.
+pub type Values = Vec<pontoon_types::Datum>;

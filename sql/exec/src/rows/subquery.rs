@@ -1,0 +1,384 @@
+//! Runs and memoizes the subqueries in expressions.
+//!
+//! The interpreter reads subquery results from its row, so they are computed before the expression. Only
+//! those that PostgreSQL would run are run: subqueries in an untaken CASE branch, or after an operand that
+//! short-circuits COALESCE, AND or OR, are skipped.
+//!
+//! Results are cached by the outer columns and CTEs that the subquery references. A subquery with volatile
+//! functions runs for each row, or once per statement if it is uncorrelated.
+//!
+//! A large subquery without outer dependencies runs on DataFusion, as a statement would.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use pontoon_base::error::SqlError;
+use pontoon_base::memory_limit;
+use pontoon_bind::analysis::walk;
+use pontoon_bind::tree::{ColId, Expr, Subquery, SubqueryId, SubqueryKind};
+use pontoon_plan::eval::{Row, SubqueryRows};
+use pontoon_plan::node::Plan;
+use pontoon_plan::{build, free};
+use pontoon_types::Datum;
+use pontoon_types::array::write_datum;
+use pontoon_types::order::sort_key;
+use pontoon_types::registry::Comparison;
+
+use super::Values;
+use super::deep::Deep;
+use super::env::{Env, Slots};
+use super::executor::Executor;
+use crate::context::ExecContext;
+use crate::query::{collect_by_batches, is_scan, is_worth_vectorizing};
+
+/// Cached results per subquery at which the cache is cleared.
+const CACHED_RESULTS_MAX: usize = 10_000;
+
+/// Maximum nesting of subqueries on DataFusion. A DataFusion plan runs its subqueries in advance; after a
+/// data error the row engine runs one again if a row needs it, so the work may double at each level.
+const VECTORIZED_DEPTH_MAX: usize = 3;
+
+/// Results of subqueries for one row, by subquery id.
+pub(crate) type Results = Vec<(SubqueryId, Arc<SubqueryRows>)>;
+
+/// A planned subquery.
+pub(super) struct SubPlan {
+    plan: Arc<Plan>,
+    /// Positions of the output columns in the plan's rows.
+    order: Vec<usize>,
+    /// Columns of enclosing rows that it uses.
+    free: Vec<ColId>,
+    /// CTEs that it reads and that are computed outside of it.
+    ctes: Vec<u32>,
+    /// Whether a result is reused for the same enclosing values: the subquery is not volatile, or is
+    /// uncorrelated. A [`SubqueryKind::PerRow`] that is volatile runs for each row.
+    is_cacheable: bool,
+    results: Mutex<SubqueryCache>,
+}
+
+/// Cached results by outer column values, valid for one generation of the CTEs.
+#[derive(Default)]
+struct SubqueryCache {
+    /// The generation of each of [`SubPlan::ctes`], which changes whenever that CTE is recomputed.
+    generations: Vec<Option<u64>>,
+    rows: HashMap<Vec<u8>, Arc<SubqueryRows>>,
+}
+
+impl SubPlan {
+    fn new(query: &Subquery, cx: &ExecContext) -> Result<Self, SqlError> {
+        let sizes = |storage| cx.node_resources.row_estimate(storage);
+        let plan = build::plan(&query.rel, &query.columns, &sizes)?;
+        let slots = Slots::new(&plan.columns);
+        let order = query
+            .columns
+            .iter()
+            .map(|c| slots.get(c.id))
+            .collect::<Option<Vec<_>>>()
+            .ok_or_else(|| SqlError::internal("a subquery lacks a column"))?;
+        let free: Vec<ColId> = free::of_subquery(query).into_iter().collect();
+        Ok(Self {
+            plan: Arc::new(plan),
+            order,
+            is_cacheable: !walk::is_volatile_rel(&query.rel)
+                || (free.is_empty() && !matches!(query.kind, SubqueryKind::PerRow)),
+            free,
+            ctes: free::ctes_of(&query.rel).into_iter().collect(),
+            results: Mutex::default(),
+        })
+    }
+
+    /// The enclosing values that a result depends on.
+    fn key(&self, env: &Env<'_>) -> Result<Vec<u8>, SqlError> {
+        let mut key = Vec::new();
+        for id in &self.free {
+            let value = env
+                .column(*id)
+                .ok_or_else(|| SqlError::internal(format!("column {} is not in scope", id.0)))?;
+            write_datum(&value, &mut key);
+        }
+        Ok(key)
+    }
+}
+
+impl SubqueryCache {
+    /// Clears the cache if a CTE's generation has changed.
+    fn renew(&mut self, generations: &[Option<u64>]) {
+        if self.generations != generations {
+            self.rows.clear();
+            self.generations = generations.to_vec();
+        }
+    }
+}
+
+impl Executor {
+    /// Runs a subquery for a row.
+    pub async fn subquery(
+        &self,
+        query: &Subquery,
+        env: &Env<'_>,
+    ) -> Result<Arc<SubqueryRows>, SqlError> {
+        let known = self.subplans.lock().get(&query.id).cloned();
+        let subplan = match known {
+            Some(known) => known,
+            None => {
+                let made = Arc::new(SubPlan::new(query, &self.cx)?);
+                self.subplans.lock().insert(query.id, Arc::clone(&made));
+                made
+            }
+        };
+        let key = subplan.key(env)?;
+        let generations: Vec<_> = subplan
+            .ctes
+            .iter()
+            .map(|cte| self.generation_of(*cte))
+            .collect();
+        if subplan.is_cacheable {
+            let mut results = subplan.results.lock();
+            results.renew(&generations);
+            if let Some(found) = results.rows.get(&key) {
+                return Ok(Arc::clone(found));
+            }
+        }
+        let rows = self.run_subplan(query, &subplan, env).await?;
+        let rows: Vec<Values> = rows
+            .into_iter()
+            .map(|row| {
+                subplan
+                    .order
+                    .iter()
+                    .map(|i| row.get(*i).cloned().unwrap_or_default())
+                    .collect()
+            })
+            .collect();
+        let found = Arc::new(gathered(query, rows)?);
+        if subplan.is_cacheable {
+            let mut results = subplan.results.lock();
+            results.renew(&generations);
+            if results.rows.len() >= CACHED_RESULTS_MAX {
+                results.rows.clear();
+            }
+            results.rows.insert(key, Arc::clone(&found));
+        }
+        Ok(found)
+    }
+
+    /// The rows of a subquery's plan, or enough of them for its value.
+    fn run_subplan<'a>(
+        &'a self,
+        query: &Subquery,
+        subplan: &'a SubPlan,
+        env: &'a Env<'a>,
+    ) -> Deep<'a, Result<Vec<Values>, SqlError>> {
+        let plan = &subplan.plan;
+        let wanted = match query.kind {
+            SubqueryKind::Exists => Some(1),
+            // A second row is an error.
+            SubqueryKind::Scalar => Some(2),
+            _ => None,
+        };
+        let is_vectorized = subplan.free.is_empty()
+            && subplan.ctes.is_empty()
+            && self.depth < VECTORIZED_DEPTH_MAX
+            && is_worth_vectorizing(plan, &self.cx.node_resources)
+            && !(wanted.is_some() && is_scan(plan))
+            && !walk::is_volatile_rel(&query.rel);
+        if !is_vectorized {
+            return self.run(plan, Some(env), wanted);
+        }
+        Deep::new(
+            async move { collect_by_batches(&self.nested(), plan, &plan.columns, wanted).await },
+        )
+    }
+
+    /// Runs the subqueries that the value of `expr` depends on for this row, in the order of evaluation.
+    fn gather<'a>(
+        &'a self,
+        expr: &'a Expr,
+        env: &'a Env<'a>,
+        found: &'a mut Results,
+    ) -> Deep<'a, Result<(), SqlError>> {
+        Deep::new(async move {
+            match expr {
+                Expr::And(items) => {
+                    let is_false = |v: &Datum| matches!(v, Datum::Bool(false));
+                    self.gather_until(items, is_false, env, found).await
+                }
+                Expr::Or(items) => {
+                    let is_true = |v: &Datum| matches!(v, Datum::Bool(true));
+                    self.gather_until(items, is_true, env, found).await
+                }
+                Expr::Coalesce(items, _) => {
+                    self.gather_until(items, |v| !v.is_null(), env, found).await
+                }
+                Expr::Case {
+                    whens, otherwise, ..
+                } => {
+                    for (condition, result) in whens {
+                        // A volatile condition must run only once, at evaluation, so either branch may be taken.
+                        if walk::is_volatile(condition) {
+                            self.gather_within(condition, env, found).await?;
+                            self.gather_within(result, env, found).await?;
+                        } else if let Datum::Bool(true) =
+                            self.gathered_value(condition, env, found).await?
+                        {
+                            return self.gather_within(result, env, found).await;
+                        }
+                    }
+                    match otherwise {
+                        Some(e) => self.gather_within(e, env, found).await,
+                        None => Ok(()),
+                    }
+                }
+                other => {
+                    let mut operands = Vec::new();
+                    other.for_each_child(&mut |c| operands.push(c));
+                    for operand in operands {
+                        self.gather_within(operand, env, found).await?;
+                    }
+                    if let Expr::Subquery(query) = other {
+                        self.gather_one(query, env, found).await?;
+                    }
+                    Ok(())
+                }
+            }
+        })
+    }
+
+    /// Like [`Self::gather`], but skips an expression without subqueries.
+    async fn gather_within(
+        &self,
+        expr: &Expr,
+        env: &Env<'_>,
+        found: &mut Results,
+    ) -> Result<(), SqlError> {
+        if expr.has_subquery() {
+            self.gather(expr, env, found).await?;
+        }
+        Ok(())
+    }
+
+    /// The value of an operand, after its subqueries were run.
+    async fn gathered_value(
+        &self,
+        expr: &Expr,
+        env: &Env<'_>,
+        found: &mut Results,
+    ) -> Result<Datum, SqlError> {
+        self.gather_within(expr, env, found).await?;
+        self.eval(expr, &env.with(found))
+    }
+
+    /// Runs the subqueries of the operands up to the one that short-circuits.
+    async fn gather_until(
+        &self,
+        items: &[Expr],
+        decides: fn(&Datum) -> bool,
+        env: &Env<'_>,
+        found: &mut Results,
+    ) -> Result<(), SqlError> {
+        let Some(last) = items.iter().rposition(Expr::has_subquery) else {
+            return Ok(());
+        };
+        for (i, item) in items.iter().enumerate().take(last + 1) {
+            if i == last || walk::is_volatile(item) {
+                self.gather_within(item, env, found).await?;
+                continue;
+            }
+            let value = self.gathered_value(item, env, found).await?;
+            if decides(&value) {
+                return Ok(());
+            }
+        }
+        Ok(())
+    }
+
+    async fn gather_one(
+        &self,
+        query: &Subquery,
+        env: &Env<'_>,
+        found: &mut Results,
+    ) -> Result<(), SqlError> {
+        if !found.iter().any(|(id, _)| *id == query.id) {
+            let rows = self.subquery(query, env).await?;
+            found.push((query.id, rows));
+        }
+        Ok(())
+    }
+}
+
+/// Builds a subquery's result, with a hash set for IN lookups.
+fn gathered(query: &Subquery, rows: Vec<Values>) -> Result<SubqueryRows, SqlError> {
+    let SubqueryKind::Compare {
+        left,
+        comparison,
+        all,
+        ..
+    } = &query.kind
+    else {
+        return Ok(SubqueryRows {
+            rows,
+            ..SubqueryRows::default()
+        });
+    };
+    let by_key = matches!(
+        (comparison, all),
+        (Comparison::Eq, false) | (Comparison::Ne, true)
+    ) && left
+        .iter()
+        .zip(&query.columns)
+        .all(|(l, c)| l.ty().oid == c.ty.oid);
+    if !by_key {
+        return Ok(SubqueryRows {
+            rows,
+            ..SubqueryRows::default()
+        });
+    }
+    let mut keys = HashSet::with_capacity(rows.len());
+    let mut has_null = false;
+    for row in &rows {
+        if row.iter().any(Datum::is_null) {
+            has_null = true;
+            continue;
+        }
+        let mut key = Vec::new();
+        for (value, column) in row.iter().zip(&query.columns) {
+            sort_key::append(value, column.ty.oid, &mut key);
+        }
+        memory_limit::track_allocation(key.len())?;
+        keys.insert(key);
+    }
+    Ok(SubqueryRows {
+        rows,
+        keys: Some(keys),
+        has_null,
+    })
+}
+
+/// The expressions of an operator that have subqueries.
+pub(crate) struct Subqueries<'a>(Vec<&'a Expr>);
+
+impl<'a> Subqueries<'a> {
+    /// Selects the expressions that contain subqueries.
+    pub(crate) fn of(exprs: impl IntoIterator<Item = &'a Expr>) -> Self {
+        Self(exprs.into_iter().filter(|e| e.has_subquery()).collect())
+    }
+
+    /// Whether there is none.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Runs the subqueries needed for a row.
+    pub(crate) async fn run(
+        &self,
+        executor: &Executor,
+        env: &Env<'_>,
+    ) -> Result<Results, SqlError> {
+        let mut found = Results::new();
+        for expr in &self.0 {
+            executor.gather(expr, env, &mut found).await?;
+        }
+        Ok(found)
+    }
+}

@@ -1,0 +1,321 @@
+//! Window functions: sorts each partition, computes each row's frame, and evaluates the function over it.
+//!
+//! `ranking` has all functions that are not aggregates, including `lag`, `lead` and `nth_value`.
+
+mod frame;
+mod ranking;
+
+use std::collections::HashMap;
+use std::ops::Range;
+
+use pontoon_base::error::SqlError;
+use pontoon_base::{interrupt, memory_limit};
+use pontoon_bind::tree::{Column, WindowCall};
+use pontoon_parse::Exclusion;
+use pontoon_plan::node::Plan;
+use pontoon_types::Datum;
+use pontoon_types::registry::FunctionBody;
+
+use super::Values;
+use super::aggregate::{aggregate_impl, argument_types};
+use super::env::{Env, Slots};
+use super::executor::{Executor, Subqueries};
+use frame::{Frame, Frames};
+
+/// Rows between two interrupt checks.
+const PAUSE_ROWS: usize = 1_024;
+
+/// A row's partition and sort keys.
+struct RowKeys {
+    /// The encoded PARTITION BY values.
+    partition: Vec<u8>,
+    /// The ORDER BY values, encoded so that they sort as bytes.
+    order: Vec<u8>,
+    /// The value of the first key in ORDER BY, to which RANGE offsets apply.
+    key: Datum,
+    /// Position of the row in the input.
+    row: usize,
+}
+
+/// One sorted partition.
+struct Partition {
+    /// The rows' positions in the input, in window order.
+    rows: Vec<usize>,
+    /// For each of them the number of its peer group.
+    peers: Vec<usize>,
+    /// The bounds of each peer group, as indexes into `rows`.
+    groups: Vec<Range<usize>>,
+    /// For each row the value of the first key in ORDER BY.
+    keys: Vec<Datum>,
+}
+
+impl Partition {
+    /// Sorts the rows of a partition.
+    fn new(mut members: Vec<RowKeys>) -> Result<Self, SqlError> {
+        interrupt::sort_by(&mut members, |a, b| a.order.cmp(&b.order))?;
+        let mut groups: Vec<Range<usize>> = Vec::new();
+        let mut peers = Vec::with_capacity(members.len());
+        for same in members.chunk_by(|a, b| a.order == b.order) {
+            let from = peers.len();
+            peers.resize(from + same.len(), groups.len());
+            groups.push(from..peers.len());
+        }
+        Ok(Self {
+            rows: members.iter().map(|m| m.row).collect(),
+            peers,
+            groups,
+            keys: members.into_iter().map(|m| m.key).collect(),
+        })
+    }
+
+    /// The peer group index of the row at position `at`.
+    fn group_of(&self, at: usize) -> usize {
+        self.peers.get(at).copied().unwrap_or(0)
+    }
+
+    /// The bounds of the peer group of the row at position `at`.
+    fn peers_of(&self, at: usize) -> Range<usize> {
+        let group = self.groups.get(self.group_of(at));
+        group.cloned().unwrap_or(at..at + 1)
+    }
+
+    /// The positions that remain of the `frame` of the row at `at` after EXCLUDE.
+    fn remaining(
+        &self,
+        frame: Range<usize>,
+        at: usize,
+        exclusion: Option<Exclusion>,
+    ) -> impl DoubleEndedIterator<Item = usize> {
+        let excluded = match exclusion {
+            None => 0..0,
+            Some(Exclusion::CurrentRow) => at..at + 1,
+            Some(Exclusion::Group | Exclusion::Ties) => self.peers_of(at),
+        };
+        let own = (exclusion == Some(Exclusion::Ties) && frame.contains(&at)).then_some(at);
+        (frame.start..frame.end.min(excluded.start))
+            .chain(own)
+            .chain(frame.start.max(excluded.end)..frame.end)
+    }
+
+    /// The call's arguments for the row at position `at`; `None` if FILTER rejects the row.
+    fn args_at<'a>(&self, at: usize, args: &'a [Option<Values>]) -> Option<&'a Values> {
+        args.get(*self.rows.get(at)?)?.as_ref()
+    }
+}
+
+impl Executor {
+    pub(super) async fn window(
+        &self,
+        input: &Plan,
+        calls: &[WindowCall],
+        outer: Option<&Env<'_>>,
+    ) -> Result<Vec<Values>, SqlError> {
+        let rows = self.run(input, outer, None).await?;
+        self.reserve_rows(rows.len(), input.columns.len() + calls.len())?;
+        let mut results: Vec<Vec<Datum>> = Vec::with_capacity(calls.len());
+        for call in calls {
+            results.push(self.window_call(&rows, &input.columns, call, outer).await?);
+        }
+        // Emit rows in the first call's window order, to approximate PostgreSQL's output order.
+        let mut out = Vec::with_capacity(rows.len());
+        let order = match calls.first() {
+            Some(call) => {
+                self.window_order(&rows, &input.columns, call, outer)
+                    .await?
+            }
+            None => (0..rows.len()).collect(),
+        };
+        let mut rows: Vec<Option<Values>> = rows.into_iter().map(Some).collect();
+        for i in order {
+            let Some(mut row) = rows.get_mut(i).and_then(Option::take) else {
+                continue;
+            };
+            for column in &mut results {
+                row.push(column.get_mut(i).map(std::mem::take).unwrap_or_default());
+            }
+            memory_limit::push_row(&mut out, row)?;
+        }
+        Ok(out)
+    }
+
+    /// The indexes of `rows`, sorted by the call's PARTITION BY and ORDER BY keys.
+    async fn window_order(
+        &self,
+        rows: &[Values],
+        columns: &[Column],
+        call: &WindowCall,
+        outer: Option<&Env<'_>>,
+    ) -> Result<Vec<usize>, SqlError> {
+        let mut keyed = self.window_keys(rows, columns, call, outer).await?;
+        interrupt::sort_by(&mut keyed, |a, b| {
+            (&a.partition, &a.order).cmp(&(&b.partition, &b.order))
+        })?;
+        Ok(keyed.into_iter().map(|k| k.row).collect())
+    }
+
+    /// Evaluates each row's partition and sort keys for a call.
+    async fn window_keys(
+        &self,
+        rows: &[Values],
+        columns: &[Column],
+        call: &WindowCall,
+        outer: Option<&Env<'_>>,
+    ) -> Result<Vec<RowKeys>, SqlError> {
+        let slots = Slots::new(columns);
+        let order = call.order.iter().map(|k| &k.expr);
+        let needed = Subqueries::of(call.partition.iter().chain(order));
+        let mut keyed = Vec::with_capacity(rows.len());
+        for (i, row) in rows.iter().enumerate() {
+            if i % PAUSE_ROWS == 0 {
+                self.pause().await?;
+            }
+            let env = Env::new(&slots, row, outer);
+            let results = needed.run(self, &env).await?;
+            let env = env.with(&results);
+            let mut order = Vec::new();
+            let mut first = None;
+            for key in &call.order {
+                let value = self.eval(&key.expr, &env)?;
+                pontoon_catalog::table::key::append_secondary(
+                    &value,
+                    key.expr.ty().oid,
+                    key.descending,
+                    key.nulls_first,
+                    &mut order,
+                );
+                first.get_or_insert(value);
+            }
+            memory_limit::track_allocation(order.len())?;
+            let heap_bytes = order.capacity();
+            let place = RowKeys {
+                partition: self.key_of(&call.partition, &env)?,
+                order,
+                key: first.unwrap_or_default(),
+                row: i,
+            };
+            memory_limit::push(&mut keyed, place, heap_bytes)?;
+        }
+        Ok(keyed)
+    }
+
+    /// The arguments of a call in each row, `None` where FILTER leaves the row out.
+    async fn window_args(
+        &self,
+        rows: &[Values],
+        columns: &[Column],
+        call: &WindowCall,
+        outer: Option<&Env<'_>>,
+    ) -> Result<Vec<Option<Values>>, SqlError> {
+        let slots = Slots::new(columns);
+        let needed = Subqueries::of(call.filter.iter());
+        let arg_subqueries = Subqueries::of(call.args.iter());
+        let mut args = Vec::with_capacity(rows.len());
+        for (i, row) in rows.iter().enumerate() {
+            if i % PAUSE_ROWS == 0 {
+                self.pause().await?;
+            }
+            let env = Env::new(&slots, row, outer);
+            let results = needed.run(self, &env).await?;
+            let env = env.with(&results);
+            let passes_filter = match &call.filter {
+                Some(filter) => matches!(self.eval(filter, &env)?, Datum::Bool(true)),
+                None => true,
+            };
+            args.push(if passes_filter {
+                let arg_results = arg_subqueries.run(self, &env).await?;
+                let env = env.with(&arg_results);
+                let values = call.args.iter().map(|a| self.eval(a, &env));
+                Some(values.collect::<Result<Values, _>>()?)
+            } else {
+                None
+            });
+        }
+        Ok(args)
+    }
+
+    async fn window_call(
+        &self,
+        rows: &[Values],
+        columns: &[Column],
+        call: &WindowCall,
+        outer: Option<&Env<'_>>,
+    ) -> Result<Vec<Datum>, SqlError> {
+        let frame = self.frame_of(call, outer).await?;
+        let args = self.window_args(rows, columns, call, outer).await?;
+        let mut partitions: HashMap<Vec<u8>, Vec<RowKeys>> = HashMap::new();
+        for mut keyed in self.window_keys(rows, columns, call, outer).await? {
+            let partition = std::mem::take(&mut keyed.partition);
+            partitions.entry(partition).or_default().push(keyed);
+        }
+        let mut out = vec![Datum::Null; rows.len()];
+        for members in partitions.into_values() {
+            let partition = Partition::new(members)?;
+            let values = match &call.function.body {
+                FunctionBody::Window { native } => {
+                    self.ranking(native, call, &partition, frame.as_ref(), &args)
+                        .await?
+                }
+                _ => {
+                    self.framed_aggregate(call, &partition, frame.as_ref(), &args)
+                        .await?
+                }
+            };
+            for (i, value) in partition.rows.iter().zip(values) {
+                if let Some(place) = out.get_mut(*i) {
+                    *place = value;
+                }
+            }
+        }
+        Ok(out)
+    }
+
+    async fn framed_aggregate(
+        &self,
+        call: &WindowCall,
+        partition: &Partition,
+        frame: Option<&Frame>,
+        args: &[Option<Values>],
+    ) -> Result<Vec<Datum>, SqlError> {
+        let cx = self.cx.eval.as_ref();
+        let aggregate = aggregate_impl(call.function)?;
+        let types = argument_types(&call.args);
+        let mut out = Vec::with_capacity(partition.rows.len());
+        let mut state = (aggregate.start)(&types);
+        let mut covered = 0..0;
+        let mut last: Option<(Range<usize>, Datum)> = None;
+        let mut frames = Frames::new(frame, partition);
+        let mut rows_aggregated = 0;
+        for at in 0..partition.rows.len() {
+            let frame = frames.of(at, cx)?;
+            if let Some((before, value)) = &last
+                && *before == frame
+                && call.exclusion.is_none()
+            {
+                out.push(value.clone());
+                continue;
+            }
+            // A frame that only grows at its end reuses the aggregate state.
+            if frame.start != covered.start || frame.end < covered.end || call.exclusion.is_some() {
+                state = (aggregate.start)(&types);
+                covered = frame.start..frame.start;
+            }
+            for i in partition.remaining(covered.end..frame.end, at, call.exclusion) {
+                rows_aggregated += 1;
+                if rows_aggregated % PAUSE_ROWS == 0 {
+                    self.pause().await?;
+                }
+                if let Some(values) = partition.args_at(i, args)
+                    && !(aggregate.strict && values.iter().any(Datum::is_null))
+                {
+                    state.update(values)?;
+                }
+            }
+            covered = frame.start..frame.end.max(frame.start);
+            let value = state.finish(cx)?;
+            memory_limit::track_allocation(value.estimated_memory())?;
+            out.push(value.clone());
+            last = Some((frame, value));
+        }
+        Ok(out)
+    }
+}

@@ -1,0 +1,157 @@
+//! Non-aggregate window functions: ranking, offset and value functions.
+
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_bind::tree::WindowCall;
+use pontoon_types::Datum;
+
+use super::frame::{Frame, Frames};
+use super::{PAUSE_ROWS, Partition};
+use crate::rows::Values;
+use crate::rows::executor::Executor;
+
+fn int(n: usize) -> Datum {
+    Datum::Int8(i64::try_from(n).unwrap_or(i64::MAX))
+}
+
+/// A call on one partition, with its arguments.
+struct Call<'a> {
+    partition: &'a Partition,
+    /// The evaluated arguments of each row of all partitions. Never `None`: FILTER is for aggregates.
+    args: &'a [Option<Values>],
+    arg_count: usize,
+}
+
+impl Executor {
+    /// The values of a window function for the rows of a partition.
+    pub(super) async fn ranking(
+        &self,
+        name: &str,
+        call: &WindowCall,
+        partition: &Partition,
+        frame: Option<&Frame>,
+        args: &[Option<Values>],
+    ) -> Result<Vec<Datum>, SqlError> {
+        let partition_call = Call {
+            partition,
+            args,
+            arg_count: call.args.len(),
+        };
+        let mut frames = Frames::new(frame, partition);
+        let mut out = Vec::with_capacity(partition.rows.len());
+        for at in 0..partition.rows.len() {
+            if at % PAUSE_ROWS == 0 {
+                self.pause().await?;
+            }
+            out.push(match name {
+                "ntile" => partition_call.ntile(at)?,
+                "lag" => partition_call.neighbour(at, true),
+                "lead" => partition_call.neighbour(at, false),
+                "first_value" | "last_value" | "nth_value" => {
+                    let frame = frames.of(at, self.cx.eval.as_ref())?;
+                    let mut rows = partition.remaining(frame, at, call.exclusion);
+                    let wanted = match name {
+                        "first_value" => rows.next(),
+                        "last_value" => rows.next_back(),
+                        _ => partition_call.nth(at)?.and_then(|n| rows.nth(n)),
+                    };
+                    match wanted {
+                        Some(wanted) => partition_call.arg(wanted, 0),
+                        None => Datum::Null,
+                    }
+                }
+                _ => partition_call.rank(name, at)?,
+            });
+        }
+        Ok(out)
+    }
+}
+
+impl Call<'_> {
+    /// Argument `n`, from 0, of the partition's row `at`; NULL if the call omits it.
+    fn arg(&self, at: usize, n: usize) -> Datum {
+        let row = self.partition.args_at(at, self.args);
+        row.and_then(|a| a.get(n)).cloned().unwrap_or_default()
+    }
+
+    /// Evaluates a ranking function for the row at `at`.
+    fn rank(&self, name: &str, at: usize) -> Result<Datum, SqlError> {
+        let count = self.partition.rows.len();
+        let group = self.partition.peers_of(at);
+        Ok(match name {
+            "row_number" => int(at + 1),
+            "rank" => int(group.start + 1),
+            "dense_rank" => int(self.partition.group_of(at) + 1),
+            "percent_rank" if count <= 1 => Datum::Float8(0.0),
+            "percent_rank" => Datum::Float8(group.start as f64 / (count - 1) as f64),
+            "cume_dist" => Datum::Float8(group.end as f64 / count as f64),
+            other => {
+                return Err(SqlError::unsupported(format_args!(
+                    "window function {other}"
+                )));
+            }
+        })
+    }
+
+    /// The bucket count is taken from the partition's first row.
+    fn ntile(&self, at: usize) -> Result<Datum, SqlError> {
+        let Some(buckets) = self.arg(0, 0).as_i64() else {
+            return Ok(Datum::Null);
+        };
+        let buckets = positive(buckets).ok_or_else(|| {
+            SqlError::new(
+                SqlState::INVALID_ARGUMENT_FOR_NTILE,
+                "argument of ntile must be greater than zero",
+            )
+        })?;
+        let count = self.partition.rows.len();
+        let (bucket_rows, larger_buckets) = (count / buckets, count % buckets);
+        let boundary = larger_buckets * (bucket_rows + 1);
+        let bucket = if at < boundary {
+            at / (bucket_rows + 1)
+        } else {
+            larger_buckets + (at - boundary) / bucket_rows.max(1)
+        };
+        Ok(Datum::Int4(i32::try_from(bucket + 1).unwrap_or(i32::MAX)))
+    }
+
+    /// `lag(value, offset, default)` if `before`, otherwise `lead`.
+    fn neighbour(&self, at: usize, before: bool) -> Datum {
+        let offset = if self.arg_count > 1 {
+            match self.arg(at, 1).as_i64() {
+                Some(offset) => offset,
+                None => return Datum::Null,
+            }
+        } else {
+            1
+        };
+        let place = i64::try_from(at).unwrap_or(i64::MAX);
+        let wanted = if before {
+            place.checked_sub(offset)
+        } else {
+            place.checked_add(offset)
+        };
+        let wanted = wanted.and_then(|w| usize::try_from(w).ok());
+        match wanted.filter(|w| *w < self.partition.rows.len()) {
+            Some(wanted) => self.arg(wanted, 0),
+            None => self.arg(at, 2),
+        }
+    }
+
+    /// The offset of nth_value's row from the start of the frame.
+    fn nth(&self, at: usize) -> Result<Option<usize>, SqlError> {
+        let Some(n) = self.arg(at, 1).as_i64() else {
+            return Ok(None);
+        };
+        let n = positive(n).ok_or_else(|| {
+            SqlError::new(
+                SqlState::INVALID_ARGUMENT_FOR_NTH_VALUE,
+                "argument of nth_value must be greater than zero",
+            )
+        })?;
+        Ok(Some(n - 1))
+    }
+}
+
+fn positive(n: i64) -> Option<usize> {
+    usize::try_from(n).ok().filter(|n| *n > 0)
+}

@@ -1,0 +1,198 @@
+//! Runs a statement that is bound to several [steps](pontoon_bind::writes::steps), so that they act as one. A *step*
+//! is a plain query or write, such as a write in WITH or an action of MERGE. It reads the rows of earlier
+//! steps as CTEs.
+//!
+//! Invariants:
+//! * Every step reads the tables as they were before the first.
+//! * No row is changed twice, since a later step knows only the row's old index entries.
+//! * Foreign keys, deferrable unique keys and exclusion constraints are checked after the last step, step by step.
+//! * If one step has to be retried, all are undone and retried.
+
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use pontoon_base::error::SqlError;
+use pontoon_base::stack::with_stack;
+use pontoon_base::{memory_limit, scheduling};
+use pontoon_bind::MERGE;
+use pontoon_bind::analysis::walk::every_rel_mut;
+use pontoon_bind::tree::{BoundStatement, Expr, Rel};
+use pontoon_bind::writes::steps::BoundSteps;
+use pontoon_catalog::desc::TableDesc;
+use pontoon_catalog::table::key;
+use pontoon_kv::Key;
+
+use crate::context::ExecContext;
+use crate::error::is_rerun;
+use crate::integrity::{Events, run_actions_and_checks};
+use crate::prepared::Executable;
+use crate::rows::Values;
+use crate::write::{Returned, RowChange};
+
+/// A result of up to this many rows is passed to the planner as constants, so that it can choose key lookups.
+const CONSTANT_ROWS_MAX: usize = 100;
+
+/// What the steps of one execution share.
+pub struct StepState {
+    /// The rows of finished steps, by CTE.
+    results: Mutex<HashMap<u32, Arc<Vec<Values>>>>,
+    /// The keys of the written rows, for each table (by storage id) that several steps write.
+    written: Mutex<HashMap<u32, HashSet<Key>>>,
+}
+
+impl StepState {
+    fn new(steps: &BoundSteps, cx: &ExecContext) -> Self {
+        let mut seen = HashSet::new();
+        let with_descendants = |table| {
+            let below = cx.catalog.descendants(table).into_iter();
+            below.map(Arc::as_ref).chain([table])
+        };
+        let written = steps.target_tables().flat_map(with_descendants);
+        let repeated = written.filter(|table| !seen.insert(table.storage));
+        Self {
+            results: Mutex::default(),
+            written: Mutex::new(
+                repeated
+                    .map(|table| (table.storage, HashSet::new()))
+                    .collect(),
+            ),
+        }
+    }
+
+    pub(crate) fn result(&self, cte: u32) -> Option<Arc<Vec<Values>>> {
+        self.results.lock().get(&cte).cloned()
+    }
+
+    pub(crate) fn note_written(
+        &self,
+        table: &TableDesc,
+        changes: &[RowChange],
+    ) -> Result<(), SqlError> {
+        if let Some(written) = self.written.lock().get_mut(&table.storage) {
+            for row in changes
+                .iter()
+                .flat_map(|change| change.old.iter().chain(&change.new))
+            {
+                let row_key = key::row_key(table, row)?;
+                memory_limit::track_allocation(size_of::<Key>() + row_key.len())?;
+                written.insert(row_key);
+            }
+        }
+        Ok(())
+    }
+
+    /// A copy of the statement that has the small results of earlier steps as constants.
+    fn with_constants(&self, statement: &BoundStatement) -> BoundStatement {
+        let mut statement = statement.clone();
+        let mut replace = |rel: &mut Rel| {
+            if let Rel::CteRef { cte, columns } = rel
+                && let Some(rows) = self
+                    .result(*cte)
+                    .filter(|rows| rows.len() <= CONSTANT_ROWS_MAX)
+            {
+                let columns = std::mem::take(columns);
+                let constants = |row: &Values| {
+                    row.iter()
+                        .zip(&columns)
+                        .map(|(v, c)| Expr::Const(v.clone(), c.ty))
+                        .collect()
+                };
+                *rel = Rel::Values {
+                    rows: rows.iter().map(constants).collect(),
+                    columns,
+                };
+            }
+            true
+        };
+        if let Some(source) = statement.source_mut() {
+            every_rel_mut(source, &mut replace);
+        }
+        statement
+    }
+}
+
+/// The step that an [`ExecContext`] belongs to.
+#[derive(Clone)]
+pub struct CurrentStep {
+    pub state: Arc<StepState>,
+    /// The step is an action of MERGE, for which a second change of a row is an error.
+    pub(crate) is_merge_action: bool,
+}
+
+impl ExecContext {
+    /// Whether an earlier step of the statement has written this row.
+    pub(crate) fn is_written_by_step(&self, table: &TableDesc, row_key: &Key) -> bool {
+        self.step.as_ref().is_some_and(|step| {
+            let written = step.state.written.lock();
+            written
+                .get(&table.storage)
+                .is_some_and(|keys| keys.contains(row_key))
+        })
+    }
+}
+
+/// Runs the steps, and then their referential actions and checks.
+pub(crate) async fn run(steps: &BoundSteps, cx: &ExecContext) -> Result<Returned, SqlError> {
+    let (before, mut changes) = (cx.txn.savepoint(), VecDeque::new());
+    let returned = match run_each(steps, cx, &mut changes).await {
+        Err(error) if is_rerun(&error) => {
+            cx.txn.undo_writes(before)?;
+            return Err(error);
+        }
+        returned => returned?,
+    };
+    cx.txn.release(before)?;
+    for changes_to_check in changes {
+        run_actions_and_checks(&ExecContext {
+            changes_to_check,
+            ..cx.clone()
+        })
+        .await?;
+    }
+    Ok(returned)
+}
+
+/// Leaves the row changes of each step in `changes`, in the order in which they are to be checked.
+async fn run_each(
+    steps: &BoundSteps,
+    cx: &ExecContext,
+    changes: &mut VecDeque<Option<Arc<Events>>>,
+) -> Result<Returned, SqlError> {
+    let state = Arc::new(StepState::new(steps, cx));
+    let reader = cx.txn.with_current_writes();
+    let mut for_client = Returned::default();
+    for step in &steps.steps {
+        scheduling::yield_if_long().await;
+        let is_merge_action = steps.command == MERGE && step.cte.is_none();
+        let mut cx = ExecContext {
+            reader: Some(reader.clone()),
+            step: Some(CurrentStep {
+                state: Arc::clone(&state),
+                is_merge_action,
+            }),
+            // Other nodes do not have the results of steps.
+            distribute: false,
+            changes_to_check: None,
+            ..cx.clone()
+        };
+        if let Some(table) = step.statement.target_table() {
+            cx.collect_events(table);
+        }
+        let executable = Executable::of_step(with_stack(|| state.with_constants(&step.statement)));
+        let returned = crate::run_to_end(&executable, &cx).await?;
+        // The actions of MERGE are checked last to first: a row that one makes reference a deleted row must
+        // fail its foreign key check before ON DELETE CASCADE can delete it.
+        match is_merge_action {
+            true => changes.push_front(cx.changes_to_check),
+            false => changes.push_back(cx.changes_to_check),
+        }
+        if let Some(cte) = step.cte {
+            state.results.lock().insert(cte, Arc::new(returned.rows));
+        } else {
+            for_client.count += returned.count;
+            for_client.rows.extend(returned.rows);
+        }
+    }
+    Ok(for_client)
+}

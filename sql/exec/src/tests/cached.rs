@@ -1,0 +1,202 @@
+//! The column cache under writes: cached reads match the transaction's view.
+
+use std::sync::Arc;
+
+use arrow::array::AsArray;
+use arrow::datatypes::{Int32Type, Int64Type};
+use pontoon_catalog::table::key;
+use pontoon_kv::Span;
+use pontoon_plan::access::Keys;
+use pontoon_plan::node::{Access, TableScan};
+use pontoon_types::Datum;
+use pontoon_types::testing::FixedContext;
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+
+use super::setup::*;
+use crate::context::{ExecContext, NodeResources};
+use crate::reader::RowReader;
+use crate::vector::columns::{ColumnReader, Columns};
+use crate::{ColumnCache, SpillFiles};
+
+/// Primary keys are drawn from `0..KEYS`.
+const KEYS: i32 = 120;
+
+fn row_of(a: i32, c: i64) -> Vec<Datum> {
+    let d = pontoon_types::io::input("1.5", NUMERIC, &FixedContext::UTC).expect("numeric");
+    vec![Datum::Int4(a), Datum::text("b"), Datum::Int8(c), d]
+}
+
+struct Fixture {
+    db: Database,
+    scan: TableScan,
+    rng: SmallRng,
+    /// The last value written to column `c`; each write has a new one.
+    last_c: i64,
+}
+
+impl Fixture {
+    fn new(seed: u64) -> Self {
+        let mut db = Database::new();
+        let cache = ColumnCache::with_chunks(1 << 20, 8, 1);
+        db.node_resources = Arc::new(
+            NodeResources::new(64 << 20, SpillFiles::in_memory(), cache).expect("runtime"),
+        );
+        let scan = TableScan {
+            table: table(),
+            positions: vec![2, 0],
+            access: Access::Full,
+            filter: Vec::new(),
+            reverse: false,
+        };
+        Self {
+            db,
+            scan,
+            rng: SmallRng::seed_from_u64(seed),
+            last_c: 0,
+        }
+    }
+
+    /// Puts or deletes a few random rows.
+    fn write(&mut self, cx: &ExecContext) {
+        for _ in 0..self.rng.random_range(1..6) {
+            let a = self.rng.random_range(0..KEYS);
+            self.last_c += 1;
+            let row = row_of(a, self.last_c);
+            let key = key::row_key(&self.scan.table, &row).expect("key");
+            if self.rng.random_bool(0.3) {
+                cx.txn.delete(key).expect("delete");
+            } else {
+                let layout = cx.layout(&self.scan.table).expect("layout");
+                let value = layout.encode(&row).expect("row");
+                cx.txn.put(key, value.into()).expect("put");
+            }
+        }
+    }
+
+    fn random_span(&mut self) -> Span {
+        let whole = key::index_span(self.scan.table.storage, key::PRIMARY);
+        let mut bound = |end: pontoon_kv::Key| {
+            if self.rng.random_bool(0.5) {
+                return end;
+            }
+            let row = row_of(self.rng.random_range(0..KEYS), 0);
+            key::row_key(&self.scan.table, &row).expect("key")
+        };
+        Span {
+            start: bound(whole.start),
+            end: bound(whole.end),
+        }
+    }
+
+    /// `a` and `c` of the rows with these keys, through the cache.
+    async fn read(&self, cx: &ExecContext, keys: Keys) -> Vec<(i32, i64)> {
+        let layout = cx.layout(&self.scan.table).expect("layout");
+        let mut reader = ColumnReader::new(cx, &self.scan, layout, keys, None);
+        let mut found = Vec::new();
+        while let Some(Columns { arrays, rows }) = reader.next().await.expect("columns") {
+            let (c, a) = (
+                arrays[0].as_primitive::<Int64Type>(),
+                arrays[1].as_primitive::<Int32Type>(),
+            );
+            assert_eq!((a.len(), c.len()), (rows, rows));
+            found.extend((0..rows).map(|i| (a.value(i), c.value(i))));
+        }
+        found
+    }
+
+    async fn read_all(&self, cx: &ExecContext) -> Vec<(i32, i64)> {
+        let span = key::index_span(self.scan.table.storage, key::PRIMARY);
+        self.read(cx, Keys::Spans(vec![span])).await
+    }
+
+    /// Compares a cached and an uncached read of a span.
+    async fn check(&mut self, cx: &ExecContext) {
+        let span = self.random_span();
+        let layout = cx.layout(&self.scan.table).expect("layout");
+        let spans = || Keys::Spans(vec![span.clone()]);
+        let found = self.read(cx, spans()).await;
+        let storage = self.scan.table.storage;
+        let options = pontoon_kv::ScanOptions::default();
+        let mut reader = RowReader::new(cx.txn.clone(), storage, spans(), false, options);
+        let mut expected = Vec::new();
+        while let Some(block) = reader.next().await.expect("block") {
+            for i in 0..block.len() {
+                let row = layout.datums(block.value(i)).expect("row");
+                expected.push((
+                    i32::try_from(row[0].as_i64().expect("a")).expect("a"),
+                    row[2].as_i64().expect("c"),
+                ));
+            }
+        }
+        assert_eq!(found, expected, "{span:?}");
+    }
+}
+
+#[tokio::test]
+async fn reads_match_the_transactions_view() {
+    for seed in 0..12 {
+        let mut fixture = Fixture::new(seed);
+        // Transactions that stay open for a while: some read at an old timestamp, some have
+        // writes of their own.
+        let mut open: Vec<ExecContext> = Vec::new();
+        for _ in 0..400 {
+            match fixture.rng.random_range(0..10) {
+                0..3 => {
+                    let cx = fixture.db.context(Vec::new()).await;
+                    fixture.write(&cx);
+                    cx.txn.commit().await.expect("commit");
+                }
+                3 if open.len() < 4 => open.push(fixture.db.context(Vec::new()).await),
+                4 if !open.is_empty() => {
+                    let n = fixture.rng.random_range(0..open.len());
+                    fixture.write(&open[n].clone());
+                }
+                5 if !open.is_empty() => {
+                    let n = fixture.rng.random_range(0..open.len());
+                    let _ = open.swap_remove(n).txn.commit().await;
+                }
+                6..8 if !open.is_empty() => {
+                    let n = fixture.rng.random_range(0..open.len());
+                    fixture.check(&open[n].clone()).await;
+                }
+                _ => {
+                    let cx = fixture.db.context(Vec::new()).await;
+                    fixture.check(&cx).await;
+                }
+            }
+        }
+        assert!(
+            fixture.db.node_resources.column_cache().memory() > 0,
+            "nothing was kept"
+        );
+    }
+}
+
+/// A read through the cache is validated as any other is.
+#[tokio::test]
+async fn a_cached_read_is_validated_at_commit() {
+    let mut fixture = Fixture::new(1);
+    let cx = fixture.db.context(Vec::new()).await;
+    for _ in 0..30 {
+        fixture.write(&cx);
+    }
+    cx.txn.commit().await.expect("commit");
+    let fill = fixture.db.context(Vec::new()).await;
+    fixture.read_all(&fill).await;
+    assert!(fixture.db.node_resources.column_cache().memory() > 0);
+
+    let reader = fixture.db.context(Vec::new()).await;
+    fixture.read_all(&reader).await;
+    let writer = fixture.db.context(Vec::new()).await;
+    fixture.write(&writer);
+    writer.txn.commit().await.expect("commit");
+    // The reader writes an unrelated key after reading the rows that the other transaction changed.
+    let elsewhere = pontoon_kv::Key::from(key::prefix(16_999, key::PRIMARY));
+    reader.txn.put(elsewhere, "x".into()).expect("put");
+    let refused = reader.txn.commit().await;
+    assert!(
+        matches!(refused, Err(pontoon_kv::Error::Conflict { .. })),
+        "{refused:?}"
+    );
+}

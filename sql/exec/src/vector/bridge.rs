@@ -1,0 +1,182 @@
+//! Embeds row engine operators in a DataFusion plan.
+//!
+//! The operator's plan is copied with each input replaced by a synthetic CTE, which receives that input's
+//! rows. A row-at-a-time operator runs once per input batch, and an aggregate consumes one batch at a time;
+//! for others, all input is collected first.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use arrow::array::{RecordBatch, RecordBatchOptions};
+use arrow::datatypes::SchemaRef;
+use datafusion::execution::SendableRecordBatchStream;
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use futures::StreamExt;
+use futures::stream::try_unfold;
+use pontoon_base::error::SqlError;
+use pontoon_bind::tree::Column;
+use pontoon_plan::node::{Op, Plan};
+use pontoon_types::Datum;
+use pontoon_types::arrow::build_array;
+
+use super::batch_size::{BATCH_ROWS, next_batch_length};
+use super::custom::{CustomExec, schema_of};
+use super::stream::rows_of;
+use crate::error::{from_arrow, from_datafusion, into_datafusion};
+use crate::rows::{Executor, Grouper, Values};
+
+/// The id of the next synthetic CTE. The top bit sets these ids apart from those of the query's own CTEs.
+static NEXT_INPUT: AtomicU32 = AtomicU32::new(0x8000_0000);
+
+/// Replaces an input with a CTE reference and returns its id.
+pub fn detach(input: &mut Plan) -> u32 {
+    let cte = NEXT_INPUT.fetch_add(1, Ordering::Relaxed) | 0x8000_0000;
+    let positions = (0..input.columns.len()).collect();
+    input.op = Op::CteRef { cte, positions };
+    cte
+}
+
+/// One input of a bridged operator.
+pub struct Input {
+    /// Id of the synthetic CTE.
+    pub cte: u32,
+    /// Where its rows come from.
+    pub exec: Arc<dyn ExecutionPlan>,
+    /// Its columns.
+    pub columns: Vec<Column>,
+}
+
+/// Wraps a row engine operator. With `by_batch` (one input only), it runs once per batch.
+pub fn bridge(
+    executor: &Arc<Executor>,
+    plan: Plan,
+    inputs: Vec<Input>,
+    by_batch: bool,
+) -> Arc<dyn ExecutionPlan> {
+    let schema = schema_of(&plan.columns);
+    let (execs, ctes): (Vec<_>, Vec<_>) = inputs
+        .into_iter()
+        .map(|i| (i.exec, (i.cte, i.columns)))
+        .unzip();
+    let (ctes, plan) = (Arc::new(ctes), Arc::new(plan));
+    let (executor, start_schema) = (Arc::clone(executor), Arc::clone(&schema));
+    let start = move |streams: Vec<SendableRecordBatchStream>| {
+        let running = Running {
+            executor: Arc::clone(&executor),
+            plan: Arc::clone(&plan),
+            input_ctes: Arc::clone(&ctes),
+            streams,
+            by_batch,
+            started: false,
+            out: Vec::new().into_iter(),
+            schema: Arc::clone(&start_schema),
+        };
+        let batches = try_unfold(running, |mut running| async move {
+            let batch = running.next().await.map_err(into_datafusion)?;
+            Ok(batch.map(|b| (b, running)))
+        });
+        let stream = RecordBatchStreamAdapter::new(Arc::clone(&start_schema), batches);
+        Ok(Box::pin(stream) as SendableRecordBatchStream)
+    };
+    CustomExec::plan("rows", schema, execs, Arc::new(start))
+}
+
+/// The state of a bridged operator's output stream.
+struct Running {
+    executor: Arc<Executor>,
+    plan: Arc<Plan>,
+    /// The synthetic CTE's id and the columns for each of `streams`.
+    input_ctes: Arc<Vec<(u32, Vec<Column>)>>,
+    streams: Vec<SendableRecordBatchStream>,
+    by_batch: bool,
+    /// Without `by_batch`: the operator's single run has begun.
+    started: bool,
+    /// Result rows not yet emitted.
+    out: std::vec::IntoIter<Values>,
+    schema: SchemaRef,
+}
+
+impl Running {
+    async fn next(&mut self) -> Result<Option<RecordBatch>, SqlError> {
+        loop {
+            let count = next_batch_length(self.out.as_slice(), BATCH_ROWS);
+            let rows: Vec<Values> = self.out.by_ref().take(count).collect();
+            if !rows.is_empty() {
+                return batch_of(&rows, &self.plan.columns, &self.schema).map(Some);
+            }
+            if !self.more().await? {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// Computes more rows; false at the end.
+    async fn more(&mut self) -> Result<bool, SqlError> {
+        if self.by_batch {
+            let (Some(stream), Some((cte, columns))) =
+                (self.streams.first_mut(), self.input_ctes.first())
+            else {
+                return Ok(false);
+            };
+            let Some(batch) = stream.next().await else {
+                return Ok(false);
+            };
+            let batch = batch.map_err(from_datafusion)?;
+            let mut rows = Vec::with_capacity(batch.num_rows());
+            rows_of(batch.columns(), batch.num_rows(), columns, &mut rows)?;
+            self.executor.set_cte(*cte, rows);
+        } else if std::mem::replace(&mut self.started, true) {
+            return Ok(false);
+        } else if let (Op::Aggregate { .. }, [stream], [(_, columns)]) = (
+            &self.plan.op,
+            self.streams.as_mut_slice(),
+            self.input_ctes.as_slice(),
+        ) {
+            // Aggregation consumes its input one batch at a time.
+            let mut grouper = Grouper::new(&self.plan)?;
+            while let Some(batch) = stream.next().await {
+                let batch = batch.map_err(from_datafusion)?;
+                let mut rows = Vec::with_capacity(batch.num_rows());
+                rows_of(batch.columns(), batch.num_rows(), columns, &mut rows)?;
+                grouper
+                    .feed(&self.plan, &self.executor, &rows, None)
+                    .await?;
+            }
+            let eval = self.executor.cx.eval.as_ref();
+            self.out = grouper.finish(&self.plan, eval)?.into_iter();
+            return Ok(true);
+        } else {
+            for (stream, (cte, columns)) in self.streams.iter_mut().zip(self.input_ctes.iter()) {
+                let mut rows = Vec::new();
+                while let Some(batch) = stream.next().await {
+                    let batch = batch.map_err(from_datafusion)?;
+                    self.executor
+                        .reserve_rows(batch.num_rows(), columns.len())?;
+                    rows_of(batch.columns(), batch.num_rows(), columns, &mut rows)?;
+                }
+                self.executor.set_cte(*cte, rows);
+            }
+        }
+        self.out = self.executor.run(&self.plan, None, None).await?.into_iter();
+        Ok(true)
+    }
+}
+
+/// A batch of rows.
+pub fn batch_of(
+    rows: &[Values],
+    columns: &[Column],
+    schema: &SchemaRef,
+) -> Result<RecordBatch, SqlError> {
+    let arrays = columns
+        .iter()
+        .enumerate()
+        .map(|(i, column)| {
+            let values = rows.iter().map(|row| row.get(i).unwrap_or(&Datum::Null));
+            build_array(column.ty.oid, values)
+        })
+        .collect::<Result<Vec<_>, _>>()?;
+    let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
+    RecordBatch::try_new_with_options(Arc::clone(schema), arrays, &options).map_err(from_arrow)
+}

@@ -1,0 +1,415 @@
+//! INSERT and ON CONFLICT.
+
+use std::collections::HashMap;
+use std::sync::{Arc, OnceLock};
+
+use futures::FutureExt;
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::interrupt::InterruptCounter;
+use pontoon_bind::tree::{BoundInsert, Column, ConflictUpdate, Expr, OnConflict};
+use pontoon_catalog::desc::{IndexDesc, TableDesc};
+use pontoon_catalog::table::key;
+use pontoon_kv::{Key, Value};
+use pontoon_plan::eval::eval;
+use pontoon_types::Datum;
+
+use super::batches::BatchedWrite;
+use super::change::{RowChange, apply, lock};
+use super::constraint::check_row;
+use super::entries::indexed_row;
+use super::partition::{all_or_nothing, is_within_bounds};
+use super::returning::Returned;
+use super::row_id::RowIds;
+use super::storage::null_row;
+use crate::context::ExecContext;
+use crate::prepared::Executable;
+use crate::rows::{Env, Executor, Slots, Subqueries};
+
+/// Runs INSERT.
+pub async fn insert(
+    insert: &BoundInsert,
+    executable: &Executable,
+    cx: &ExecContext,
+) -> Result<Returned, SqlError> {
+    let write = in_batches(insert, executable, cx);
+    match insert.table.is_partitioned() {
+        true => all_or_nothing(cx, write.boxed()).await,
+        false => write.await,
+    }
+}
+
+async fn in_batches(
+    insert: &BoundInsert,
+    executable: &Executable,
+    cx: &ExecContext,
+) -> Result<Returned, SqlError> {
+    let (plan, wanted) = executable.plan(cx)?;
+    let in_one_batch = insert.on_conflict.is_some();
+    let mut batches = BatchedWrite::start(plan, &wanted, cx, in_one_batch).await?;
+    let mut returned = Returned::default();
+    while let Some(sources) = batches.next(&insert.table).await? {
+        if insert.table.is_partitioned() {
+            super::tree::insert_batch(insert, sources, &mut batches, &mut returned, cx)
+                .boxed()
+                .await?;
+        } else {
+            let changes = changes_of(insert, sources, cx).await?;
+            batches.apply(&insert.table, &changes).await?;
+            returned.count += changes.iter().flat_map(|change| &change.new).count();
+            returned.rows.extend(return_inserted(insert, &changes, cx)?);
+        }
+        batches.check_returning_memory(returned.rows.len(), wanted.len())?;
+    }
+    batches.end()?;
+    Ok(returned)
+}
+
+/// Inserts rows whose values are in the order of `insert.columns`.
+pub async fn insert_all(
+    insert: &BoundInsert,
+    sources: Vec<Vec<Datum>>,
+    cx: &ExecContext,
+) -> Result<Returned, SqlError> {
+    let changes = changes_of(insert, sources, cx).await?;
+    apply(&insert.table, &changes, cx).await?;
+    Ok(Returned {
+        rows: return_inserted(insert, &changes, cx)?,
+        count: changes.len(),
+    })
+}
+
+/// Computes one change for each proposed row; an empty one if ON CONFLICT skips the row.
+pub(super) async fn changes_of(
+    insert: &BoundInsert,
+    sources: Vec<Vec<Datum>>,
+    cx: &ExecContext,
+) -> Result<Vec<RowChange>, SqlError> {
+    let table = &insert.table;
+    let checks = cx.node_resources.checks(table, cx)?;
+    let mut ids = RowIds::take(table, sources.len(), &cx.txn).await?;
+    let mut rows = Vec::with_capacity(sources.len());
+    let mut steps = InterruptCounter::default();
+    for source in sources {
+        steps.steps(source.len())?;
+        let mut row = null_row(table);
+        for (value, (position, _)) in source.into_iter().zip(&insert.columns) {
+            if let Some(place) = row.get_mut(*position) {
+                *place = value;
+            }
+        }
+        ids.assign(&mut row)?;
+        check_row(table, &checks, &row, cx)?;
+        rows.push(row);
+    }
+    match &insert.on_conflict {
+        None => Ok(rows.into_iter().map(RowChange::insert).collect()),
+        Some(conflict) => {
+            let changes = Arbiter::new(insert, conflict, &rows, cx)
+                .await?
+                .decide(rows)
+                .await?;
+            for change in changes.iter().filter(|c| c.old.is_some()) {
+                if let Some(new) = &change.new {
+                    if !is_within_bounds(table, new, cx)? {
+                        return Err(moving_update());
+                    }
+                    check_row(table, &checks, new, cx)?;
+                }
+            }
+            Ok(changes)
+        }
+    }
+}
+
+/// Evaluates RETURNING on the written rows.
+pub(super) fn return_inserted(
+    insert: &BoundInsert,
+    changes: &[RowChange],
+    cx: &ExecContext,
+) -> Result<Vec<Vec<Datum>>, SqlError> {
+    let Some(returning) = &insert.returning else {
+        return Ok(Vec::new());
+    };
+    let columns = insert.columns.iter().map(|(_, c)| c).chain(&insert.existed);
+    let slots = Slots::new(&columns.cloned().collect::<Vec<_>>());
+    let mut rows = Vec::with_capacity(changes.len());
+    for RowChange { old, new } in changes {
+        let Some(new) = new else { continue };
+        let row: Vec<Datum> = insert
+            .columns
+            .iter()
+            .map(|(p, _)| new.get(*p).cloned().unwrap_or_default())
+            .chain(insert.existed.iter().map(|_| Datum::Bool(old.is_some())))
+            .collect();
+        let env = Env::new(&slots, &row, None);
+        let exprs = returning.exprs.iter();
+        let values = exprs.map(|e| eval(e, &env, cx.eval.as_ref(), &cx.params));
+        rows.push(values.collect::<Result<Vec<_>, _>>()?);
+    }
+    Ok(rows)
+}
+
+/// Finds the rows that proposed rows conflict with.
+struct Arbiter<'a> {
+    insert: &'a BoundInsert,
+    conflict: &'a OnConflict,
+    cx: &'a ExecContext,
+    /// Arbiter indexes; `None` is the primary key, whose entries are the rows themselves.
+    indexes: Vec<Option<Arc<IndexDesc>>>,
+    /// The stored rows and index entries that have an arbiter key of a proposed row.
+    stored: HashMap<Key, Value>,
+    /// Runs the subqueries of DO UPDATE, before any row is written.
+    executor: OnceLock<Arc<Executor>>,
+}
+
+/// The statement's effect on an arbiter key.
+#[derive(Clone, Copy)]
+enum ArbiterKeyState {
+    /// A row that the statement inserts or updates has the key.
+    Taken,
+    /// The row that held the key was updated to another key.
+    Freed,
+}
+
+/// The key of a row in an arbiter index (`None`: the primary key). Returns `None` if a NULL in the key,
+/// or the predicate of a partial index, exempts the row from conflicts.
+fn arbiter_key(
+    table: &TableDesc,
+    index: Option<&IndexDesc>,
+    row: &[Datum],
+    cx: &ExecContext,
+) -> Result<Option<Key>, SqlError> {
+    let Some(index) = index else {
+        return key::row_key(table, row).map(Some);
+    };
+    match indexed_row(table, index, row, cx)? {
+        Some(indexed) if indexed.omits_row_key() => Ok(Some(indexed.prefix(table)?.into())),
+        _ => Ok(None),
+    }
+}
+
+impl<'a> Arbiter<'a> {
+    /// Locks and reads the arbiter keys of the proposed `rows`.
+    async fn new(
+        insert: &'a BoundInsert,
+        conflict: &'a OnConflict,
+        rows: &[Vec<Datum>],
+        cx: &'a ExecContext,
+    ) -> Result<Self, SqlError> {
+        let table = &insert.table;
+        let given = if conflict.arbiters.is_empty() {
+            table
+                .indexes
+                .iter()
+                .filter(|i| i.is_unique())
+                .cloned()
+                .collect()
+        } else {
+            conflict.arbiters.clone()
+        };
+        if let Some(index) = given.iter().find(|index| !index.is_unique_not_deferrable()) {
+            let message = "ON CONFLICT does not support deferrable unique constraints/exclusion \
+                           constraints as arbiters";
+            let error = SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
+            return Err(error.with_constraint(&table.schema_name, &table.name, &index.name));
+        }
+        let indexes: Vec<_> = given
+            .into_iter()
+            .map(|i| (!key::is_primary(&i)).then_some(i))
+            .collect();
+        let mut keys = Vec::with_capacity(rows.len() * indexes.len());
+        let mut steps = InterruptCounter::default();
+        for row in rows {
+            steps.steps(indexes.len())?;
+            for index in &indexes {
+                keys.extend(arbiter_key(table, index.as_deref(), row, cx)?);
+            }
+        }
+        keys.sort_unstable();
+        keys.dedup();
+        lock(cx, &keys).await?;
+        let found = cx.txn.multi_get(&keys).await?;
+        let stored: HashMap<Key, Value> = keys
+            .into_iter()
+            .zip(found)
+            .filter_map(|(k, v)| Some((k, v?)))
+            .collect();
+        Ok(Self {
+            insert,
+            conflict,
+            cx,
+            indexes,
+            stored,
+            executor: OnceLock::new(),
+        })
+    }
+
+    /// The keys of a row in the arbiters.
+    fn keys_of(&self, row: &[Datum]) -> Result<Vec<(Key, Option<&IndexDesc>)>, SqlError> {
+        let mut keys = Vec::with_capacity(self.indexes.len());
+        for index in &self.indexes {
+            let index = index.as_deref();
+            if let Some(key) = arbiter_key(&self.insert.table, index, row, self.cx)? {
+                keys.push((key, index));
+            }
+        }
+        Ok(keys)
+    }
+
+    /// The key of the stored row that has this key of an arbiter.
+    fn conflicting_row(&self, key: &Key, index: Option<&IndexDesc>) -> Option<Key> {
+        let value = self.stored.get(key)?;
+        Some(match index {
+            None => key.clone(),
+            Some(_) => key::row_key_of_entry(self.insert.table.storage, value),
+        })
+    }
+
+    /// Turns each proposed row into an insert, an update of the row it conflicts with, or nothing.
+    async fn decide(self, rows: Vec<Vec<Datum>>) -> Result<Vec<RowChange>, SqlError> {
+        let table = &self.insert.table;
+        // Effects of earlier rows on arbiter keys.
+        let mut written: HashMap<Key, ArbiterKeyState> = HashMap::new();
+        let mut changes = Vec::with_capacity(rows.len());
+        let mut steps = InterruptCounter::default();
+        for row in rows {
+            steps.steps(row.len() + self.indexes.len())?;
+            let keys = self.keys_of(&row)?;
+            let already_written = keys
+                .iter()
+                .any(|(k, _)| matches!(written.get(k), Some(ArbiterKeyState::Taken)));
+            let existing = keys
+                .iter()
+                .filter(|(k, _)| !written.contains_key(k))
+                .find_map(|(k, index)| self.conflicting_row(k, *index));
+            if !already_written && existing.is_none() {
+                written.extend(keys.into_iter().map(|(k, _)| (k, ArbiterKeyState::Taken)));
+                changes.push(RowChange::insert(row));
+                continue;
+            }
+            let Some(update) = &self.conflict.update else {
+                changes.push(RowChange::default());
+                continue;
+            };
+            let row_key =
+                existing.filter(|key| !already_written && !self.cx.is_written_by_step(table, key));
+            let old = self.stored_row(&row_key.ok_or_else(second_update)?).await?;
+            // A row that fails WHERE is unchanged, and may conflict again.
+            if let Some(new) = self.updated(update, &old, &row).await? {
+                let freed = self.keys_of(&old)?;
+                written.extend(freed.into_iter().map(|(k, _)| (k, ArbiterKeyState::Freed)));
+                let taken = self.keys_of(&new)?;
+                written.extend(taken.into_iter().map(|(k, _)| (k, ArbiterKeyState::Taken)));
+                changes.push(RowChange {
+                    old: Some(old),
+                    new: Some(new),
+                });
+            } else {
+                changes.push(RowChange::default());
+            }
+        }
+        Ok(changes)
+    }
+
+    /// Locks and reads the row that a proposed one conflicts with.
+    async fn stored_row(&self, row_key: &Key) -> Result<Vec<Datum>, SqlError> {
+        let mut stored = self.stored.get(row_key).cloned();
+        if stored.is_none() {
+            lock(self.cx, std::slice::from_ref(row_key)).await?;
+            stored = self.cx.txn.get(row_key).await?;
+        }
+        let stored = stored.ok_or_else(|| SqlError::internal("an index entry has no row"))?;
+        self.cx.layout(&self.insert.table)?.datums(&stored)
+    }
+
+    /// The existing row after DO UPDATE; `None` if WHERE is not true.
+    async fn updated(
+        &self,
+        update: &ConflictUpdate,
+        old: &[Datum],
+        proposed: &[Datum],
+    ) -> Result<Option<Vec<Datum>>, SqlError> {
+        let (excluded_slots, excluded) = project(&self.insert.columns, proposed);
+        let (slots, existing) = project(&update.existing, old);
+        let outer = Env::new(&excluded_slots, &excluded, None);
+        let env = Env::new(&slots, &existing, Some(&outer));
+        let mut new = old.to_vec();
+        if let Some(filter) = &update.filter {
+            let holds = self.values_of(&[filter], env).await?;
+            if !matches!(holds.as_slice(), [Datum::Bool(true)]) {
+                return Ok(None);
+            }
+        }
+        self.assign(&mut new, &update.set, env).await?;
+        if !update.generated.is_empty() {
+            let (slots, assigned) = project(&update.existing, &new);
+            self.assign(
+                &mut new,
+                &update.generated,
+                Env::new(&slots, &assigned, None),
+            )
+            .await?;
+        }
+        if let Some(test) = &update.test {
+            let (slots, updated) = project(&update.existing, &new);
+            self.values_of(&[test], Env::new(&slots, &updated, None))
+                .await?;
+        }
+        Ok(Some(new))
+    }
+
+    async fn assign(
+        &self,
+        row: &mut [Datum],
+        set: &[(usize, Expr)],
+        env: Env<'_>,
+    ) -> Result<(), SqlError> {
+        let exprs: Vec<&Expr> = set.iter().map(|(_, expr)| expr).collect();
+        for ((position, _), value) in set.iter().zip(self.values_of(&exprs, env).await?) {
+            if let Some(place) = row.get_mut(*position) {
+                *place = value;
+            }
+        }
+        Ok(())
+    }
+
+    async fn values_of(&self, exprs: &[&Expr], env: Env<'_>) -> Result<Vec<Datum>, SqlError> {
+        let (subqueries, mut results) = (Subqueries::of(exprs.iter().copied()), Vec::new());
+        if !subqueries.is_empty() {
+            let executor = self.executor.get_or_init(|| Executor::new(self.cx.clone()));
+            results = subqueries.run(executor, &env).boxed().await?;
+        }
+        let env = env.with(&results);
+        exprs
+            .iter()
+            .map(|expr| eval(expr, &env, self.cx.eval.as_ref(), &self.cx.params))
+            .collect()
+    }
+}
+
+/// The values of a table's row for `columns`, which come with their positions in the table.
+fn project(columns: &[(usize, Column)], row: &[Datum]) -> (Slots, Vec<Datum>) {
+    let value = |position: &usize| row.get(*position).cloned().unwrap_or_default();
+    let (columns, values): (Vec<_>, _) = columns
+        .iter()
+        .map(|(p, column)| (column.clone(), value(p)))
+        .unzip();
+    (Slots::new(&columns), values)
+}
+
+/// The error for a DO UPDATE that would move the row to another partition.
+fn moving_update() -> SqlError {
+    SqlError::new(
+        SqlState::FEATURE_NOT_SUPPORTED,
+        "invalid ON UPDATE specification",
+    )
+    .with_detail("The result tuple would appear in a different partition than the original tuple.")
+}
+
+fn second_update() -> SqlError {
+    let message = "ON CONFLICT DO UPDATE command cannot affect row a second time";
+    SqlError::new(SqlState::CARDINALITY_VIOLATION, message).with_hint(
+        "Ensure that no rows proposed for insertion within the same command have duplicate \
+         constrained values.",
+    )
+}

@@ -1,0 +1,193 @@
+//! Bulk writes of rows and index entries, for COPY and schema changes.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_bind::definitions::index::BoundIndex;
+use pontoon_catalog::desc::{IndexDesc, TableDesc};
+use pontoon_catalog::table::key;
+use pontoon_kv::ScanOptions;
+use pontoon_types::Datum;
+use pontoon_types::context::backend::Progress;
+
+use super::change::{RowChange, apply, index_values_text, rows_per_batch, values_at};
+use super::constraint::check_row;
+use super::entries::indexed_row;
+use super::partition::{all_or_nothing, grouped};
+use super::row_id::RowIds;
+use crate::context::ExecContext;
+use crate::integrity::Exclusion;
+use crate::vector::batch_size::{BATCH_ROWS, next_batch_length};
+
+/// A row of NULLs for all of a table's columns, dropped and hidden ones included.
+pub fn null_row(table: &TableDesc) -> Vec<Datum> {
+    table.columns.iter().map(|_| Datum::Null).collect()
+}
+
+/// The insert of a row that has the values of the columns at `positions`.
+fn insert_of(table: &TableDesc, positions: &[usize], values: Vec<Datum>) -> RowChange {
+    let mut row = null_row(table);
+    for (value, position) in values.into_iter().zip(positions) {
+        if let Some(place) = row.get_mut(*position) {
+            *place = value;
+        }
+    }
+    RowChange::insert(row)
+}
+
+/// Writes a batch of inserts whose values have the types of their columns. Only their row ids are changed, so
+/// the caller can try them again.
+pub async fn insert_rows(
+    table: &Arc<TableDesc>,
+    rows: &mut [RowChange],
+    cx: &ExecContext,
+) -> Result<(), SqlError> {
+    if !table.is_partitioned() {
+        return insert_unrouted(table, rows, cx).await;
+    }
+    let positions: Vec<usize> = table.live_columns().map(|(p, _)| p).collect();
+    let rows = rows.iter().flat_map(|row| &row.new);
+    let tree = cx.tree(table)?;
+    let groups = grouped(
+        &tree,
+        rows.map(|row| values_at(row, &positions)).collect(),
+        cx,
+    )?;
+    let write = async {
+        for (number, (_, rows)) in groups {
+            let Some(partition) = tree.members.get(number).map(|member| &member.table) else {
+                continue;
+            };
+            let own = partition.positions_like(table, &positions);
+            let rows = rows.into_iter().map(|row| insert_of(partition, &own, row));
+            insert_unrouted(partition, &mut rows.collect::<Vec<_>>(), cx).await?;
+        }
+        Ok(())
+    };
+    all_or_nothing(cx, Box::pin(write)).await
+}
+
+/// [`insert_rows`] for a table without partitions.
+async fn insert_unrouted(
+    table: &Arc<TableDesc>,
+    rows: &mut [RowChange],
+    cx: &ExecContext,
+) -> Result<(), SqlError> {
+    let checks = cx.node_resources.checks(table, cx)?;
+    let mut ids = RowIds::take(table, rows.len(), &cx.txn).await?;
+    for row in rows.iter_mut().flat_map(|row| &mut row.new) {
+        ids.assign(row)?;
+        check_row(table, &checks, row, cx)?;
+    }
+    apply(table, rows, cx).await
+}
+
+/// Inserts any number of rows that have one value for each column that is neither dropped nor hidden, and
+/// returns their number. After an error some of them may be written.
+pub async fn insert_in_batches(
+    table: &Arc<TableDesc>,
+    rows: Vec<Vec<Datum>>,
+    cx: &ExecContext,
+) -> Result<u64, SqlError> {
+    let positions: Vec<usize> = table.live_columns().map(|(p, _)| p).collect();
+    let (inserted, mut rows) = (rows.len() as u64, rows.into_iter());
+    while rows.len() > 0 {
+        let count = next_batch_length(rows.as_slice(), BATCH_ROWS.min(rows_per_batch(table)));
+        let batch = rows
+            .by_ref()
+            .take(count)
+            .map(|row| insert_of(table, &positions, row));
+        insert_rows(table, &mut batch.collect::<Vec<_>>(), cx).await?;
+    }
+    Ok(inserted)
+}
+
+/// Writes the entries of a new secondary index for all rows of a table. `table` describes the
+/// rows as they are stored; the index need not be in it.
+pub async fn backfill_index(
+    table: &TableDesc,
+    index: &IndexDesc,
+    cx: &ExecContext,
+) -> Result<(), SqlError> {
+    let layout = cx.layout(table)?;
+    // Also for an empty table: an index whose stored text does not bind would fail every write.
+    BoundIndex::of(&cx.for_stored_expressions(), table, index)?;
+    let mut scan = cx.txn.scan(
+        key::index_span(table.storage, key::PRIMARY),
+        ScanOptions::default(),
+    );
+    // The values seen in a deferrable unique index. In other unique indexes, duplicates have the same entry.
+    let mut seen = HashSet::new();
+    let exclusion = Exclusion::new(table, index, cx);
+    let is_read = |at: &usize| index.is_partial_or_has_expressions() || index.depends_on(*at);
+    let read: Vec<usize> = (0..layout.width()).filter(is_read).collect();
+    let (mut row, mut rows) = (vec![Datum::Null; layout.width()], 0);
+    while let Some(batch) = scan.next_batch().await? {
+        cx.eval.check_cancelled()?;
+        cx.eval.report_progress(Some(Progress::Index {
+            table: table.oid,
+            index: index.oid,
+            rows,
+            is_concurrent: false,
+        }));
+        for (row_key, value) in batch.iter() {
+            rows += 1;
+            layout.read_into(value, &read, &mut row)?;
+            let Some(indexed) = indexed_row(table, index, &row, cx)? else {
+                continue;
+            };
+            if indexed.can_conflict() {
+                let values: Vec<Datum> = indexed.values().cloned().collect();
+                Box::pin(exclusion.check_existing(row_key, &values)).await?;
+            }
+            indexed.for_each_entry(table, row_key, |entry, value| {
+                let is_duplicate = match indexed.omits_row_key() {
+                    true => cx
+                        .txn
+                        .written_value(&entry)?
+                        .is_some_and(|other| other != value),
+                    false => indexed.must_be_unique() && !seen.insert(indexed.prefix(table)?),
+                };
+                if is_duplicate {
+                    let values: Vec<Datum> = indexed.values().cloned().collect();
+                    return Err(duplicated_error(table, index, &values, cx));
+                }
+                key::check_length(table, Some(index), &entry)?;
+                Ok(cx.txn.put(entry, value)?)
+            })?;
+            cx.txn.spill_if_full().await?;
+        }
+    }
+    cx.eval.report_progress(None);
+    Ok(())
+}
+
+/// The error for two rows with these values in a new unique index.
+pub(super) fn duplicated_error(
+    table: &TableDesc,
+    index: &IndexDesc,
+    values: &[Datum],
+    cx: &ExecContext,
+) -> SqlError {
+    let text = index_values_text(table, index, values, cx.eval.as_ref());
+    let message = format!("could not create unique index \"{}\"", index.name);
+    SqlError::new(SqlState::UNIQUE_VIOLATION, message)
+        .with_detail(format!("{text} is duplicated."))
+        .with_constraint(&table.schema_name, &table.name, &index.name)
+}
+
+/// Deletes all rows and index entries under `table.storage`, the id that prefixes the table's keys.
+pub async fn delete_storage(table: &TableDesc, cx: &ExecContext) -> Result<(), SqlError> {
+    let mut scan = cx
+        .txn
+        .scan(key::table_span(table.storage), ScanOptions::default());
+    while let Some(batch) = scan.next_batch().await? {
+        cx.eval.check_cancelled()?;
+        for (k, _) in batch.iter() {
+            cx.txn.delete(pontoon_kv::Key::copy_from_slice(k))?;
+        }
+        cx.txn.spill_if_full().await?;
+    }
+    Ok(())
+}

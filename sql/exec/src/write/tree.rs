@@ -1,0 +1,296 @@
+//! INSERT, UPDATE and DELETE of a table with partitions or inheriting tables. These tables and the root are
+//! the *members* of a [`TableTree`]. The source has *tree rows*: the root's columns, then `tableoid`, then
+//! the columns that only other members have. Each is turned into a change of the member that stores it.
+//!
+//! An update that changes a row's partition deletes it from the old one and inserts it into the new one.
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+
+use pontoon_base::error::SqlError;
+use pontoon_base::interrupt::InterruptCounter;
+use pontoon_bind::analysis::walk::every_node_mut;
+use pontoon_bind::definitions::stored::position_columns;
+use pontoon_bind::queries::table_tree::{Member, TableTree};
+use pontoon_bind::tree::{BoundDelete, BoundInsert, BoundUpdate, Expr, Rel};
+use pontoon_catalog::table::key;
+use pontoon_plan::eval::eval;
+use pontoon_types::Datum;
+
+use super::batches::{BatchedWrite, reads_once};
+use super::change::RowChange;
+use super::constraint::{ByPosition, check_row};
+use super::insert::{changes_of, return_inserted};
+use super::partition::{Routed, grouped, route};
+use super::returning::Returned;
+use super::row_id::RowIds;
+use super::update::{ChangedRows, assign, changes_unique_key, evaluated, return_updated, row_of};
+use crate::context::ExecContext;
+use crate::prepared::Executable;
+use crate::rows::{Env, Slots};
+
+fn no_member() -> SqlError {
+    SqlError::internal("a row belongs to no table of its inheritance tree")
+}
+
+/// Changes the positions of a list from those in a tree row to those in a member.
+fn move_positions<T>(list: &mut [(usize, T)], member: &Member) -> Result<(), SqlError> {
+    for (position, _) in list {
+        *position = member.position_of(*position).ok_or_else(no_member)?;
+    }
+    Ok(())
+}
+
+/// Rewrites an insert into a partitioned table to target `partition`. The result has no source relation.
+fn insert_into(
+    partition: &Member,
+    insert: &BoundInsert,
+    cx: &ExecContext,
+) -> Result<BoundInsert, SqlError> {
+    let table = &partition.table;
+    let mut own = BoundInsert {
+        table: Arc::clone(table),
+        source: Rel::Unit,
+        columns: insert.columns.clone(),
+        table_oid: None,
+        existed: insert.existed.clone(),
+        on_conflict: insert.on_conflict.clone(),
+        returning: insert.returning.clone(),
+    };
+    move_positions(&mut own.columns, partition)?;
+    if let Some(conflict) = &mut own.on_conflict {
+        for arbiter in &mut conflict.arbiters {
+            let index = cx.catalog.index_in_partition(table, arbiter.oid);
+            *arbiter = Arc::clone(index.ok_or_else(no_member)?);
+        }
+        if let Some(update) = &mut conflict.update {
+            move_positions(&mut update.existing, partition)?;
+            move_positions(&mut update.set, partition)?;
+            move_positions(&mut update.generated, partition)?;
+        }
+    }
+    for expr in own
+        .returning
+        .iter_mut()
+        .flat_map(|returning| &mut returning.exprs)
+    {
+        every_node_mut(expr, &mut |node| {
+            if let (Expr::Column(id, ty), Some(table_oid)) = (&*node, &insert.table_oid)
+                && *id == table_oid.id
+            {
+                *node = Expr::Const(Datum::Oid(table.oid), *ty);
+            }
+        });
+    }
+    Ok(own)
+}
+
+/// Inserts a batch into the partitions of `insert.table`. RETURNING keeps the order of `sources`.
+pub(super) async fn insert_batch(
+    insert: &BoundInsert,
+    sources: Vec<Vec<Datum>>,
+    batches: &mut BatchedWrite<'_>,
+    returned: &mut Returned,
+    cx: &ExecContext,
+) -> Result<(), SqlError> {
+    let (tree, mut numbered) = (cx.tree(&insert.table)?, Vec::new());
+    // All changes are computed first, so that the subqueries of DO UPDATE see none of them.
+    let mut decided = Vec::new();
+    for (partition, (numbers, rows)) in grouped(&tree, sources, cx)? {
+        let own = insert_into(
+            tree.members.get(partition).ok_or_else(no_member)?,
+            insert,
+            cx,
+        )?;
+        let changes = changes_of(&own, rows, cx).await?;
+        decided.push((own, numbers, changes));
+    }
+    for (own, numbers, changes) in decided {
+        batches.apply(&own.table, &changes).await?;
+        let written = numbers
+            .into_iter()
+            .zip(&changes)
+            .filter(|(_, change)| change.new.is_some());
+        let written: Vec<usize> = written.map(|(number, _)| number).collect();
+        returned.count += written.len();
+        numbered.extend(
+            written
+                .into_iter()
+                .zip(return_inserted(&own, &changes, cx)?),
+        );
+    }
+    numbered.sort_by_key(|(number, _)| *number);
+    returned
+        .rows
+        .extend(numbered.into_iter().map(|(_, row)| row));
+    Ok(())
+}
+
+/// The member that stores a tree row.
+fn member_of<'a>(tree: &'a TableTree, tree_row: &[Datum]) -> Result<Routed<'a>, SqlError> {
+    match tree_row.get(tree.oid_position()) {
+        Some(Datum::Oid(oid)) => tree.member(*oid),
+        _ => Err(no_member()),
+    }
+}
+
+/// The changes of one batch, by the number of their member.
+#[derive(Default)]
+struct MemberChanges(BTreeMap<usize, Vec<RowChange>>);
+
+impl MemberChanges {
+    fn push(&mut self, member: usize, old: Option<Vec<Datum>>, new: Option<Vec<Datum>>) {
+        self.0
+            .entry(member)
+            .or_default()
+            .push(RowChange { old, new });
+    }
+
+    async fn apply(
+        self,
+        tree: &TableTree,
+        batches: &mut BatchedWrite<'_>,
+        cx: &ExecContext,
+    ) -> Result<(), SqlError> {
+        for (number, mut changes) in self.0 {
+            let member = tree.members.get(number).ok_or_else(no_member)?;
+            if changes.iter().any(|change| change.new.is_some()) {
+                complete(tree, member, &mut changes, cx).await?;
+            }
+            batches.apply(&member.table, &changes).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Gives new rows their ids and the generated columns that the root lacks, and checks their constraints.
+async fn complete(
+    tree: &TableTree,
+    member: &Member,
+    changes: &mut [RowChange],
+    cx: &ExecContext,
+) -> Result<(), SqlError> {
+    let table = &member.table;
+    let mut generated = cx
+        .for_stored_expressions()
+        .bind(|binder| binder.generated_values(table, &position_columns(table)))?;
+    generated.retain(|(position, _)| {
+        let in_root = member
+            .tree_positions
+            .get(*position)
+            .and_then(|at| tree.root.columns.get((*at)?));
+        in_root.is_none_or(|column| column.generated.is_none())
+    });
+    let inserted = changes.iter().filter(|change| change.old.is_none()).count();
+    let mut ids = RowIds::take(table, inserted, &cx.txn).await?;
+    let checks = cx.node_resources.checks(table, cx)?;
+    for change in changes {
+        let Some(new) = &mut change.new else { continue };
+        if change.old.is_none() {
+            ids.assign(new)?;
+        }
+        for (position, expr) in &generated {
+            let value = eval(expr, &ByPosition(new), cx.eval.as_ref(), &[])?;
+            if let Some(place) = new.get_mut(*position) {
+                *place = value;
+            }
+        }
+        check_row(table, &checks, new, cx)?;
+    }
+    Ok(())
+}
+
+/// Runs UPDATE.
+pub(super) async fn update(
+    update: &BoundUpdate,
+    tree: &TableTree,
+    executable: &Executable,
+    cx: &ExecContext,
+) -> Result<Returned, SqlError> {
+    let (plan, wanted) = executable.plan(cx)?;
+    let mut seen = ChangedRows((!reads_once(&plan)).then(HashSet::new));
+    let (slots, mut steps) = (Slots::new(&wanted), InterruptCounter::default());
+    let in_one_batch = tree.stored().any(|member| {
+        let changed = update
+            .set
+            .iter()
+            .filter_map(|(at, _)| member.position_of(*at));
+        changes_unique_key(&member.table, changed)
+    });
+    let mut batches = BatchedWrite::start(plan, &wanted, cx, in_one_batch).await?;
+    let mut returned = Returned::default();
+    while let Some(sources) = batches.next(&tree.root).await? {
+        let mut changes = MemberChanges::default();
+        for source in sources {
+            steps.steps(source.len())?;
+            let mut row = row_of(tree.width(), &update.old, &slots, &source);
+            let (from, member) = member_of(tree, &row)?;
+            let old = member.row_of(&row);
+            if !seen.insert_if_new(&member.table, &old, cx)? {
+                continue;
+            }
+            assign(update, &mut row, &slots, &source);
+            let (to, target) = match tree.root.is_partitioned() {
+                true => route(tree, &row, cx)?,
+                false => (from, member),
+            };
+            if to == from {
+                changes.push(from, Some(old), Some(member.row_of(&row)));
+            } else {
+                if let Some(events) = &cx.changes_to_check {
+                    events.note_move(key::row_key(&member.table, &old)?, member.row_of(&row));
+                }
+                changes.push(from, Some(old), None);
+                changes.push(to, None, Some(target.row_of(&row)));
+            }
+            if let Some(table_oid) = row.get_mut(tree.oid_position()) {
+                *table_oid = Datum::Oid(target.table.oid);
+            }
+            let change = RowChange {
+                old: None,
+                new: Some(row),
+            };
+            return_updated(update, &[change], &[source], &slots, cx, &mut returned.rows)?;
+            returned.count += 1;
+        }
+        changes.apply(tree, &mut batches, cx).await?;
+        batches.check_returning_memory(returned.rows.len(), tree.width())?;
+    }
+    batches.end()?;
+    Ok(returned)
+}
+
+/// Runs DELETE.
+pub(super) async fn delete(
+    delete: &BoundDelete,
+    tree: &TableTree,
+    executable: &Executable,
+    cx: &ExecContext,
+) -> Result<Returned, SqlError> {
+    let (plan, wanted) = executable.plan(cx)?;
+    let mut seen = ChangedRows((!reads_once(&plan)).then(HashSet::new));
+    let slots = Slots::new(&wanted);
+    let mut batches = BatchedWrite::start(plan, &wanted, cx, false).await?;
+    let mut returned = Returned::default();
+    while let Some(sources) = batches.next(&tree.root).await? {
+        let mut changes = MemberChanges::default();
+        for source in sources {
+            let row = row_of(tree.width(), &delete.old, &slots, &source);
+            let (number, member) = member_of(tree, &row)?;
+            let old = member.row_of(&row);
+            if !seen.insert_if_new(&member.table, &old, cx)? {
+                continue;
+            }
+            if let Some(returning) = &delete.returning {
+                let env = Env::new(&slots, &source, None);
+                returned.rows.push(evaluated(&returning.exprs, &env, cx)?);
+            }
+            changes.push(number, Some(old), None);
+            returned.count += 1;
+        }
+        changes.apply(tree, &mut batches, cx).await?;
+        batches.check_returning_memory(returned.rows.len(), tree.width())?;
+    }
+    batches.end()?;
+    Ok(returned)
+}

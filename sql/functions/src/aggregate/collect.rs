@@ -1,0 +1,224 @@
+//! string_agg, array_agg, json(b)_agg, json(b)_object_agg.
+
+use std::sync::Arc;
+
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::interrupt::catch_interrupt;
+use pontoon_base::memory_limit::{self, Buffer};
+use pontoon_types::array::ArrayValue;
+use pontoon_types::datum::Datum;
+use pontoon_types::json::{Json, quote};
+use pontoon_types::oid::{Oid, PgType};
+use pontoon_types::registry::{AggregateImpl, AggregateState, EvalContext};
+
+use super::State;
+use crate::json::{append_datum, datum_to_value, key_text};
+
+/// The result to build from the collected rows.
+#[derive(Clone, Copy)]
+enum ResultKind {
+    Text,
+    Bytes,
+    /// With the type of the aggregate's argument.
+    Array(Oid),
+    Json,
+    Jsonb,
+    JsonObject,
+    JsonbObject,
+}
+
+/// Keeps the rows; the partial state is the rows as an array of records.
+struct Collect {
+    /// The aggregate's arguments for each input row.
+    rows: Vec<Vec<Datum>>,
+    into: ResultKind,
+    /// Memory of the values in `rows`.
+    bytes: usize,
+}
+
+impl AggregateState for Collect {
+    fn update(&mut self, args: &[Datum]) -> Result<(), SqlError> {
+        let skip = matches!(self.into, ResultKind::Text | ResultKind::Bytes)
+            && args.first().is_none_or(Datum::is_null);
+        if matches!(self.into, ResultKind::JsonObject | ResultKind::JsonbObject)
+            && args.first().is_none_or(Datum::is_null)
+        {
+            return Err(SqlError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                "field name must not be null",
+            ));
+        }
+        if !skip {
+            let bytes = args.iter().map(Datum::memory).sum::<usize>();
+            self.bytes += bytes;
+            memory_limit::track_retained(bytes)?;
+            memory_limit::push_row(&mut self.rows, args.to_vec())?;
+        }
+        Ok(())
+    }
+    fn merge(&mut self, partial: &[Datum]) -> Result<(), SqlError> {
+        if let [Datum::Array(rows)] = partial {
+            for row in &rows.items {
+                if let Datum::Record(fields) = row {
+                    self.update(&fields.iter().map(|(_, v)| v.clone()).collect::<Vec<_>>())?;
+                }
+            }
+        }
+        Ok(())
+    }
+    fn partial(&self) -> Result<Vec<Datum>, SqlError> {
+        let rows = self
+            .rows
+            .iter()
+            .map(|row| Datum::record(row.iter().map(|v| (Oid::INVALID, v.clone())).collect()))
+            .collect();
+        Ok(vec![Datum::Array(Arc::new(ArrayValue::vector(
+            Oid::RECORD,
+            rows,
+        )))])
+    }
+    fn finish(&self, cx: &dyn EvalContext) -> Result<Datum, SqlError> {
+        if self.rows.is_empty() {
+            return Ok(Datum::Null);
+        }
+        let value = |row: &Vec<Datum>, i: usize| row.get(i).cloned().unwrap_or_default();
+        Ok(match self.into {
+            ResultKind::Text => {
+                let mut out = Buffer::default();
+                for (i, row) in self.rows.iter().enumerate() {
+                    if i > 0 {
+                        out.push(value(row, 1).as_str().unwrap_or(""))?;
+                    }
+                    out.push(value(row, 0).as_str().unwrap_or(""))?;
+                }
+                Datum::Text(out.finish()?)
+            }
+            ResultKind::Bytes => {
+                let _reservation = memory_limit::reserve(self.bytes)?;
+                let mut out = Vec::new();
+                for (i, row) in self.rows.iter().enumerate() {
+                    if let (true, Datum::Bytea(v)) = (i > 0, value(row, 1)) {
+                        out.extend_from_slice(&v);
+                    }
+                    if let Datum::Bytea(v) = value(row, 0) {
+                        out.extend_from_slice(&v);
+                    }
+                }
+                Datum::Bytea(out.into())
+            }
+            ResultKind::Array(element) => {
+                let _reservation = memory_limit::reserve(self.rows.len() * size_of::<Datum>())?;
+                let items: Vec<Datum> = self.rows.iter().map(|row| value(row, 0)).collect();
+                Datum::Array(Arc::new(ArrayValue::collected(element, items)?))
+            }
+            ResultKind::Json => {
+                let mut out = Buffer::default();
+                out.push("[")?;
+                for (i, row) in self.rows.iter().enumerate() {
+                    let value = value(row, 0);
+                    if i > 0 {
+                        out.push(", ")?;
+                        if matches!(value, Datum::Array(_) | Datum::Record(_)) {
+                            out.push("\n ")?;
+                        }
+                    }
+                    out.write(|out| append_datum(&value, cx, out))?;
+                }
+                out.push("]")?;
+                Datum::Json(out.finish()?)
+            }
+            ResultKind::Jsonb => {
+                // Memory for one copy of the values and two of their text.
+                let _reservation = memory_limit::reserve(self.bytes * 3)?;
+                let items = self
+                    .rows
+                    .iter()
+                    .map(|row| datum_to_value(&value(row, 0), cx))
+                    .collect::<Result<_, _>>()?;
+                let value = Json::Array(items);
+                Datum::Json(catch_interrupt(|| value.to_text())?.into())
+            }
+            ResultKind::JsonObject => {
+                let mut out = Buffer::default();
+                out.push("{ ")?;
+                for (i, row) in self.rows.iter().enumerate() {
+                    if i > 0 {
+                        out.push(", ")?;
+                    }
+                    let key = key_text(&value(row, 0), cx)?;
+                    out.write(|out| quote(&key, out))?;
+                    out.push(" : ")?;
+                    out.write(|out| append_datum(&value(row, 1), cx, out))?;
+                }
+                out.push(" }")?;
+                Datum::Json(out.finish()?)
+            }
+            ResultKind::JsonbObject => {
+                let pair = |row: &Vec<Datum>| -> Result<_, SqlError> {
+                    let key = key_text(&value(row, 0), cx)?;
+                    Ok((key, datum_to_value(&value(row, 1), cx)?))
+                };
+                let _reservation = memory_limit::reserve(self.bytes * 3)?;
+                let pairs = self
+                    .rows
+                    .iter()
+                    .map(pair)
+                    .collect::<Result<_, SqlError>>()?;
+                let value = Json::object(pairs);
+                Datum::Json(catch_interrupt(|| value.to_text())?.into())
+            }
+        })
+    }
+    fn bytes(&self) -> usize {
+        size_of::<Self>() + self.bytes
+    }
+}
+
+fn collect(into: ResultKind) -> State {
+    Box::new(Collect {
+        rows: Vec::new(),
+        into,
+        bytes: 0,
+    })
+}
+fn string_agg(_: &[PgType]) -> State {
+    collect(ResultKind::Text)
+}
+fn bytes_agg(_: &[PgType]) -> State {
+    collect(ResultKind::Bytes)
+}
+fn array_agg(args: &[PgType]) -> State {
+    collect(ResultKind::Array(args.first().map_or(Oid::TEXT, |t| t.oid)))
+}
+fn json_agg(_: &[PgType]) -> State {
+    collect(ResultKind::Json)
+}
+fn jsonb_agg(_: &[PgType]) -> State {
+    collect(ResultKind::Jsonb)
+}
+fn json_object_agg(_: &[PgType]) -> State {
+    collect(ResultKind::JsonObject)
+}
+fn jsonb_object_agg(_: &[PgType]) -> State {
+    collect(ResultKind::JsonbObject)
+}
+
+/// The implementation of the aggregate `name`; `None` if this file has none for the call.
+pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
+    let start: fn(&[PgType]) -> State = match (name, args) {
+        ("string_agg", [Oid::BYTEA, _]) => bytes_agg,
+        ("string_agg", _) => string_agg,
+        ("array_agg", _) => array_agg,
+        ("json_agg", _) => json_agg,
+        ("jsonb_agg", _) => jsonb_agg,
+        ("json_object_agg", _) => json_object_agg,
+        ("jsonb_object_agg", _) => jsonb_object_agg,
+        _ => return None,
+    };
+    Some(AggregateImpl {
+        start,
+        partial: &[Oid::RECORD_ARRAY],
+        strict: false,
+        native: None,
+    })
+}

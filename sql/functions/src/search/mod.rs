@@ -1,0 +1,16 @@
+//! The functions of text search.
+//!
+//! * `json`: the same for a JSON document. `web`: the query syntax of search engines.
+//! * `rewrite`: changes of a query.
+
+mod functions;
+mod headline;
+mod headline_options;
+mod json;
+mod rank;
+mod rewrite;
+mod vector_functions;
+mod web;
+
+pub(crate) use functions::scalars;
+pub(crate) use vector_functions::SET_FUNCTIONS;

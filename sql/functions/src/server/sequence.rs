@@ -1,0 +1,34 @@
+//! Functions that report the state of a sequence.
+
+use pontoon_base::error::SqlError;
+use pontoon_types::body::{Args, DatumResult, Scalar, SetReturning};
+use pontoon_types::datum::Datum;
+use pontoon_types::record::SEQUENCE_COLUMNS;
+use pontoon_types::registry::EvalContext;
+
+/// NULL until the sequence has returned a value.
+fn last_value(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let (last, called) = cx.sequence_position(a.oid(0)?)?;
+    Ok(if called {
+        Datum::Int8(last)
+    } else {
+        Datum::Null
+    })
+}
+
+/// The row of a sequence that is read as a table. `log_cnt`, the number of values that PostgreSQL has
+/// reserved in its WAL, is always 0.
+fn row(cx: &dyn EvalContext, a: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlError> {
+    let (last, called) = cx.sequence_position(a.oid(0)?)?;
+    Ok(vec![vec![
+        Datum::Int8(last),
+        Datum::Int8(0),
+        Datum::Bool(called),
+    ]])
+}
+
+/// Implementations by `pg_proc.prosrc`.
+pub(crate) const SCALARS: &[Scalar] = &[("pg_sequence_last_value", last_value)];
+
+pub(crate) const SET_FUNCTIONS: &[SetReturning] =
+    &[("pontoon_sequence_row", row, SEQUENCE_COLUMNS)];

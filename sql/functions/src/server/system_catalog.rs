@@ -1,0 +1,332 @@
+//! Catalog information functions, most of which delegate to the session's catalog by SQL function name, and
+//! the functions that signal sessions, list blocking sessions and reset statement statistics.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_types::body::{Args, DatumResult, Scalar};
+use pontoon_types::context::backend::Signal;
+use pontoon_types::context::statistics::StatementFilter;
+use pontoon_types::datum::Datum;
+use pontoon_types::load::cataloged_function;
+use pontoon_types::oid::Oid;
+use pontoon_types::record::record_columns;
+use pontoon_types::registry::{EvalContext, Function, ScalarFn, registry};
+use pontoon_types::{ArrayValue, RecordValue, regclass};
+
+macro_rules! delegate_to_catalog {
+    ($($body:ident $name:literal;)*) => {$(
+        fn $body(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+            cx.catalog().describe($name, a)
+        }
+    )*};
+}
+
+delegate_to_catalog! {
+    constraintdef "pg_get_constraintdef";
+    expr "pg_get_expr";
+    viewdef "pg_get_viewdef";
+    ruledef "pg_get_ruledef";
+    triggerdef "pg_get_triggerdef";
+    userbyid "pg_get_userbyid";
+    functiondef "pg_get_functiondef";
+    function_arguments "pg_get_function_arguments";
+    function_identity "pg_get_function_identity_arguments";
+    function_result "pg_get_function_result";
+    function_default "pg_get_function_arg_default";
+    function_sqlbody "pg_get_function_sqlbody";
+    serial_sequence "pg_get_serial_sequence";
+    partkeydef "pg_get_partkeydef";
+    partition_constraint "pg_get_partition_constraintdef";
+    statistics "pg_get_statisticsobjdef";
+    statistics_columns "pg_get_statisticsobjdef_columns";
+    replica_index "pg_get_replica_identity_index";
+    obj_description "obj_description";
+    col_description "col_description";
+    shobj_description "shobj_description";
+    relation_size "pg_relation_size";
+    total_size "pg_total_relation_size";
+    table_size "pg_table_size";
+    indexes_size "pg_indexes_size";
+    database_size "pg_database_size";
+    tablespace_size "pg_tablespace_size";
+    tablespace_location "pg_tablespace_location";
+    describe_object "pg_describe_object";
+    filenode "pg_relation_filenode";
+    filepath "pg_relation_filepath";
+    relation_updatable "pg_relation_is_updatable";
+    column_updatable "pg_column_is_updatable";
+    publishable "pg_relation_is_publishable";
+    index_property "pg_index_has_property";
+    index_column_property "pg_index_column_has_property";
+    indexam_property "pg_indexam_has_property";
+    xact_id_assigned "txid_current_if_assigned";
+    current_query "current_query";
+    collation_for "pg_collation_for";
+    partition_root "pg_partition_root";
+}
+
+/// Calls a function with [`record_columns`], whose values the catalog returns as an array.
+fn record(function: &str, cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let (columns, values) = (
+        record_columns(function),
+        [cx.catalog().describe(function, a)?],
+    );
+    let types = columns.iter().map(|(_, ty)| *ty);
+    let fields = types.zip(values.array(0)?.items.iter().cloned()).collect();
+    let names = columns.iter().map(|(name, _)| Arc::from(*name)).collect();
+    Ok(Datum::Record(Arc::new(RecordValue::named(fields, names))))
+}
+
+fn indexdef(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    cx.catalog().describe("pg_get_indexdef", a)
+}
+
+fn blocking_pids(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let pids = cx.blocking_pids(a.int4(0)?)?;
+    let pids = pids.into_iter().map(Datum::Int4).collect();
+    Ok(Datum::Array(Arc::new(ArrayValue::vector(Oid::INT4, pids))))
+}
+
+fn cancel(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    cx.signal(a.int4(0)?, Signal::Cancel, Duration::ZERO)
+        .map(Datum::Bool)
+}
+
+fn terminate(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let timeout_ms = u64::try_from(a.datum(1).as_i64().unwrap_or(0)).map_err(|_| {
+        SqlError::new(
+            SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+            "\"timeout\" must not be negative",
+        )
+    })?;
+    cx.signal(
+        a.int4(0)?,
+        Signal::Terminate,
+        Duration::from_millis(timeout_ms),
+    )
+    .map(Datum::Bool)
+}
+
+/// The arguments are a role, a database and a query id; 0 or a missing one matches any.
+fn reset_statistics(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let oid = |i: usize| a.oid(i).ok().filter(|oid| *oid != Oid::INVALID);
+    let (role, database, id) = (oid(0), oid(1), a.datum(2).as_i64().filter(|id| *id != 0));
+    cx.reset_statistics(StatementFilter { role, database, id })?;
+    Ok(Datum::void())
+}
+
+fn type_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let Some(oid) = a.oid(0)?.underlying_user_type() else {
+        return registry()
+            .type_info(a.oid(0)?)
+            .map_or(Ok(Datum::Null), |_| is_visible(cx, a));
+    };
+    let ty = cx.types().user_type(oid);
+    Ok(ty.map_or(Datum::Null, |ty| {
+        Datum::Bool(cx.types().qualifier(ty).is_none())
+    }))
+}
+
+fn table_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    Ok(match cx.catalog().relation_name(a.oid(0)?) {
+        Some((_, _, visible)) => Datum::Bool(visible),
+        None => Datum::Null,
+    })
+}
+
+/// Whether the search path finds an object of pg_catalog, which it always does, or a member of an extension.
+fn is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    Ok(Datum::Bool(cx.types().finds_built_in(a.oid(0)?, None)))
+}
+
+/// [`is_visible`] for an object of the catalog with the OID `CLASS`; NULL if that does not list it.
+fn is_visible_in<const CLASS: u32>(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let address = [Datum::Oid(Oid(CLASS)), a.datum(0).clone()];
+    match cx.catalog().describe("pg_describe_object", &address)? {
+        Datum::Null => Ok(Datum::Null),
+        _ => is_visible(cx, a),
+    }
+}
+
+fn function_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let oid = a.oid(0)?;
+    if let Some(function) = cx.types().user_function(oid) {
+        return Ok(Datum::Bool(
+            cx.types().function_qualifier(function).is_none(),
+        ));
+    }
+    match cataloged_function(oid).map(Function::qualified) {
+        // These are found only by their qualified names.
+        Some((Some(_), _)) => Ok(Datum::Bool(false)),
+        Some(_) => is_visible(cx, a),
+        None => Ok(Datum::Null),
+    }
+}
+
+fn operator_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    registry()
+        .operator(a.oid(0)?)
+        .map_or(Ok(Datum::Null), |_| is_visible(cx, a))
+}
+
+fn collation_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let name = cx.types().collation_qualifier_and_name(a.oid(0)?);
+    Ok(name.map_or(Datum::Null, |(qualifier, _)| {
+        Datum::Bool(qualifier.is_none())
+    }))
+}
+
+macro_rules! lookup_by_name {
+    ($($body:ident $ty:ident;)*) => {$(
+        fn $body(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+            regclass::check_schemas(a.text(0)?, cx)?;
+            Ok(regclass::lookup(a.text(0)?, Oid::$ty, cx)?.map_or(Datum::Null, Datum::Oid))
+        }
+    )*};
+}
+
+lookup_by_name! {
+    to_regclass REGCLASS;
+    to_regtype REGTYPE;
+    to_regnamespace REGNAMESPACE;
+    to_regrole REGROLE;
+    to_regcollation REGCOLLATION;
+    to_regproc REGPROC;
+    to_regprocedure REGPROCEDURE;
+    to_regoper REGOPER;
+    to_regoperator REGOPERATOR;
+}
+
+/// The argument types of an oidvector, separated by commas.
+fn oidvectortypes(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let names: Vec<String> = a
+        .array(0)?
+        .items
+        .iter()
+        .filter_map(|v| match v {
+            Datum::Oid(oid) => Some(pontoon_types::format_type::without_typmod(*oid, cx.types())),
+            _ => None,
+        })
+        .collect();
+    Ok(Datum::text(names.join(", ")))
+}
+
+/// Implementations by `pg_proc.prosrc`, or by `sql_<OID>` where PostgreSQL defines the function in SQL.
+pub(crate) const SCALARS: &[Scalar] = &[
+    ("pg_get_indexdef", indexdef),
+    ("pg_get_indexdef_ext", indexdef),
+    ("pg_get_constraintdef", constraintdef),
+    ("pg_get_constraintdef_ext", constraintdef),
+    ("pg_get_expr", expr),
+    ("pg_get_expr_ext", expr),
+    ("pg_get_viewdef", viewdef),
+    ("pg_get_viewdef_ext", viewdef),
+    ("pg_get_viewdef_wrap", viewdef),
+    ("pg_get_viewdef_name", viewdef),
+    ("pg_get_viewdef_name_ext", viewdef),
+    ("pg_get_ruledef", ruledef),
+    ("pg_get_ruledef_ext", ruledef),
+    ("pg_get_triggerdef", triggerdef),
+    ("pg_get_triggerdef_ext", triggerdef),
+    ("pg_get_userbyid", userbyid),
+    ("pg_get_functiondef", functiondef),
+    ("pg_get_function_arguments", function_arguments),
+    ("pg_get_function_identity_arguments", function_identity),
+    ("pg_get_function_result", function_result),
+    ("pg_get_function_arg_default", function_default),
+    ("pg_get_function_sqlbody", function_sqlbody),
+    ("pg_get_serial_sequence", serial_sequence),
+    ("pg_get_partkeydef", partkeydef),
+    ("pg_get_partition_constraintdef", partition_constraint),
+    ("pg_get_statisticsobjdef", statistics),
+    ("pg_get_statisticsobjdef_columns", statistics_columns),
+    ("pg_get_replica_identity_index", replica_index),
+    ("sql_1215", obj_description),
+    ("sql_1348", obj_description),
+    ("sql_1216", col_description),
+    ("sql_1993", shobj_description),
+    ("pg_relation_size", relation_size),
+    ("sql_2325", relation_size),
+    ("pg_total_relation_size", total_size),
+    ("pg_table_size", table_size),
+    ("pg_indexes_size", indexes_size),
+    ("pg_database_size_oid", database_size),
+    ("pg_database_size_name", database_size),
+    ("pg_tablespace_size_oid", tablespace_size),
+    ("pg_tablespace_size_name", tablespace_size),
+    ("pg_tablespace_location", tablespace_location),
+    ("pg_describe_object", describe_object),
+    ("pg_relation_filenode", filenode),
+    ("pg_relation_filepath", filepath),
+    ("pg_relation_is_updatable", relation_updatable),
+    ("pg_column_is_updatable", column_updatable),
+    ("pg_relation_is_publishable", publishable),
+    ("pg_index_has_property", index_property),
+    ("pg_index_column_has_property", index_column_property),
+    ("pg_indexam_has_property", indexam_property),
+    ("pg_identify_object", |cx, a| {
+        record("pg_identify_object", cx, a)
+    }),
+    ("pg_sequence_parameters", |cx, a| {
+        record("pg_sequence_parameters", cx, a)
+    }),
+    ("pg_current_xact_id", |cx, _| {
+        cx.transaction_id().map(Datum::Int8)
+    }),
+    ("pg_current_xact_id_if_assigned", xact_id_assigned),
+    ("pg_cancel_backend", cancel),
+    ("pg_terminate_backend", terminate),
+    ("pg_stat_statements_reset", reset_statistics),
+    ("pg_blocking_pids", blocking_pids),
+    ("current_query", current_query),
+    ("pg_collation_for", collation_for),
+    ("pg_partition_root", partition_root),
+    ("pg_table_is_visible", table_is_visible),
+    ("pg_type_is_visible", type_is_visible),
+    ("pg_function_is_visible", function_is_visible),
+    ("pg_operator_is_visible", operator_is_visible),
+    ("pg_opclass_is_visible", is_visible_in::<2616>),
+    ("pg_opfamily_is_visible", is_visible_in::<2753>),
+    ("pg_conversion_is_visible", is_visible_in::<2607>),
+    ("pg_collation_is_visible", collation_is_visible),
+    ("pg_ts_config_is_visible", is_visible_in::<3602>),
+    ("pg_ts_dict_is_visible", is_visible_in::<3600>),
+    ("pg_ts_parser_is_visible", is_visible_in::<3601>),
+    ("pg_ts_template_is_visible", is_visible_in::<3764>),
+    ("pg_statistics_obj_is_visible", is_visible_in::<3381>),
+    ("to_regclass", to_regclass),
+    ("to_regtype", to_regtype),
+    ("to_regnamespace", to_regnamespace),
+    ("to_regrole", to_regrole),
+    ("to_regcollation", to_regcollation),
+    ("to_regproc", to_regproc),
+    ("to_regprocedure", to_regprocedure),
+    ("to_regoper", to_regoper),
+    ("to_regoperator", to_regoperator),
+    ("oidvectortypes", oidvectortypes),
+];
+
+macro_rules! delegate_by_prefix {
+    ($($name:literal)*) => {
+        /// The body of a function of the catalog whose `prosrc`, in each variant, begins with its name.
+        pub(crate) fn by_prefix(prosrc: &str) -> Option<ScalarFn> {
+            $(if prosrc.starts_with($name) {
+                return Some(|cx, a| cx.catalog().describe($name, a));
+            })*
+            None
+        }
+    };
+}
+
+delegate_by_prefix! {
+    "has_any_column_privilege" "has_column_privilege" "has_database_privilege"
+    "has_foreign_data_wrapper_privilege" "has_function_privilege" "has_language_privilege"
+    "has_parameter_privilege" "has_schema_privilege" "has_sequence_privilege" "has_server_privilege"
+    "has_table_privilege" "has_tablespace_privilege" "has_type_privilege" "pg_has_role"
+    "row_security_active" "pg_get_statisticsobjdef_expressions"
+    "_pg_char_max_length" "_pg_char_octet_length" "_pg_datetime_precision" "_pg_index_position"
+    "_pg_interval_type" "_pg_numeric_precision_radix" "_pg_numeric_precision" "_pg_numeric_scale"
+    "_pg_truetypid" "_pg_truetypmod"
+}

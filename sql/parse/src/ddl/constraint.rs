@@ -1,0 +1,271 @@
+//! Constraints of tables and columns: keys, checks, foreign keys, and when they are checked.
+
+use pontoon_base::error::{SqlError, SqlState};
+use sqlparser::ast::Ident;
+use sqlparser::tokenizer::Token;
+
+use super::storage::index_options;
+use crate::cursor::{Parse, Parser};
+use crate::expressions::expr::expr;
+use crate::statement::{Constraint, ConstraintKind, Deferral, ForeignKeyDef, ReferentialAction};
+
+fn fail<T>(state: SqlState, message: impl Into<String>, position: usize) -> Parse<T> {
+    Err(SqlError::new(state, message.into()).at(position).into())
+}
+
+/// DEFERRABLE and INITIALLY, where specified.
+#[derive(Default)]
+struct Attributes {
+    deferrable: Option<bool>,
+    deferred: Option<bool>,
+}
+
+impl Attributes {
+    /// Consumes one attribute, if present.
+    fn eat(&mut self, p: &mut Parser<'_>) -> Parse<bool> {
+        let position = p.position();
+        let (attribute, value) = if p.eat(&["deferrable"]) {
+            (&mut self.deferrable, true)
+        } else if p.eat(&["not", "deferrable"]) {
+            (&mut self.deferrable, false)
+        } else if p.eat(&["initially", "deferred"]) {
+            (&mut self.deferred, true)
+        } else if p.eat(&["initially", "immediate"]) {
+            (&mut self.deferred, false)
+        } else {
+            return Ok(false);
+        };
+        if attribute.replace(value) == Some(!value) {
+            let message = "conflicting constraint properties";
+            return fail(SqlState::SYNTAX_ERROR, message, position);
+        }
+        if (self.deferrable, self.deferred) == (Some(false), Some(true)) {
+            let message = "constraint declared INITIALLY DEFERRED must be DEFERRABLE";
+            return fail(SqlState::SYNTAX_ERROR, message, position);
+        }
+        Ok(true)
+    }
+
+    fn deferral(&self) -> Deferral {
+        match (self.deferrable, self.deferred) {
+            (_, Some(true)) => Deferral::InitiallyDeferred,
+            (Some(true), _) => Deferral::InitiallyImmediate,
+            _ => Deferral::Never,
+        }
+    }
+}
+
+/// Parses any DEFERRABLE and INITIALLY attributes.
+pub(crate) fn deferral(p: &mut Parser<'_>) -> Parse<Deferral> {
+    let mut attributes = Attributes::default();
+    while attributes.eat(p)? {}
+    Ok(attributes.deferral())
+}
+
+/// Consumes a DEFERRABLE or INITIALLY attribute of a column that follows no PRIMARY KEY, UNIQUE or
+/// REFERENCES; false if there is none. Only NOT DEFERRABLE and INITIALLY IMMEDIATE are accepted there.
+pub(crate) fn stray_attribute(p: &mut Parser<'_>) -> Parse<bool> {
+    let (position, mut attributes) = (p.position(), Attributes::default());
+    let found = attributes.eat(p)?;
+    let message = match attributes.deferral() {
+        Deferral::Never => return Ok(found),
+        Deferral::InitiallyImmediate => "misplaced DEFERRABLE clause",
+        Deferral::InitiallyDeferred => "misplaced INITIALLY DEFERRED clause",
+    };
+    fail(SqlState::SYNTAX_ERROR, message, position)
+}
+
+/// Parses `NULLS [NOT] DISTINCT`; true for NOT DISTINCT.
+pub(crate) fn eat_nulls_not_distinct(p: &mut Parser<'_>) -> bool {
+    !p.eat(&["nulls", "distinct"]) && p.eat(&["nulls", "not", "distinct"])
+}
+
+/// The columns of INCLUDE.
+pub(crate) fn include(p: &mut Parser<'_>) -> Parse<Vec<Ident>> {
+    match p.eat(&["include"]) {
+        true => p.column_list(),
+        false => Ok(Vec::new()),
+    }
+}
+
+/// Parses an optional column list.
+pub(crate) fn optional_columns(p: &mut Parser<'_>) -> Parse<Vec<Ident>> {
+    match p.peek().token {
+        Token::LParen => p.column_list(),
+        _ => Ok(Vec::new()),
+    }
+}
+
+/// Parses the action of ON UPDATE or ON DELETE, with the column list of SET NULL or SET DEFAULT, if any.
+fn action(p: &mut Parser<'_>) -> Parse<(ReferentialAction, Vec<Ident>)> {
+    Ok(if p.eat(&["restrict"]) {
+        (ReferentialAction::Restrict, Vec::new())
+    } else if p.eat(&["cascade"]) {
+        (ReferentialAction::Cascade, Vec::new())
+    } else if p.eat(&["set", "null"]) {
+        (ReferentialAction::SetNull, optional_columns(p)?)
+    } else if p.eat(&["set"]) {
+        p.expect_words(&["default"])?;
+        (ReferentialAction::SetDefault, optional_columns(p)?)
+    } else {
+        p.expect_words(&["no", "action"])?;
+        (ReferentialAction::NoAction, Vec::new())
+    })
+}
+
+/// Parses the rest of a REFERENCES clause.
+fn references(p: &mut Parser<'_>, columns: Vec<Ident>) -> Parse<ConstraintKind> {
+    let parent = p.qualified()?;
+    let parent_columns = optional_columns(p)?;
+    if p.at(&["match", "partial"]) {
+        let message = "MATCH PARTIAL not yet implemented";
+        return fail(SqlState::FEATURE_NOT_SUPPORTED, message, p.position());
+    }
+    let match_full = !p.eat(&["match", "simple"]) && p.eat(&["match", "full"]);
+    let (mut on_update, mut on_delete) = (None, None);
+    loop {
+        let position = p.position();
+        if on_delete.is_none() && p.eat(&["on", "delete"]) {
+            on_delete = Some(action(p)?);
+        } else if on_update.is_none() && p.eat(&["on", "update"]) {
+            let (action, set_columns) = action(p)?;
+            if !set_columns.is_empty() {
+                let words = action.words();
+                let message =
+                    format!("a column list with {words} is only supported for ON DELETE actions");
+                return fail(SqlState::FEATURE_NOT_SUPPORTED, message, position);
+            }
+            on_update = Some(action);
+        } else {
+            break;
+        }
+    }
+    let (on_delete, delete_sets) = on_delete.unwrap_or_default();
+    Ok(ConstraintKind::ForeignKey(Box::new(ForeignKeyDef {
+        columns,
+        parent,
+        parent_columns,
+        match_full,
+        on_update: on_update.unwrap_or_default(),
+        on_delete,
+        delete_sets,
+    })))
+}
+
+/// Parses an optional PRIMARY KEY, UNIQUE, CHECK or REFERENCES of a column.
+pub(crate) fn of_column(
+    p: &mut Parser<'_>,
+    column: &Ident,
+    name: Option<Ident>,
+) -> Parse<Option<Constraint>> {
+    let (columns, include) = (vec![column.clone()], Vec::new());
+    let (kind, options) = if p.eat(&["primary", "key"]) {
+        (
+            ConstraintKind::PrimaryKey { columns, include },
+            index_options(p)?,
+        )
+    } else if p.eat(&["unique"]) {
+        let kind = ConstraintKind::Unique {
+            columns,
+            include,
+            nulls_not_distinct: eat_nulls_not_distinct(p),
+        };
+        (kind, index_options(p)?)
+    } else if p.eat(&["check"]) {
+        (ConstraintKind::Check(Box::new(p.parens(expr)?)), Vec::new())
+    } else if p.eat(&["references"]) {
+        (references(p, columns)?, Vec::new())
+    } else {
+        return Ok(None);
+    };
+    let (no_inherit, deferral) = match kind {
+        ConstraintKind::Check(_) => (p.eat(&["no", "inherit"]), Deferral::Never),
+        _ => (false, deferral(p)?),
+    };
+    Ok(Some(Constraint {
+        name,
+        kind,
+        not_valid: false,
+        no_inherit,
+        options,
+        deferral,
+    }))
+}
+
+/// NOT VALID, NO INHERIT and the deferral of a table constraint.
+fn table_attributes(p: &mut Parser<'_>, kind: &ConstraintKind) -> Parse<(bool, bool, Deferral)> {
+    let (position, mut attributes) = (p.position(), Attributes::default());
+    let (mut not_valid, mut no_inherit) = (false, false);
+    loop {
+        if p.eat(&["not", "valid"]) {
+            not_valid = true;
+        } else if p.eat(&["no", "inherit"]) {
+            no_inherit = true;
+        } else if !attributes.eat(p)? {
+            break;
+        }
+    }
+    let deferral = attributes.deferral();
+    let (what, mark) = match kind {
+        ConstraintKind::Check(_) if deferral.is_deferrable() => ("CHECK", "DEFERRABLE"),
+        // A key cannot be NOT VALID: its index covers all rows.
+        ConstraintKind::PrimaryKey { .. } | ConstraintKind::UsingIndex { primary: true, .. }
+            if not_valid =>
+        {
+            ("PRIMARY KEY", "NOT VALID")
+        }
+        ConstraintKind::Unique { .. } | ConstraintKind::UsingIndex { .. } if not_valid => {
+            ("UNIQUE", "NOT VALID")
+        }
+        ConstraintKind::Exclude(_) if not_valid => ("EXCLUDE", "NOT VALID"),
+        _ => return Ok((not_valid, no_inherit, deferral)),
+    };
+    let message = format!("{what} constraints cannot be marked {mark}");
+    fail(SqlState::FEATURE_NOT_SUPPORTED, message, position)
+}
+
+/// A table constraint, with its name.
+pub(crate) fn table_constraint(p: &mut Parser<'_>) -> Parse<Constraint> {
+    let name = p.eat(&["constraint"]).then(|| p.column_id()).transpose()?;
+    let primary = p.at(&["primary"]);
+    let mut options = Vec::new();
+    let kind = if p.eat(&["primary", "key"]) || p.eat(&["unique"]) {
+        let nulls_not_distinct = !primary && eat_nulls_not_distinct(p);
+        if p.eat(&["using", "index"]) {
+            let index = p.column_id()?;
+            ConstraintKind::UsingIndex { primary, index }
+        } else {
+            let columns = p.column_list()?;
+            let include = include(p)?;
+            options = index_options(p)?;
+            if primary {
+                ConstraintKind::PrimaryKey { columns, include }
+            } else {
+                ConstraintKind::Unique {
+                    columns,
+                    include,
+                    nulls_not_distinct,
+                }
+            }
+        }
+    } else if p.eat(&["check"]) {
+        ConstraintKind::Check(Box::new(p.parens(expr)?))
+    } else if p.eat(&["foreign", "key"]) {
+        let columns = p.column_list()?;
+        p.expect_words(&["references"])?;
+        references(p, columns)?
+    } else if p.eat(&["exclude"]) {
+        ConstraintKind::Exclude(Box::new(super::index::exclusion(p)?))
+    } else {
+        return p.unexpected();
+    };
+    let (not_valid, no_inherit, deferral) = table_attributes(p, &kind)?;
+    Ok(Constraint {
+        name,
+        kind,
+        not_valid,
+        no_inherit,
+        options,
+        deferral,
+    })
+}

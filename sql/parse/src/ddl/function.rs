@@ -1,0 +1,384 @@
+//! The syntax of DO, of CREATE, ALTER and DROP FUNCTION, and of the signature by which a statement names a function.
+
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::keywords;
+use pontoon_base::parameter_mode::ParameterMode;
+use sqlparser::ast::{DataType, Expr};
+use sqlparser::tokenizer::Token;
+
+use super::table::{cascade, refuse};
+use super::user_type::{AlterType, common_action};
+use crate::cursor::{Parse, Parser};
+use crate::expressions::type_name::type_name;
+use crate::statement::{Name, SchemaChange, SetValue, Statement};
+
+/// The type of a parameter, a result or a variable.
+#[derive(Debug, Clone)]
+pub enum WrittenType {
+    Named(DataType),
+    /// `relation.column%TYPE`, or `relation%ROWTYPE`.
+    OfRelation(Name, Option<String>),
+}
+
+#[derive(Debug, Clone)]
+pub struct WrittenParameter {
+    pub mode: ParameterMode,
+    /// Empty if it has none.
+    pub name: String,
+    pub ty: WrittenType,
+    pub default: Option<Expr>,
+}
+
+/// A function as a statement names it.
+#[derive(Debug, Clone)]
+pub struct FunctionSignature {
+    pub name: Name,
+    /// `None` without parentheses.
+    pub parameters: Option<Vec<WrittenParameter>>,
+}
+
+/// A clause of CREATE or ALTER FUNCTION.
+#[derive(Debug, Clone)]
+pub enum FunctionOption {
+    /// AS.
+    Body(String),
+    /// LANGUAGE.
+    Language(String),
+    /// IMMUTABLE, STABLE or VOLATILE, by its first letter.
+    Volatility(char),
+    /// STRICT, or CALLED ON NULL INPUT.
+    Strict(bool),
+    /// [NOT] LEAKPROOF.
+    Leakproof(bool),
+    /// PARALLEL.
+    Parallel(String),
+    /// COST.
+    Cost(f32),
+    /// ROWS.
+    Rows(f32),
+    /// SECURITY DEFINER, or INVOKER.
+    Definer(bool),
+    /// SET of a variable, or RESET if it has no values; `None` for RESET ALL.
+    Set(Option<(String, Option<Vec<SetValue>>)>),
+}
+
+/// CREATE FUNCTION.
+#[derive(Debug, Clone)]
+pub struct CreateFunction {
+    pub signature: FunctionSignature,
+    pub replace: bool,
+    pub result: Option<WrittenType>,
+    pub returns_set: bool,
+    pub options: Vec<FunctionOption>,
+}
+
+/// A statement about functions.
+#[derive(Debug, Clone)]
+pub enum FunctionChange {
+    /// CREATE FUNCTION.
+    Create(CreateFunction),
+    /// ALTER FUNCTION with a new name, schema or owner.
+    Alter(FunctionSignature, AlterType),
+    /// ALTER FUNCTION with options.
+    SetOptions(FunctionSignature, Vec<FunctionOption>),
+    /// DROP FUNCTION.
+    Drop {
+        /// The functions.
+        signatures: Vec<FunctionSignature>,
+        /// IF EXISTS.
+        if_exists: bool,
+        /// CASCADE.
+        cascade: bool,
+    },
+}
+
+impl FunctionChange {
+    pub fn tag(&self) -> &'static str {
+        match self {
+            Self::Create(_) => "CREATE FUNCTION",
+            Self::Alter(..) | Self::SetOptions(..) => "ALTER FUNCTION",
+            Self::Drop { .. } => "DROP FUNCTION",
+        }
+    }
+
+    fn into_statement(self) -> Statement {
+        Statement::Ddl(SchemaChange::Function(Box::new(self)))
+    }
+}
+
+fn mode(p: &mut Parser<'_>) -> Option<ParameterMode> {
+    let modes: [(&[&str], _); 5] = [
+        (&["in", "out"], ParameterMode::InOut),
+        (&["inout"], ParameterMode::InOut),
+        (&["in"], ParameterMode::In),
+        (&["out"], ParameterMode::Out),
+        (&["variadic"], ParameterMode::Variadic),
+    ];
+    modes
+        .into_iter()
+        .find(|(words, _)| p.eat(words))
+        .map(|(_, mode)| mode)
+}
+
+pub(crate) fn written_type(p: &mut Parser<'_>) -> Parse<WrittenType> {
+    let before_percent = |p: &mut Parser<'_>| {
+        let name = p.qualified()?;
+        if p.eat_token(&Token::Mod) {
+            Ok(name)
+        } else {
+            p.unexpected()
+        }
+    };
+    let Some(mut name) = p.attempt(before_percent) else {
+        return type_name(p).map(WrittenType::Named);
+    };
+    if p.eat(&["rowtype"]) {
+        return Ok(WrittenType::OfRelation(name, None));
+    }
+    let column = name
+        .0
+        .pop()
+        .and_then(|part| Some(part.as_ident()?.value.clone()));
+    match !name.0.is_empty() && p.eat(&["type"]) {
+        true => Ok(WrittenType::OfRelation(name, column)),
+        false => p.unexpected(),
+    }
+}
+
+fn parameter(p: &mut Parser<'_>) -> Parse<WrittenParameter> {
+    let (first_mode, start) = (mode(p), p.index());
+    let is_unnamed =
+        written_type(p).is_ok() && (p.at(&["default"]) || !matches!(p.ahead(0), Token::Word(_)));
+    while p.index() > start {
+        p.back();
+    }
+    let name = if is_unnamed {
+        String::new()
+    } else {
+        p.label()?.value
+    };
+    let mode = first_mode.or_else(|| mode(p)).unwrap_or(ParameterMode::In);
+    let ty = written_type(p)?;
+    let has_default = p.eat(&["default"]) || p.eat_token(&Token::Eq);
+    Ok(WrittenParameter {
+        mode,
+        name,
+        ty,
+        default: has_default
+            .then(|| crate::expressions::expr::expr(p))
+            .transpose()?,
+    })
+}
+
+fn table_column(p: &mut Parser<'_>) -> Parse<WrittenParameter> {
+    Ok(WrittenParameter {
+        mode: ParameterMode::Table,
+        name: p.label()?.value,
+        ty: written_type(p)?,
+        default: None,
+    })
+}
+
+fn language(p: &mut Parser<'_>) -> Parse<String> {
+    p.string().or_else(|_| Ok(p.label()?.value))
+}
+
+pub fn no_language(name: &str) -> SqlError {
+    SqlError::new(
+        SqlState::UNDEFINED_OBJECT,
+        format!("language \"{name}\" does not exist"),
+    )
+}
+
+/// DO.
+pub(crate) fn code_block(p: &mut Parser<'_>) -> Parse<Statement> {
+    p.advance();
+    let clause = |p: &mut Parser<'_>| p.eat(&["language"]).then(|| language(p));
+    let (before, body) = (clause(p), p.string()?);
+    match before.or_else(|| clause(p)).transpose()?.as_deref() {
+        None | Some("plpgsql") => Ok(Statement::Do(body)),
+        Some(name @ ("sql" | "c" | "internal")) => Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            format!("language \"{name}\" does not support inline code execution"),
+        )
+        .into()),
+        Some(name) => Err(no_language(name).into()),
+    }
+}
+
+fn signed_number(p: &mut Parser<'_>) -> Parse<f32> {
+    let sign = if p.eat_token(&Token::Minus) {
+        -1.0
+    } else {
+        1.0
+    };
+    let number = p.eat_number().and_then(|number| number.parse::<f32>().ok());
+    number.map_or_else(|| p.unexpected(), |number| Ok(sign * number))
+}
+
+/// SET or RESET.
+fn setting(p: &mut Parser<'_>) -> Parse<FunctionOption> {
+    if p.word_at(2) == Some("from") {
+        return refuse(p, "this option of a function");
+    }
+    let parse = if p.at(&["set"]) {
+        crate::utility::set
+    } else {
+        crate::utility::reset
+    };
+    p.advance();
+    Ok(FunctionOption::Set(match parse(p)? {
+        Statement::Set(set)
+            if !set.local && !matches!(&*set.name, "role" | "session_authorization") =>
+        {
+            Some((set.name, set.values))
+        }
+        Statement::Reset(name) => name.map(|name| (name, None)),
+        _ => return refuse(p, "this option of a function"),
+    }))
+}
+
+pub(crate) fn signature(p: &mut Parser<'_>) -> Parse<FunctionSignature> {
+    let name =
+        match p.word().is_some_and(keywords::is_function_name) && *p.ahead(1) == Token::LParen {
+            true => p.label()?.into(),
+            false => p.qualified()?,
+        };
+    let list = |p: &mut Parser<'_>| match p.ahead(0) {
+        Token::RParen => Ok(Vec::new()),
+        _ => p.commas(parameter),
+    };
+    let parameters = (*p.ahead(0) == Token::LParen)
+        .then(|| p.parens(list))
+        .transpose()?;
+    Ok(FunctionSignature { name, parameters })
+}
+
+/// The options that have no argument.
+const KEYWORD_OPTIONS: [(&[&str], FunctionOption); 10] = [
+    (&["immutable"], FunctionOption::Volatility('i')),
+    (&["stable"], FunctionOption::Volatility('s')),
+    (&["volatile"], FunctionOption::Volatility('v')),
+    (&["strict"], FunctionOption::Strict(true)),
+    (
+        &["returns", "null", "on", "null", "input"],
+        FunctionOption::Strict(true),
+    ),
+    (
+        &["called", "on", "null", "input"],
+        FunctionOption::Strict(false),
+    ),
+    (&["leakproof"], FunctionOption::Leakproof(true)),
+    (&["not", "leakproof"], FunctionOption::Leakproof(false)),
+    (&["security", "invoker"], FunctionOption::Definer(false)),
+    (&["security", "definer"], FunctionOption::Definer(true)),
+];
+
+/// Parses an option. Only a new function takes AS and LANGUAGE.
+fn option(p: &mut Parser<'_>, is_new: bool) -> Parse<FunctionOption> {
+    if p.at(&["external", "security"]) {
+        p.advance();
+    }
+    if let Some((_, option)) = KEYWORD_OPTIONS.into_iter().find(|(words, _)| p.eat(words)) {
+        return Ok(option);
+    }
+    if is_new && p.eat(&["as"]) {
+        let body = p.string()?;
+        return match p.ahead(0) {
+            Token::Comma => refuse(p, "a function in a shared library"),
+            _ => Ok(FunctionOption::Body(body)),
+        };
+    }
+    if is_new && p.eat(&["language"]) {
+        return language(p).map(FunctionOption::Language);
+    }
+    if p.eat(&["parallel"]) {
+        return Ok(FunctionOption::Parallel(p.column_id()?.value));
+    }
+    if p.eat(&["cost"]) {
+        return signed_number(p).map(FunctionOption::Cost);
+    }
+    if p.eat(&["rows"]) {
+        return signed_number(p).map(FunctionOption::Rows);
+    }
+    match p.word() {
+        Some("return" | "begin") => refuse(p, "a function body that is not a string"),
+        Some("set" | "reset") => setting(p),
+        Some("support" | "transform" | "window" | "depends" | "no") => {
+            refuse(p, "this option of a function")
+        }
+        _ => p.unexpected(),
+    }
+}
+
+fn options(p: &mut Parser<'_>, is_new: bool) -> Parse<Vec<FunctionOption>> {
+    let mut all = Vec::new();
+    while !p.finished() && !p.at(&["restrict"]) {
+        let (position, next) = (p.position(), option(p, is_new)?);
+        if !matches!(next, FunctionOption::Set(_))
+            && all
+                .iter()
+                .any(|earlier| std::mem::discriminant(earlier) == std::mem::discriminant(&next))
+        {
+            let error = SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options");
+            return Err(error.at(position).into());
+        }
+        all.push(next);
+    }
+    Ok(all)
+}
+
+/// The rest of CREATE FUNCTION.
+pub(crate) fn create(p: &mut Parser<'_>, replace: bool) -> Parse<Statement> {
+    let mut signature = signature(p)?;
+    let Some(parameters) = &mut signature.parameters else {
+        return p.unexpected();
+    };
+    let (mut result, mut returns_set) = (None, p.eat(&["returns", "table"]));
+    if returns_set {
+        if parameters.iter().any(|own| own.mode.is_output()) {
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "OUT and INOUT arguments aren't allowed in TABLE functions",
+            )
+            .into());
+        }
+        parameters.extend(p.parens(|p| p.commas(table_column))?);
+    } else if !p.at(&["returns", "null"]) && p.eat(&["returns"]) {
+        (returns_set, result) = (p.eat(&["setof"]), Some(written_type(p)?));
+    }
+    let options = options(p, true)?;
+    Ok(FunctionChange::Create(CreateFunction {
+        signature,
+        replace,
+        result,
+        returns_set,
+        options,
+    })
+    .into_statement())
+}
+
+/// The rest of ALTER FUNCTION.
+pub(crate) fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
+    let signature = signature(p)?;
+    if let Some(action) = common_action(p)? {
+        return Ok(FunctionChange::Alter(signature, action).into_statement());
+    }
+    let options = options(p, false)?;
+    if options.is_empty() {
+        return p.unexpected();
+    }
+    p.eat(&["restrict"]);
+    Ok(FunctionChange::SetOptions(signature, options).into_statement())
+}
+
+/// The rest of DROP FUNCTION.
+pub(crate) fn drop(p: &mut Parser<'_>) -> Parse<Statement> {
+    let (if_exists, signatures) = (p.eat(&["if", "exists"]), p.commas(signature)?);
+    Ok(FunctionChange::Drop {
+        signatures,
+        if_exists,
+        cascade: cascade(p),
+    }
+    .into_statement())
+}

@@ -1,0 +1,25 @@
+//! Parses schema changes.
+//!
+//! * `object`: the DDL of sequences, views and schemas, and DROP, TRUNCATE and COMMENT.
+//! * `role`, `grant`: the statements about roles and privileges, whose AST is `access`. `policy`: row security.
+//! * `storage`: storage parameters and TEMPORARY.
+//! * `tuning`: table properties that only PostgreSQL acts on, such as CLUSTER ON.
+
+pub mod access;
+pub mod collation;
+mod constraint;
+pub(crate) mod database;
+pub(crate) mod ddl_ast;
+pub mod domain;
+pub mod extension;
+pub mod function;
+pub(crate) mod grant;
+pub mod index;
+pub mod inheritance;
+pub(crate) mod object;
+pub mod policy;
+pub(crate) mod role;
+pub(crate) mod storage;
+pub(crate) mod table;
+pub mod tuning;
+pub mod user_type;

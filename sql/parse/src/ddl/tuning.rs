@@ -1,0 +1,76 @@
+//! Parses the actions of ALTER TABLE that tune PostgreSQL's storage, planner and logical replication.
+//! Pontoon records them for `pg_catalog` and dumps; they have no other effect.
+
+use sqlparser::ast::Ident;
+use sqlparser::tokenizer::Token;
+
+use super::storage::parenthesized;
+use crate::cursor::{Parse, Parser};
+use crate::statement::StorageOption;
+
+/// An action on a table.
+#[derive(Debug, Clone)]
+pub enum Tune {
+    /// SET UNLOGGED, or SET LOGGED.
+    Unlogged(bool),
+    /// CLUSTER ON, or SET WITHOUT CLUSTER.
+    Cluster(Option<Ident>),
+    /// REPLICA IDENTITY: its code in `pg_class.relreplident`, and the index of USING INDEX.
+    ReplicaIdentity(char, Option<Ident>),
+    /// ALTER COLUMN.
+    Column(Ident, TuneColumn),
+}
+
+/// An action on a column.
+#[derive(Debug, Clone)]
+pub enum TuneColumn {
+    /// SET STATISTICS.
+    Statistics(i64),
+    /// SET STORAGE.
+    Storage(String),
+    /// SET COMPRESSION.
+    Compression(String),
+    /// SET (...).
+    SetOptions(Vec<StorageOption>),
+    /// RESET (...).
+    ResetOptions(Vec<StorageOption>),
+}
+
+pub(crate) fn of_table(p: &mut Parser<'_>) -> Parse<Option<Tune>> {
+    Ok(Some(if p.eat(&["set", "logged"]) {
+        Tune::Unlogged(false)
+    } else if p.eat(&["set", "unlogged"]) {
+        Tune::Unlogged(true)
+    } else if p.eat(&["set", "without", "cluster"]) {
+        Tune::Cluster(None)
+    } else if p.eat(&["cluster", "on"]) {
+        Tune::Cluster(Some(p.column_id()?))
+    } else if p.eat(&["replica", "identity", "using", "index"]) {
+        Tune::ReplicaIdentity('i', Some(p.column_id()?))
+    } else if p.eat(&["replica", "identity"]) {
+        let mut kinds = [("default", 'd'), ("full", 'f'), ("nothing", 'n')].into_iter();
+        let Some((_, code)) = kinds.find(|(word, _)| p.eat(&[*word])) else {
+            return p.unexpected();
+        };
+        Tune::ReplicaIdentity(code, None)
+    } else {
+        return Ok(None);
+    }))
+}
+
+pub(crate) fn of_column(p: &mut Parser<'_>) -> Parse<Option<TuneColumn>> {
+    let has_list = matches!(p.ahead(1), Token::LParen);
+    Ok(Some(if p.eat(&["set", "statistics"]) {
+        TuneColumn::Statistics(p.integer()?)
+    } else if p.eat(&["set", "storage"]) {
+        TuneColumn::Storage(p.label()?.value)
+    } else if p.eat(&["set", "compression"]) {
+        TuneColumn::Compression(p.label()?.value)
+    } else if has_list && p.eat(&["set"]) {
+        TuneColumn::SetOptions(parenthesized(p)?)
+    } else if has_list && p.eat(&["reset"]) {
+        TuneColumn::ResetOptions(parenthesized(p)?)
+    } else {
+        return Ok(None);
+    }))
+}

@@ -1,0 +1,156 @@
+//! Parses WITH clauses. Only the clause of a top-level statement may contain INSERT, UPDATE or DELETE.
+
+use pontoon_base::error::{SqlError, SqlState};
+use sqlparser::ast::helpers::attached_token::AttachedToken;
+use sqlparser::ast::{Cte, CteAsMaterialized, TableAlias, TableAliasColumnDef, With};
+use sqlparser::tokenizer::Token;
+
+use super::query::{query, query_after_with};
+use super::{dml, merge};
+use crate::cursor::{Parse, Parser};
+use crate::ddl::table::select_into;
+use crate::lexer::char_position;
+use crate::statement::Statement;
+
+/// A statement whose WITH clause has a data-modifying statement.
+#[derive(Debug, Clone)]
+pub struct WithWrites {
+    pub recursive: bool,
+    pub items: Vec<WithItem>,
+    /// The statement after the clause.
+    pub body: Statement,
+}
+
+#[derive(Debug, Clone)]
+pub enum WithItem {
+    Query(Box<Cte>),
+    Write(Box<TableAlias>, Box<Statement>),
+}
+
+impl WithItem {
+    pub fn alias(&self) -> &TableAlias {
+        match self {
+            Self::Query(cte) => &cte.alias,
+            Self::Write(alias, _) => alias,
+        }
+    }
+}
+
+/// Parses a query, SELECT INTO or a write, with its optional WITH clause.
+pub(crate) fn top_statement(p: &mut Parser<'_>) -> Parse<Statement> {
+    if !p.at(&["with"]) {
+        return body(p, None);
+    }
+    let with_token = AttachedToken(p.next_token());
+    let recursive = p.eat(&["recursive"]);
+    let items = p.commas(|p| item(p, true))?;
+    if items.iter().all(|item| matches!(item, WithItem::Query(_))) {
+        return body(p, Some(of_queries(with_token, recursive, items)));
+    }
+    match body(p, None)? {
+        Statement::Ddl(_) => {
+            Err(SqlError::unsupported("SELECT INTO with a data-modifying statement in WITH").into())
+        }
+        body => Ok(Statement::WithWrites(Box::new(WithWrites {
+            recursive,
+            items,
+            body,
+        }))),
+    }
+}
+
+fn body(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement> {
+    match p.word() {
+        Some("insert") => dml::insert(p, with),
+        Some("update") => dml::update(p, with),
+        Some("delete") => dml::delete(p, with),
+        Some("merge") => merge::merge(p, with),
+        _ => select_into(query_after_with(p, with)?),
+    }
+}
+
+/// Parses the optional WITH clause of a nested query.
+pub(crate) fn with_clause(p: &mut Parser<'_>) -> Parse<Option<With>> {
+    if !p.at(&["with"]) {
+        return Ok(None);
+    }
+    let with_token = AttachedToken(p.next_token());
+    let recursive = p.eat(&["recursive"]);
+    Ok(Some(of_queries(
+        with_token,
+        recursive,
+        p.commas(|p| item(p, false))?,
+    )))
+}
+
+fn of_queries(with_token: AttachedToken, recursive: bool, items: Vec<WithItem>) -> With {
+    let queries = items.into_iter().filter_map(|item| match item {
+        WithItem::Query(cte) => Some(*cte),
+        WithItem::Write(..) => None,
+    });
+    With {
+        with_token,
+        recursive,
+        cte_tables: queries.collect(),
+    }
+}
+
+fn item_alias(p: &mut Parser<'_>) -> Parse<TableAlias> {
+    let name = p.column_id()?;
+    let columns = match p.peek().token {
+        Token::LParen => p.column_list()?,
+        _ => Vec::new(),
+    };
+    let columns = columns.into_iter().map(|name| TableAliasColumnDef {
+        name,
+        data_type: None,
+    });
+    Ok(TableAlias {
+        explicit: true,
+        name,
+        columns: columns.collect(),
+        at: None,
+    })
+}
+
+fn item(p: &mut Parser<'_>, may_write: bool) -> Parse<WithItem> {
+    let alias = item_alias(p)?;
+    p.expect_words(&["as"])?;
+    let materialized = if p.eat(&["materialized"]) {
+        Some(CteAsMaterialized::Materialized)
+    } else {
+        p.eat(&["not", "materialized"])
+            .then_some(CteAsMaterialized::NotMaterialized)
+    };
+    let position = char_position(alias.name.span.start);
+    let refuse = |message| {
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .at(position)
+            .into())
+    };
+    let mut statement = p.parens(|p| {
+        let with = if may_write { with_clause(p)? } else { None };
+        match p.word() {
+            Some("insert" | "update" | "delete") if may_write => body(p, with),
+            Some("insert" | "update" | "delete") => {
+                refuse("WITH clause containing a data-modifying statement must be at the top level")
+            }
+            Some("merge") => refuse("MERGE not supported in WITH query"),
+            _ if with.is_some() => query_after_with(p, with).map(Statement::Query),
+            _ => query(p).map(Statement::Query),
+        }
+    })?;
+    if let Statement::Query(query) = &mut statement {
+        crate::traversal::parse(p, query)?;
+    }
+    Ok(match statement {
+        Statement::Query(query) => WithItem::Query(Box::new(Cte {
+            alias,
+            query,
+            from: None,
+            materialized,
+            closing_paren_token: AttachedToken::empty(),
+        })),
+        write => WithItem::Write(Box::new(alias), Box::new(write)),
+    })
+}

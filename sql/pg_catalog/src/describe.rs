@@ -1,0 +1,400 @@
+//! PostgreSQL's catalog information functions: definitions (`pg_get_*`), comments, sizes and other properties
+//! of objects.
+
+use std::sync::Arc;
+
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::privileges::AclClass;
+use pontoon_catalog::access::securable::Securable;
+use pontoon_catalog::desc::{CatalogSnapshot, IndexDesc, PG_CATALOG, RelationKind, TableDesc};
+use pontoon_catalog::names;
+use pontoon_catalog::stored_sql::named_relations::{name_parts, visible_name};
+use pontoon_catalog::stored_sql::pretty::pretty;
+use pontoon_catalog::types::type_scope::shown_sql;
+use pontoon_types::regclass::check_name;
+use pontoon_types::registry::EvalContext;
+use pontoon_types::{Datum, Oid};
+use sqlparser::ast::Ident;
+
+use crate::constraints::foreign_keys;
+use crate::definitions::{
+    check_constraint, foreign_key_constraint, index_definition, key_constraint, qualified, quoted,
+    view_definition, writable_columns,
+};
+use crate::live::sizes::{SizeParts, database_size, relation_size, tablespace_size};
+use crate::row::*;
+use crate::system::system_tables::system_indexes;
+use crate::{comments, index_property, object_names, partitions};
+
+/// Evaluates `function`, one of the SQL functions that describe partitions, for `relation`.
+fn of_partitions(
+    s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+    function: &str,
+    relation: Oid,
+) -> Datum {
+    match function {
+        "pg_get_partkeydef" => {
+            text_or_null(table(s, relation).and_then(|t| partitions::key_definition(t, cx)))
+        }
+        "pg_get_partition_constraintdef" => text_or_null(
+            table(s, relation).and_then(|t| partitions::constraint_definition(s, t, cx)),
+        ),
+        "pg_partition_root" => partitions::ancestors(s, relation)
+            .pop()
+            .map_or(NULL, Datum::Oid),
+        "pg_partition_ancestors" => array(
+            Oid::OID,
+            partitions::ancestors(s, relation)
+                .into_iter()
+                .map(Datum::Oid)
+                .collect(),
+        ),
+        // pg_partition_tree: the values of all rows, in turn.
+        _ => array(Oid::ANYELEMENT, partitions::tree(s, relation).concat()),
+    }
+}
+
+/// The writes that a relation takes, as bits: 4 for UPDATE, 8 for INSERT, 16 for DELETE.
+fn write_events(s: &CatalogSnapshot, cx: &dyn EvalContext, relation: Oid) -> i32 {
+    match writable_columns(relation, s, cx) {
+        Some(columns) if columns.contains(&true) => 28,
+        Some(_) => 16,
+        None => 0,
+    }
+}
+
+fn is_column_updatable(
+    s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+    relation: Oid,
+    attnum: i64,
+) -> bool {
+    let found = writable_columns(relation, s, cx).zip(usize::try_from(attnum - 1).ok());
+    found
+        .is_some_and(|(columns, at)| table(s, relation).is_some() || columns.get(at) == Some(&true))
+}
+
+/// Evaluates the catalog information function named `function`. A missing object yields NULL wherever it does
+/// in PostgreSQL.
+pub fn describe(
+    s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+    search_path: &[String],
+    function: &str,
+    args: &[Datum],
+) -> Result<Datum, SqlError> {
+    let oid = |i: usize| match args.get(i) {
+        Some(Datum::Oid(oid)) => *oid,
+        Some(other) => Oid(other
+            .as_i64()
+            .and_then(|v| u32::try_from(v).ok())
+            .unwrap_or_default()),
+        None => Oid::INVALID,
+    };
+    let text = |i: usize| args.get(i).and_then(Datum::as_str);
+    let flag = |i: usize| matches!(args.get(i), Some(Datum::Bool(true)));
+    let number = |i: usize| args.get(i).and_then(Datum::as_i64).unwrap_or(0);
+    Ok(match function {
+        "pg_get_userbyid" => Datum::text(s.roles.name_of(oid(0))),
+        "to_regrole" => text(0)
+            .and_then(|name| s.roles.named(name).ok())
+            .map_or(NULL, |role| Datum::Oid(role.oid)),
+        name if name.starts_with("has_") || name == "pg_has_role" => {
+            crate::rights::inquiry::has_privilege(s, cx, search_path, name, args)?
+        }
+        "row_security_active" => {
+            let found =
+                text(0).map_or(Ok(oid(0)), |name| relation_named(s, cx, search_path, name))?;
+            let rights = s.rights(cx.current_role());
+            Datum::Bool(table(s, found).is_some_and(|table| rights.is_subject_to_policies(table)))
+        }
+        // A partition bound is no expression.
+        "pg_get_expr" if text(0).is_some_and(|text| text.starts_with("FOR VALUES ")) => {
+            text_or_null(text(0))
+        }
+        name if name.starts_with("pg_get_part") || name.starts_with("pg_partition_") => {
+            of_partitions(s, cx, name, oid(0))
+        }
+        "pg_get_expr" => {
+            let shown = text(0).map(|expr| shown_sql(expr, cx));
+            text_or_null(shown.map(|expr| if flag(2) { pretty(&expr) } else { expr }))
+        }
+        "pg_get_indexdef" => {
+            text_or_null(indexdef(s, cx, search_path, (oid(0), number(1)), flag(2)))
+        }
+        "pg_get_constraintdef" => text_or_null(constraintdef(s, cx, search_path, oid(0), flag(1))),
+        "pg_get_viewdef" => {
+            let found =
+                text(0).map_or(Ok(oid(0)), |name| relation_named(s, cx, search_path, name))?;
+            // A width to wrap at implies the pretty form.
+            let is_pretty = flag(1) || matches!(args.get(1), Some(Datum::Int4(_)));
+            text_or_null(view(s, found).map(|view| view_definition(view, is_pretty, s, cx)))
+        }
+        "pg_get_ruledef" => text_or_null(ruledef(s, cx, search_path, oid(0), flag(1))),
+        "pg_get_serial_sequence" => {
+            let table = relation_named(s, cx, search_path, text(0).unwrap_or(""))?;
+            serial_sequence(s, table, text(1).unwrap_or(""))?
+        }
+        "obj_description" => text_or_null(comments::of_object(s, oid(0), text(1))),
+        "col_description" => text_or_null(comments::of_column(s, oid(0), number(1))),
+        "shobj_description" => text_or_null(comments::of_shared(s, oid(0), text(1))),
+        "pg_get_function_arg_default" => {
+            text_or_null(crate::functions::default_text(s, cx, oid(0), args.get(1)))
+        }
+        name if name.starts_with("pg_get_function") => {
+            text_or_null(crate::functions::describe(s, cx, name, oid(0)))
+        }
+        "pg_describe_object" => object_names::description(s, cx, (oid(0), oid(1), number(2)))?,
+        "pg_identify_object" => object_names::identification(s, cx, (oid(0), oid(1), number(2)))?,
+        "pg_sequence_parameters" => sequence_parameters(s, cx, oid(0))?,
+        "pg_tablespace_location" => Datum::text(""),
+        "pg_database_size" => database_size(s, cx, (text(0), oid(0)))?,
+        "pg_tablespace_size" => tablespace_size(cx, (text(0), oid(0)))?,
+        "to_regcollation" => {
+            let name = Vec::from_iter(
+                name_parts(text(0).unwrap_or_default())
+                    .into_iter()
+                    .map(Ident::new),
+            );
+            s.collation_named(search_path, &name.into())
+                .map_or(NULL, |found| Datum::Oid(found.oid))
+        }
+        name if name.starts_with("_pg_") && name != "_pg_index_position" => {
+            crate::type_shape::type_property(name, args).unwrap_or_default()
+        }
+        // Kinds of objects that do not exist here.
+        "pg_get_triggerdef"
+        | "pg_get_statisticsobjdef"
+        | "pg_get_statisticsobjdef_columns"
+        | "pg_get_statisticsobjdef_expressions" => NULL,
+        other => of_relation(s, cx, other, oid(0), args)?,
+    })
+}
+
+/// Evaluates a function whose first argument, `oid`, is a relation or an access method.
+fn of_relation(
+    s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+    function: &str,
+    oid: Oid,
+    args: &[Datum],
+) -> Result<Datum, SqlError> {
+    let (number, text) = (
+        args.get(1).and_then(Datum::as_i64).unwrap_or(0),
+        args.last().and_then(Datum::as_str),
+    );
+    let property = &text.unwrap_or_default().to_ascii_lowercase();
+    let truth = |found: Option<bool>| found.map_or(NULL, Datum::Bool);
+    Ok(match function {
+        "pg_relation_is_publishable" => truth(
+            cx.catalog()
+                .relation_name(oid)
+                .map(|_| table(s, oid).is_some()),
+        ),
+        "pg_relation_is_updatable" => Datum::Int4(write_events(s, cx, oid)),
+        "pg_column_is_updatable" => Datum::Bool(is_column_updatable(s, cx, oid, number)),
+        "pg_relation_size" => relation_size(s, cx, oid, SizeParts::of_fork(text)?)?,
+        "pg_table_size" => relation_size(s, cx, oid, SizeParts::Own)?,
+        "pg_indexes_size" => relation_size(s, cx, oid, SizeParts::Indexes)?,
+        "pg_total_relation_size" => relation_size(s, cx, oid, SizeParts::Both)?,
+        // No relation has a file of its own.
+        "pg_relation_filepath" | "pg_relation_filenode" => NULL,
+        "pg_get_replica_identity_index" => table(s, oid)
+            .and_then(|table| match table.tuning.replica_identity {
+                None | Some('d') => table.primary_key().map(|key| key.oid),
+                Some(_) => table.tuning.replica_identity_index,
+            })
+            .map_or(NULL, Datum::Oid),
+        "pg_indexam_has_property" => truth(index_property::of_method(oid, property)),
+        "pg_index_has_property" => {
+            truth(index(s, oid).and_then(|(_, index)| index_property::of_index(index, property)))
+        }
+        "pg_index_column_has_property" => truth(
+            index(s, oid).and_then(|(_, index)| index_property::of_column(index, number, property)),
+        ),
+        "_pg_index_position" => index(s, oid)
+            .and_then(|(table, index)| {
+                let mut all = index
+                    .positions()
+                    .into_iter()
+                    .chain(index.include.iter().copied());
+                all.position(|at| {
+                    table
+                        .columns
+                        .get(at)
+                        .is_some_and(|column| i64::from(column.attnum) == number)
+                })
+            })
+            .map_or(NULL, |at| count_int4(at + 1)),
+        other => return Err(SqlError::unsupported(format!("function {other}"))),
+    })
+}
+
+fn table(s: &CatalogSnapshot, oid: Oid) -> Option<&TableDesc> {
+    s.tables
+        .get(&oid)
+        .map(AsRef::as_ref)
+        .filter(|x| x.kind == RelationKind::Table)
+}
+
+fn view(s: &CatalogSnapshot, oid: Oid) -> Option<&TableDesc> {
+    s.tables
+        .get(&oid)
+        .map(AsRef::as_ref)
+        .filter(|x| x.view.is_some())
+}
+
+pub(crate) fn index(s: &CatalogSnapshot, oid: Oid) -> Option<(&TableDesc, &IndexDesc)> {
+    let Some(table) = s.owning_table(oid) else {
+        return system_indexes().find(|(_, index)| index.oid == oid);
+    };
+    Some((table, table.indexes.iter().find(|index| index.oid == oid)?))
+}
+
+/// The whole definition (column 0), or one column. The pretty form omits redundant parentheses, and a schema
+/// that is in the search path.
+fn indexdef(
+    s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+    search_path: &[String],
+    (oid, column): (Oid, i64),
+    is_pretty: bool,
+) -> Option<String> {
+    let (table, index) = index(s, oid)?;
+    if column == 0 {
+        let name = match is_pretty {
+            true if table.schema == PG_CATALOG => table.name.clone(),
+            true => visible_name(s, search_path, table.schema, &table.name),
+            false => qualified(&table.schema_name, &table.name),
+        };
+        return Some(index_definition((table, index), &name, is_pretty, cx));
+    }
+    // One column is printed without ordering, as PostgreSQL does.
+    let keys = index
+        .columns
+        .iter()
+        .map(|key| key.text(table, is_pretty, cx));
+    let included = table.columns_at(&index.include).map(|c| quoted(&c.name));
+    let at = usize::try_from(column - 1).unwrap_or(usize::MAX);
+    Some(keys.chain(included).nth(at).unwrap_or_default())
+}
+
+fn constraintdef(
+    s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+    search_path: &[String],
+    oid: Oid,
+    is_pretty: bool,
+) -> Option<String> {
+    let mut of_domains = s.domains().flat_map(|(_, domain)| &domain.checks);
+    if let Some(check) = of_domains.find(|check| check.oid == oid) {
+        return Some(check_constraint(check, false, is_pretty, cx));
+    }
+    if let Some((table, index)) = system_indexes().find(|(_, index)| index.constraint == Some(oid))
+    {
+        return Some(key_constraint(table, index, is_pretty, cx));
+    }
+    s.owning_table(oid).and_then(|x| {
+        if let Some((key, parent)) = foreign_keys(s, x).find(|(key, _)| key.oid == oid) {
+            let name = visible_name(s, search_path, parent.schema, &parent.name);
+            return Some(foreign_key_constraint(x, key, parent, &name));
+        }
+        let check = x.checks.iter().find(|c| c.oid == oid);
+        let key = || x.indexes.iter().find(|i| i.constraint == Some(oid));
+        check
+            .map(|c| check_constraint(c, !x.passes_on_check(&c.name), is_pretty, cx))
+            .or_else(|| key().map(|i| key_constraint(x, i, is_pretty, cx)))
+    })
+}
+
+/// Resolves a relation name given as text.
+pub(crate) fn relation_named(
+    s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+    search_path: &[String],
+    text: &str,
+) -> Result<Oid, SqlError> {
+    let mut parts = name_parts(text);
+    let (name, schema) = (parts.pop().unwrap_or_default(), parts.pop());
+    if let Some(schema) = &schema {
+        cx.types().check_qualifier(schema)?;
+    }
+    let found = names::find(s, search_path, schema.as_deref(), &name).map(|found| found.oid());
+    let found = found
+        .or_else(|| crate::system_relation_oid(schema.as_deref().unwrap_or("pg_catalog"), &name));
+    found.ok_or_else(|| {
+        let malformed = check_name(text, "relation", 3).err();
+        malformed.unwrap_or_else(|| names::missing(s, "relation", schema.as_deref(), &name))
+    })
+}
+
+fn ruledef(
+    s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+    search_path: &[String],
+    oid: Oid,
+    is_pretty: bool,
+) -> Option<String> {
+    let mut views = s.tables.values().filter(|x| x.view.is_some());
+    let view = views.find(|x| crate::relations::derived_oid(x.oid, 0) == oid)?;
+    let name = match is_pretty {
+        true => visible_name(s, search_path, view.schema, &view.name),
+        false => qualified(&view.schema_name, &view.name),
+    };
+    Some(format!(
+        "CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {name} DO INSTEAD {}",
+        view_definition(view, is_pretty, s, cx)
+    ))
+}
+
+pub(crate) fn no_column(column: &str, relation: &str) -> SqlError {
+    SqlError::new(
+        SqlState::UNDEFINED_COLUMN,
+        format!("column \"{column}\" of relation \"{relation}\" does not exist"),
+    )
+}
+
+fn serial_sequence(s: &CatalogSnapshot, table: Oid, column: &str) -> Result<Datum, SqlError> {
+    let Some(table) = s.tables.get(&table) else {
+        return Ok(NULL);
+    };
+    let found = table.live_columns().find(|(_, c)| c.name == column);
+    let (position, _) = found.ok_or_else(|| no_column(column, &table.name))?;
+    let sequence = s
+        .sequences_owned_by(table.oid)
+        .find(|q| q.owned_by == Some((table.oid, position)));
+    Ok(text_or_null(
+        sequence.map(|q| qualified(&q.schema_name, &q.name)),
+    ))
+}
+
+/// The fields of `pg_sequence_parameters`, as an array.
+fn sequence_parameters(
+    s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+    oid: Oid,
+) -> Result<Datum, SqlError> {
+    let Some(own) = s.sequences.get(&oid) else {
+        return Err(match cx.catalog().relation_name(oid) {
+            Some(_) => SqlError::new(
+                SqlState::INTERNAL_ERROR,
+                format!("cache lookup failed for sequence {}", oid.0),
+            ),
+            None => SqlError::new(
+                SqlState::UNDEFINED_TABLE,
+                format!("relation with OID {} does not exist", oid.0),
+            ),
+        });
+    };
+    let object = Securable::Sequence(Arc::clone(own));
+    s.rights(cx.current_role())
+        .check(&object, AclClass::Sequence.privileges())?;
+    let mut fields = Vec::from([own.start, own.min, own.max, own.increment].map(Datum::Int8));
+    fields.extend([
+        Datum::Bool(own.cycle),
+        Datum::Int8(own.cache),
+        Datum::Oid(own.ty),
+    ]);
+    Ok(array(Oid::ANYELEMENT, fields))
+}

@@ -1,0 +1,373 @@
+//! The rows of user-defined functions in pg_proc and information_schema, and the `pg_get_function*` texts of all
+//! functions.
+
+use std::sync::Arc;
+
+use pontoon_base::error::SqlError;
+use pontoon_base::parameter_mode::ParameterMode;
+use pontoon_base::privileges::Privileges;
+use pontoon_bind::literal;
+use pontoon_bind::routines::user_function::variadic_element;
+use pontoon_catalog::access::securable::Securable;
+use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_catalog::settings::variables::split_names;
+use pontoon_catalog::types::type_scope::shown_sql;
+use pontoon_types::defined::user_function::{DEFAULT_COST, DEFAULT_ROWS, Language, Parameter};
+use pontoon_types::load::cataloged_function;
+use pontoon_types::registry::{EvalContext, Function, FunctionBody};
+use pontoon_types::{Datum, FunctionDesc, NoUserTypes, Oid, PgType, format_type};
+
+use crate::definitions::{qualified, quoted};
+use crate::domains::full_name;
+use crate::information_schema::catalog;
+use crate::rights::grants::acl_array;
+use crate::row::*;
+use crate::system::built_in::{PLPGSQL, SQL};
+use crate::tables::sparse_row;
+use crate::type_shape::shape;
+
+/// The OID of pg_proc.
+pub(crate) const PG_PROC: u32 = 1255;
+
+type Rows = Result<Vec<Row>, SqlError>;
+
+/// The OID and the name of a function's language.
+fn language(f: &FunctionDesc) -> (u32, &'static str) {
+    match f.language {
+        Language::Sql => SQL,
+        Language::Plpgsql => PLPGSQL,
+    }
+}
+
+/// A mode in `proargmodes`, in a definition, and in information_schema.
+fn mode_names(mode: ParameterMode) -> (&'static str, &'static str, &'static str) {
+    match mode {
+        ParameterMode::In => ("i", "", "IN"),
+        ParameterMode::Out => ("o", "OUT ", "OUT"),
+        ParameterMode::InOut => ("b", "INOUT ", "INOUT"),
+        ParameterMode::Variadic => ("v", "VARIADIC ", "IN"),
+        ParameterMode::Table => ("t", "", "OUT"),
+    }
+}
+
+pub(crate) fn pg_proc_row(s: &CatalogSnapshot, f: &FunctionDesc) -> Row {
+    let variadic = f.parameter_types.last().filter(|_| f.is_variadic());
+    let variadic = variadic
+        .and_then(|ty| variadic_element(*ty))
+        .unwrap_or_default();
+    let mut row = vec![Datum::Oid(f.oid), Datum::text(&*f.name)];
+    row.extend([f.schema, f.owner, Oid(language(f).0)].map(Datum::Oid));
+    row.extend([f.cost, f.rows].map(Datum::Float4));
+    row.extend([Datum::Oid(variadic), INVALID_OID, Datum::text("f")]);
+    row.extend(
+        [
+            f.is_security_definer,
+            f.is_leakproof,
+            f.is_strict,
+            f.returns_set,
+        ]
+        .map(Datum::Bool),
+    );
+    row.extend([f.volatility, f.parallel].map(|letter| Datum::text(letter.to_string())));
+    row.extend([f.parameter_types.len(), f.defaults.len()].map(count_int2));
+    let inputs = f.parameter_types.iter().copied().map(Datum::Oid);
+    let of_all = |is_shown: bool, element, item: fn(Parameter<'_>) -> Datum| match is_shown {
+        true => array(element, f.parameters().map(item).collect()),
+        false => NULL,
+    };
+    let (has_modes, has_names) = (
+        !f.modes.is_empty(),
+        f.parameters().any(|own| !own.name.is_empty()),
+    );
+    row.extend([
+        Datum::Oid(f.result),
+        vector(Oid::OID, inputs.collect()),
+        of_all(has_modes, Oid::OID, |own| Datum::Oid(own.ty)),
+        of_all(has_modes, Oid::CHAR, |own| {
+            Datum::text(mode_names(own.mode).0)
+        }),
+        of_all(has_names, Oid::TEXT, |own| Datum::text(own.name)),
+        text_or_null((!f.defaults.is_empty()).then(|| f.defaults.join(", "))),
+    ]);
+    let settings = f
+        .settings
+        .iter()
+        .map(|(name, value)| Datum::text(format!("{name}={value}")));
+    let settings = if f.settings.is_empty() {
+        NULL
+    } else {
+        array(Oid::TEXT, settings.collect())
+    };
+    row.extend([
+        NULL,
+        Datum::text(&*f.body),
+        NULL,
+        NULL,
+        settings,
+        acl_array(s, f.grants.acl.as_ref()),
+    ]);
+    row
+}
+
+/// The name that tells overloads apart in information_schema.
+pub(crate) fn specific_name(f: &FunctionDesc) -> Datum {
+    Datum::text(format!("{}_{}", f.name, f.oid.0))
+}
+
+fn schema_name<'a>(s: &'a CatalogSnapshot, f: &FunctionDesc) -> &'a str {
+    s.schemas.get(&f.schema).map_or("", |schema| &schema.name)
+}
+
+/// The functions that the current role owns or may call.
+fn accessible<'a>(
+    s: &'a CatalogSnapshot,
+    cx: &dyn EvalContext,
+) -> impl Iterator<Item = &'a Arc<FunctionDesc>> {
+    let rights = s.rights(cx.current_role());
+    s.functions.values().filter(move |f| {
+        rights.has_privileges_of(f.owner)
+            || rights.has(&Securable::Function(Arc::clone(f)), Privileges::EXECUTE)
+    })
+}
+
+/// `information_schema.routines`.
+pub(crate) fn routines(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+    let rights = s.rights(cx.current_role());
+    let row = |f: &Arc<FunctionDesc>| {
+        let (schema, text) = (schema_name(s, f), Datum::text);
+        let body = text_or_null(rights.has_privileges_of(f.owner).then_some(&*f.body));
+        let kind = if f.language == Language::Sql {
+            "SQL"
+        } else {
+            "EXTERNAL"
+        };
+        let security = if f.is_security_definer {
+            "DEFINER"
+        } else {
+            "INVOKER"
+        };
+        sparse_row(
+            ("information_schema", "routines"),
+            &[
+                (
+                    "specific_catalog",
+                    &[catalog(s), text(schema), specific_name(f)],
+                ),
+                (
+                    "routine_catalog",
+                    &[catalog(s), text(schema), text(&f.name), text("FUNCTION")],
+                ),
+                (
+                    "data_type",
+                    &[Datum::text(shape(PgType::new(f.result)).data_type)],
+                ),
+                ("type_udt_catalog", &full_name(s, f.result)),
+                ("dtd_identifier", &[text("0"), text(kind), body]),
+                (
+                    "external_language",
+                    &[Datum::text(language(f).1.to_uppercase()), text("GENERAL")],
+                ),
+                ("is_deterministic", &[yes_or_no(f.volatility == 'i')]),
+                ("sql_data_access", &[text("MODIFIES")]),
+                ("is_null_call", &[yes_or_no(f.is_strict)]),
+                ("schema_level_routine", &[yes_or_no(true), Datum::Int4(0)]),
+                ("security_type", &[text(security)]),
+                ("as_locator", &[yes_or_no(false)]),
+                ("is_udt_dependent", &[yes_or_no(false)]),
+            ],
+        )
+    };
+    Ok(accessible(s, cx).map(row).collect())
+}
+
+/// `information_schema.parameters`.
+pub(crate) fn parameters(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+    let mut rows = Vec::new();
+    for f in accessible(s, cx) {
+        for (
+            number,
+            Parameter {
+                mode,
+                name,
+                ty,
+                default,
+            },
+        ) in (1..).zip(f.parameters())
+        {
+            rows.push(sparse_row(
+                ("information_schema", "parameters"),
+                &[
+                    (
+                        "specific_catalog",
+                        &[catalog(s), Datum::text(schema_name(s, f)), specific_name(f)],
+                    ),
+                    ("ordinal_position", &[Datum::Int4(number)]),
+                    (
+                        "parameter_mode",
+                        &[mode_names(mode).2, "NO", "NO"].map(Datum::text),
+                    ),
+                    (
+                        "parameter_name",
+                        &[text_or_null((!name.is_empty()).then_some(name))],
+                    ),
+                    (
+                        "data_type",
+                        &[Datum::text(shape(PgType::new(ty)).data_type)],
+                    ),
+                    ("udt_catalog", &full_name(s, ty)),
+                    ("dtd_identifier", &[Datum::text(number.to_string())]),
+                    (
+                        "parameter_default",
+                        &[text_or_null(default.map(|sql| shown_sql(sql, cx)))],
+                    ),
+                ],
+            ));
+        }
+    }
+    Ok(rows)
+}
+
+/// The parameters and the result of a function, as in its definition.
+fn heading(f: &FunctionDesc, with_defaults: bool, cx: &dyn EvalContext) -> (String, String) {
+    let type_name = |ty| format_type::without_typmod(ty, cx.types());
+    let text = |own: Parameter<'_>| {
+        let name = (!own.name.is_empty()).then(|| format!("{} ", quoted(own.name)));
+        let default = own
+            .default
+            .filter(|_| with_defaults)
+            .map(|sql| format!(" DEFAULT {}", shown_sql(sql, cx)));
+        [
+            mode_names(own.mode).1,
+            &name.unwrap_or_default(),
+            &type_name(own.ty),
+            &default.unwrap_or_default(),
+        ]
+        .concat()
+    };
+    let [parameters, columns] = [false, true].map(|of_table| {
+        Vec::from_iter(
+            f.parameters()
+                .filter(|own| (own.mode == ParameterMode::Table) == of_table)
+                .map(text),
+        )
+        .join(", ")
+    });
+    let result = match f.returns_set {
+        true if columns.is_empty() => format!("SETOF {}", type_name(f.result)),
+        true => format!("TABLE({columns})"),
+        false => type_name(f.result),
+    };
+    (parameters, result)
+}
+
+/// Evaluates `pg_get_functiondef` or one of `pg_get_function_*`.
+pub(crate) fn describe(
+    s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+    inquiry: &str,
+    oid: Oid,
+) -> Option<String> {
+    let (arguments, result) = match s.functions.get(&oid) {
+        Some(f) => heading(f, inquiry != "pg_get_function_identity_arguments", cx),
+        None => cataloged_function(oid).map(|f| (function_arguments(f), function_result(f)))?,
+    };
+    match inquiry {
+        "pg_get_function_arguments" | "pg_get_function_identity_arguments" => Some(arguments),
+        "pg_get_function_result" => Some(result),
+        "pg_get_functiondef" => s.functions.get(&oid).map(|f| {
+            let (name, rest) = (qualified(schema_name(s, f), &f.name), options_and_body(f));
+            format!("CREATE OR REPLACE FUNCTION {name}({arguments})\n RETURNS {result}\n{rest}")
+        }),
+        _ => None,
+    }
+}
+
+/// The default of the parameter with a number, from 1.
+pub(crate) fn default_text(
+    s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+    function: Oid,
+    number: Option<&Datum>,
+) -> Option<String> {
+    let at = usize::try_from(number?.as_i64()? - 1).ok()?;
+    Some(shown_sql(
+        s.functions.get(&function)?.parameters().nth(at)?.default?,
+        cx,
+    ))
+}
+
+fn options_and_body(f: &FunctionDesc) -> String {
+    let options = [
+        (f.volatility == 'i', " IMMUTABLE"),
+        (f.volatility == 's', " STABLE"),
+        (f.parallel == 's', " PARALLEL SAFE"),
+        (f.parallel == 'r', " PARALLEL RESTRICTED"),
+        (f.is_strict, " STRICT"),
+        (f.is_security_definer, " SECURITY DEFINER"),
+        (f.is_leakproof, " LEAKPROOF"),
+        (f.cost != DEFAULT_COST, &format!(" COST {}", f.cost)),
+        (
+            f.returns_set && f.rows != DEFAULT_ROWS,
+            &format!(" ROWS {}", f.rows),
+        ),
+    ];
+    let mut options = String::from_iter(
+        options
+            .into_iter()
+            .filter_map(|(is_set, text)| is_set.then_some(text)),
+    );
+    options.extend((!options.is_empty()).then_some('\n'));
+    for (name, value) in &f.settings {
+        let values = split_names(value)
+            .into_iter()
+            .find(|_| name == "search_path")
+            .unwrap_or_else(|| vec![value.clone()]);
+        let values = Vec::from_iter(values.iter().map(|value| literal(value))).join(", ");
+        options.push_str(&format!(" SET {} TO {values}\n", quoted(name)));
+    }
+    let mut quote = "$function".to_owned();
+    while f.body.contains(&quote) {
+        quote.push('x');
+    }
+    format!(
+        " LANGUAGE {}\n{options}AS {quote}${}{quote}$\n",
+        language(f).1,
+        f.body
+    )
+}
+
+fn type_text(ty: Oid) -> String {
+    format_type(PgType::new(ty), &NoUserTypes)
+}
+
+fn function_arguments(f: &'static Function) -> String {
+    let args = f.parameter_types();
+    let last = args.len().saturating_sub(1);
+    let words = args.iter().enumerate().map(|(i, ty)| {
+        let variadic = f.variadic.is_some() && i == last;
+        format!(
+            "{}{}",
+            if variadic { "VARIADIC " } else { "" },
+            type_text(*ty)
+        )
+    });
+    let mut words: Vec<String> = words.collect();
+    if let FunctionBody::Set { columns, .. } = &f.body
+        && columns.len() > 1
+    {
+        words.extend(
+            columns
+                .iter()
+                .map(|(name, ty)| format!("OUT {} {}", quoted(name), type_text(*ty))),
+        );
+    }
+    words.join(", ")
+}
+
+fn function_result(f: &'static Function) -> String {
+    match &f.body {
+        FunctionBody::Set { columns, .. } if columns.len() > 1 => "SETOF record".to_owned(),
+        FunctionBody::Set { .. } => format!("SETOF {}", type_text(f.result)),
+        _ => type_text(f.result),
+    }
+}

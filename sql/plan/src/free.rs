@@ -1,0 +1,137 @@
+//! Free-variable analysis: the columns and CTEs that an expression or relation references but does not
+//! produce. Also the rewrites that moving a condition needs: splitting into conjuncts, and substituting
+//! columns.
+
+use std::collections::BTreeSet;
+
+use pontoon_base::stack::with_stack;
+use pontoon_bind::analysis::walk::{every_node_mut, node_count, parts};
+use pontoon_bind::tree::{ColId, Expr, Rel, Subquery};
+
+use crate::disjunction;
+
+/// The columns used and produced by the expressions and relations visited so far.
+#[derive(Default)]
+pub struct Usage {
+    /// Referenced by expressions.
+    pub used: BTreeSet<ColId>,
+    /// Produced by operators.
+    pub produced: BTreeSet<ColId>,
+}
+
+impl Usage {
+    /// Adds what an expression uses, its subqueries included.
+    pub fn expr(&mut self, expr: &Expr) {
+        match expr {
+            Expr::Column(id, _) => {
+                self.used.insert(*id);
+            }
+            Expr::Subquery(query) => self.rel(&query.rel),
+            _ => {}
+        }
+        expr.for_each_child(&mut |c| self.expr(c));
+    }
+
+    /// Adds what a relation uses and produces.
+    pub fn rel(&mut self, rel: &Rel) {
+        rel.for_each_produced(&mut |c| {
+            self.produced.insert(c.id);
+        });
+        with_stack(|| parts(rel, &mut |e| self.expr(e), &mut |_| {}));
+        parts(rel, &mut |_| {}, &mut |input| {
+            with_stack(|| self.rel(input));
+        });
+    }
+}
+
+/// The free columns of an expression: those of its input row or of enclosing rows.
+pub fn of_expr(expr: &Expr) -> BTreeSet<ColId> {
+    let mut usage = Usage::default();
+    usage.expr(expr);
+    &usage.used - &usage.produced
+}
+
+/// The outer references of a subquery, excluding the `x` of `x IN (subquery)` or `x = ANY (subquery)`.
+pub fn of_subquery(query: &Subquery) -> BTreeSet<ColId> {
+    let mut usage = Usage::default();
+    usage.rel(&query.rel);
+    &usage.used - &usage.produced
+}
+
+/// The outer references of a relation.
+pub fn of_rel(rel: &Rel) -> BTreeSet<ColId> {
+    let mut usage = Usage::default();
+    usage.rel(rel);
+    &usage.used - &usage.produced
+}
+
+/// The CTEs that a relation reads and does not compute itself.
+pub fn ctes_of(rel: &Rel) -> BTreeSet<u32> {
+    fn expr(e: &Expr, used: &mut BTreeSet<u32>, defined: &mut BTreeSet<u32>) {
+        if let Expr::Subquery(query) = e {
+            walk(&query.rel, used, defined);
+        }
+        e.for_each_child(&mut |c| expr(c, used, defined));
+    }
+    fn walk(rel: &Rel, used: &mut BTreeSet<u32>, defined: &mut BTreeSet<u32>) {
+        match rel {
+            Rel::CteRef { cte, .. } => {
+                used.insert(*cte);
+            }
+            Rel::With { cte, .. } => {
+                defined.insert(*cte);
+            }
+            _ => {}
+        }
+        with_stack(|| parts(rel, &mut |e| expr(e, used, defined), &mut |_| {}));
+        parts(rel, &mut |_| {}, &mut |input| {
+            with_stack(|| walk(input, used, defined));
+        });
+    }
+    let (mut used, mut defined) = (BTreeSet::new(), BTreeSet::new());
+    walk(rel, &mut used, &mut defined);
+    &used - &defined
+}
+
+/// The subqueries of an expression, not those within them.
+pub fn subqueries<'a>(expr: &'a Expr, out: &mut Vec<&'a Subquery>) {
+    if let Expr::Subquery(query) = expr {
+        out.push(query);
+    }
+    expr.for_each_child(&mut |c| subqueries(c, out));
+}
+
+/// Splits into conjuncts; conditions that all branches of an OR share are taken out of it.
+pub fn conjuncts(expr: &Expr, out: &mut Vec<Expr>) {
+    match expr {
+        // The branches are split in turn, as deep as they nest.
+        Expr::Or(branches) => with_stack(|| disjunction::factor(branches, out)),
+        Expr::And(items) => items.iter().for_each(|i| conjuncts(i, out)),
+        other => out.push(other.clone()),
+    }
+}
+
+/// Limit on the expression nodes that a substitution adds. Without it, a condition pushed through nested
+/// subqueries like `SELECT x + x AS x` would double in size at every level.
+const ADDED_NODES_MAX: usize = 2_000;
+
+/// Replaces each column for which `by` returns an expression. `None` if a subquery in `expr` references such
+/// a column, or if `expr` would grow by more than `ADDED_NODES_MAX`.
+pub fn substitute(expr: &Expr, by: &dyn Fn(ColId) -> Option<Expr>) -> Option<Expr> {
+    let (mut failed, mut added) = (false, 0);
+    let mut out = expr.clone();
+    every_node_mut(&mut out, &mut |e| match e {
+        Expr::Column(id, _) if !failed => {
+            if let Some(new) = by(*id) {
+                added += node_count(&new) - 1;
+                failed = added > ADDED_NODES_MAX;
+                *e = new;
+            }
+        }
+        Expr::Subquery(query) if of_subquery(query).into_iter().any(|id| by(id).is_some()) => {
+            failed = true;
+        }
+        _ => {}
+    });
+    (!failed).then_some(out)
+}

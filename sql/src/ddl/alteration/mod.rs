@@ -1,0 +1,12 @@
+//! Runs ALTER TABLE.
+//!
+//! * `alter_tree`: carries a change down to its children.
+//! * `alter_passes`: the order in which the actions of one ALTER TABLE run.
+//! * `rewrite`: copies all rows of a table to new storage.
+
+pub(crate) mod alter;
+mod alter_column;
+pub(super) mod alter_passes;
+pub(super) mod alter_tree;
+mod rename;
+pub(super) mod rewrite;

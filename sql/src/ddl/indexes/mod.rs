@@ -1,0 +1,8 @@
+//! Defines and builds indexes.
+//!
+//! * `index_build`: CREATE INDEX CONCURRENTLY.
+
+pub(super) mod index;
+pub(super) mod index_build;
+mod index_method;
+mod reindex;

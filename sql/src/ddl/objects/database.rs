@@ -1,0 +1,327 @@
+//! CREATE, ALTER and DROP DATABASE.
+//!
+//! A new database is a copy of its template as of one snapshot: the same objects with the same OIDs, under
+//! new storage ids (key prefixes). Before a database is copied, renamed or dropped, `session::databases`
+//! checks for other sessions that are connected to it.
+
+use std::sync::Arc;
+
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_catalog::access::securable::Securable;
+use pontoon_catalog::database::{DatabaseDesc, LOCALE};
+use pontoon_catalog::desc::{
+    CatalogSnapshot, PG_TOAST, PONTOON_INTERNAL, PUBLIC, RelationKind, SequenceDesc, TableDesc,
+};
+use pontoon_catalog::settings::values::Settings;
+use pontoon_catalog::settings::variables::{self, join_set_values};
+use pontoon_catalog::store::cache::initial_schemas;
+use pontoon_catalog::store::rows;
+use pontoon_parse::statement::{DatabaseCommand, DatabaseOption, SetValue};
+use pontoon_types::Oid;
+
+use crate::ddl::execute::Ddl;
+
+/// The name of the template that CREATE DATABASE copies.
+pub(crate) fn template_name(options: &[DatabaseOption]) -> &str {
+    let option = options.iter().find(|option| option.name == "template");
+    option
+        .and_then(|option| option.value.as_deref())
+        .unwrap_or("template1")
+}
+
+/// Letters and digits in lower case: `UTF-8` is `utf8`.
+fn folded(name: &str) -> String {
+    name.to_ascii_lowercase()
+        .replace(|c: char| !c.is_ascii_alphanumeric(), "")
+}
+
+/// Applies an option common to CREATE DATABASE and ALTER DATABASE.
+fn set_option(database: &mut DatabaseDesc, option: &DatabaseOption) -> Result<(), SqlError> {
+    let (name, value) = (&option.name, option.value.as_deref());
+    let requires = |what| {
+        SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            format!("{name} requires {what} value"),
+        )
+    };
+    let flag = |default| {
+        value
+            .map_or(Some(default), variables::parse_bool)
+            .ok_or_else(|| requires("a Boolean"))
+    };
+    match name.as_str() {
+        "is_template" => database.is_template = flag(false)?,
+        "allow_connections" => database.allows_connections = flag(true)?,
+        "connection_limit" => {
+            let limit = value
+                .map_or(Ok(-1), str::parse)
+                .map_err(|_| requires("an integer"))?;
+            if limit < -1 {
+                let message = format!("invalid connection limit: {limit}");
+                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+            }
+            database.connection_limit = limit;
+        }
+        "tablespace" => {
+            if let Some(other) = value.filter(|name| *name != "pg_default") {
+                let message = format!("tablespace \"{other}\" does not exist");
+                return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+            }
+        }
+        _ => {
+            let message = format!("option \"{name}\" not recognized");
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(option.position));
+        }
+    }
+    Ok(())
+}
+
+/// Changes the `settings` of future sessions: SET of a variable, RESET if it has no values, or RESET ALL if
+/// there is none. What only a superuser may set, only a superuser removes.
+pub(crate) fn set_variable(
+    settings: &mut Vec<(String, String)>,
+    variable: Option<(&str, Option<&[SetValue]>)>,
+    is_superuser: bool,
+) -> Result<(), SqlError> {
+    let Some((name, values)) = variable else {
+        settings.retain(|(name, _)| variables::check_settable(name, is_superuser).is_err());
+        return Ok(());
+    };
+    variables::check_settable(name, is_superuser)?;
+    let value = values.map_or(Ok(None), |values| join_set_values(name, values))?;
+    // Validates the name and the value on settings that are then discarded.
+    Settings::new(&[])?.assign(name, value.as_deref(), false, false)?;
+    let name = variables::find(name).map_or(name, |variable| variable.name);
+    match (settings.iter_mut().find(|(known, _)| known == name), value) {
+        (Some((_, known)), Some(value)) => *known = value,
+        (None, Some(value)) => settings.push((name.to_owned(), value)),
+        (_, None) => settings.retain(|(known, _)| known != name),
+    }
+    Ok(())
+}
+
+impl Ddl {
+    pub(crate) async fn execute_database_command(
+        &mut self,
+        name: &str,
+        command: &DatabaseCommand,
+    ) -> Result<&'static str, SqlError> {
+        let existing = self
+            .catalog()
+            .databases
+            .named(name)
+            .map(Arc::unwrap_or_clone);
+        let changed = match command {
+            DatabaseCommand::Create(options) => {
+                return self
+                    .create_database(name, options)
+                    .await
+                    .map(|()| "CREATE DATABASE");
+            }
+            DatabaseCommand::Drop { if_exists, .. } => {
+                match existing {
+                    Err(error) if *if_exists => self.notice(
+                        SqlState::SUCCESSFUL_COMPLETION,
+                        format!("{error}, skipping"),
+                    ),
+                    existing => self.drop_database(&existing?).await?,
+                }
+                return Ok("DROP DATABASE");
+            }
+            DatabaseCommand::Alter(options) => self.with_options(existing?, options)?,
+            DatabaseCommand::Rename(to) => self.renamed(existing?, to)?,
+            DatabaseCommand::Owner(role) => {
+                let database = Securable::Database(existing?.into());
+                return self.change_owner(database, role).map(|()| "ALTER DATABASE");
+            }
+            DatabaseCommand::Set(variable, values) => {
+                self.with_setting(existing?, Some((variable, values.as_deref())))?
+            }
+            DatabaseCommand::ResetAll => self.with_setting(existing?, None)?,
+        };
+        self.change.put_database(changed)?;
+        Ok("ALTER DATABASE")
+    }
+
+    fn with_setting(
+        &self,
+        mut database: DatabaseDesc,
+        variable: Option<(&str, Option<&[SetValue]>)>,
+    ) -> Result<DatabaseDesc, SqlError> {
+        set_variable(
+            &mut database.settings,
+            variable,
+            self.rights().is_superuser(),
+        )
+        .map(|()| database)
+    }
+
+    fn with_options(
+        &self,
+        mut database: DatabaseDesc,
+        options: &[DatabaseOption],
+    ) -> Result<DatabaseDesc, SqlError> {
+        for option in options {
+            set_option(&mut database, option)?;
+        }
+        if !database.allows_connections && database.oid == self.catalog().database {
+            let message = "cannot disallow connections for current database";
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
+        Ok(database)
+    }
+
+    fn renamed(&self, database: DatabaseDesc, to: &str) -> Result<DatabaseDesc, SqlError> {
+        self.check_database_name_unused(to)?;
+        if database.oid == self.catalog().database {
+            let message = "current database cannot be renamed";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        Ok(DatabaseDesc {
+            name: to.to_owned(),
+            ..database
+        })
+    }
+
+    fn check_database_name_unused(&self, name: &str) -> Result<(), SqlError> {
+        if self.catalog().databases.named(name).is_ok() {
+            let message = format!("database \"{name}\" already exists");
+            return Err(SqlError::new(SqlState::DUPLICATE_DATABASE, message));
+        }
+        Ok(())
+    }
+
+    /// Applies an option of CREATE DATABASE. There is one locale and one encoding, UTF8 (number 6 in
+    /// PostgreSQL).
+    fn set_create_option(
+        &mut self,
+        database: &mut DatabaseDesc,
+        option: &DatabaseOption,
+    ) -> Result<(), SqlError> {
+        let (name, Some(value)) = (option.name.as_str(), &option.value) else {
+            return match option.name.as_str() {
+                "owner" | "template" | "strategy" | "encoding" | "locale" | "lc_collate"
+                | "lc_ctype" | "locale_provider" | "icu_locale" | "oid" | "collation_version"
+                | "location" => Ok(()),
+                _ => set_option(database, option),
+            };
+        };
+        match (name, folded(value).as_str()) {
+            ("owner", _) => {
+                database.owner = self.catalog().roles.named(value)?.oid;
+                self.rights().check_member_of(database.owner)?;
+            }
+            ("template", _)
+            | ("strategy", "wallog" | "filecopy")
+            | ("encoding", "utf8" | "unicode" | "6")
+            | ("locale_provider", "libc")
+            | ("lc_collate", "c" | "posix")
+            | ("locale" | "lc_collate" | "lc_ctype", "cutf8") => {}
+            ("locale" | "lc_ctype", "c" | "posix") => {
+                let message = format!("using locale \"{LOCALE}\", which sorts as \"{value}\" does");
+                self.notice(SqlState::SUCCESSFUL_COMPLETION, message);
+            }
+            (
+                "encoding" | "locale" | "lc_collate" | "lc_ctype" | "locale_provider"
+                | "icu_locale",
+                _,
+            ) => {
+                let hint = format!("Databases have the encoding UTF8 and the locale {LOCALE}.");
+                return Err(SqlError::unsupported(format!("{name} \"{value}\"")).with_hint(hint));
+            }
+            ("strategy" | "oid" | "collation_version", _) => {
+                return Err(SqlError::unsupported(format!("{name} \"{value}\"")));
+            }
+            _ => set_option(database, option)?,
+        }
+        Ok(())
+    }
+
+    async fn objects_of(&self, database: Oid) -> Result<Arc<CatalogSnapshot>, SqlError> {
+        let cache = self.engine().catalogs.of(database);
+        cache.load(&self.runner.txn).await
+    }
+
+    async fn create_database(
+        &mut self,
+        name: &str,
+        options: &[DatabaseOption],
+    ) -> Result<(), SqlError> {
+        let mut database = DatabaseDesc::new(self.new_oid().await?, name);
+        database.owner = self.user();
+        for option in options {
+            self.set_create_option(&mut database, option)?;
+        }
+        let template = self.catalog().databases.named(template_name(options));
+        let template = template.map_err(|e| SqlError::new(e.state, format!("template {e}")))?;
+        self.check_database_name_unused(name)?;
+        let objects = self.objects_of(template.oid).await?;
+        self.copy_objects(&objects, database.oid).await?;
+        self.change.put_database(database)
+    }
+
+    async fn copy_objects(&mut self, from: &CatalogSnapshot, to: Oid) -> Result<(), SqlError> {
+        let empty = CatalogSnapshot::empty(to, Arc::clone(&from.databases));
+        let mut copy = self.change.of_database(&Arc::new(empty));
+        if !from.schemas.contains_key(&PUBLIC) {
+            copy.remove_schema(PUBLIC)?;
+        }
+        for schema in from.schemas.values() {
+            if !matches!(schema.oid, PG_TOAST | PONTOON_INTERNAL)
+                && !initial_schemas().contains(schema)
+            {
+                copy.put_schema(schema.as_ref().clone())?;
+            }
+        }
+        for extension in from.extensions.values() {
+            copy.put(extension.as_ref().clone())?;
+        }
+        for collation in from.collations.values() {
+            copy.put(collation.as_ref().clone())?;
+        }
+        for function in from.functions.values() {
+            copy.put(function.as_ref().clone())?;
+        }
+        for default_acl in from.default_acls.values() {
+            copy.put(default_acl.as_ref().clone())?;
+        }
+        for ty in from.types.values() {
+            copy.put(ty.as_ref().clone())?;
+        }
+        for old in from.tables.values() {
+            let mut table = TableDesc::clone(old);
+            if table.kind == RelationKind::Table {
+                table.storage = self.new_oid().await?.0;
+                self.copy_keys(&self.runner, old.storage, table.storage)
+                    .await?;
+            }
+            copy.put_table(table)?;
+        }
+        let engine = self.engine();
+        for old in from.sequences.values() {
+            let position = engine.sequences.position(&engine.db, old).await?;
+            let storage = self.new_oid().await?.0;
+            self.runner
+                .txn
+                .put(rows::sequence_key(storage), position.encode())?;
+            copy.put_sequence(SequenceDesc {
+                storage,
+                ..SequenceDesc::clone(old)
+            })?;
+        }
+        Ok(())
+    }
+
+    async fn drop_database(&mut self, database: &DatabaseDesc) -> Result<(), SqlError> {
+        if database.is_template {
+            let message = "cannot drop a template database";
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+        if database.oid == self.catalog().database {
+            let message = "cannot drop the currently open database";
+            return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
+        }
+        let objects = self.objects_of(database.oid).await?;
+        self.change.remove_database(&objects)
+    }
+}

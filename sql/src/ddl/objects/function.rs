@@ -1,0 +1,418 @@
+//! CREATE, ALTER and DROP FUNCTION. These statements check their own privileges.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::privileges::{AclClass, Privileges};
+use pontoon_bind::type_list;
+use pontoon_catalog::access::rights::denied;
+use pontoon_catalog::access::securable::Securable;
+use pontoon_catalog::names;
+use pontoon_catalog::relations::temporary::TEMPORARY;
+use pontoon_catalog::types::domain::TypeDependencies;
+use pontoon_parse::ddl::function::{
+    CreateFunction, FunctionChange, FunctionOption, FunctionSignature, no_language,
+};
+use pontoon_parse::ddl::user_type::AlterType;
+use pontoon_types::defined::user_function::{DEFAULT_COST, DEFAULT_ROWS, Language};
+use pontoon_types::registry::{FunctionBody, registry};
+use pontoon_types::{FunctionDesc, Oid, UserTypes};
+
+use super::database::set_variable;
+use super::function_heading::invalid;
+use crate::ddl::change::{check_user_schema, creation_target};
+use crate::ddl::execute::Ddl;
+use crate::plpgsql::{Environment, Routine};
+
+/// The OIDs that every session reuses for its temporary functions. Sequelize creates one for each row that
+/// `findOrCreate` inserts, and other OIDs are never used again.
+const TEMPORARY_OIDS: std::ops::Range<u32> = 15_500..15_900;
+
+fn positive(name: &str, number: f32) -> Result<f32, SqlError> {
+    match number > 0.0 && number.is_finite() {
+        true => Ok(number),
+        false => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("{name} must be positive"),
+        )),
+    }
+}
+
+/// The language of a new function, which must have a body.
+fn language_of(options: &[FunctionOption]) -> Result<Language, SqlError> {
+    let has_body = options
+        .iter()
+        .any(|option| matches!(option, FunctionOption::Body(_)));
+    let language = options.iter().find_map(|option| match option {
+        FunctionOption::Language(name) => Some(name.as_str()),
+        _ => None,
+    });
+    match language.ok_or_else(|| invalid("no language specified"))? {
+        "sql" | "plpgsql" if !has_body => Err(invalid("no function body specified")),
+        "sql" => Ok(Language::Sql),
+        "plpgsql" => Ok(Language::Plpgsql),
+        language @ ("c" | "internal") => Err(SqlError::unsupported(format!(
+            "a function in LANGUAGE {language}"
+        ))),
+        other => Err(no_language(other)),
+    }
+}
+
+impl Ddl {
+    pub(crate) async fn change_function(
+        &mut self,
+        change: &FunctionChange,
+    ) -> Result<(), SqlError> {
+        match change {
+            FunctionChange::Create(create) => self.create_function(create).await,
+            FunctionChange::Alter(signature, action) => self.alter_function(signature, action),
+            FunctionChange::SetOptions(signature, options) => {
+                let mut function = self.owned_function(signature)?;
+                self.set_function_options(&mut function, options)?;
+                self.change.put(function).map(drop)
+            }
+            FunctionChange::Drop {
+                signatures,
+                if_exists,
+                cascade,
+            } => {
+                let dropped = self.dropped_functions(signatures, *if_exists)?;
+                self.drop_with_dependents(&dropped, *cascade).await
+            }
+        }
+    }
+
+    /// The function that a statement names.
+    pub(crate) fn function(
+        &self,
+        signature: &FunctionSignature,
+    ) -> Result<Arc<FunctionDesc>, SqlError> {
+        let (schema, name) = names::split(self.catalog(), &signature.name)?;
+        self.rights().check_qualifier(&signature.name)?;
+        if let Some(schema) = schema
+            .as_ref()
+            .filter(|schema| self.catalog().schema_named(schema).is_none())
+        {
+            self.schema(schema)?;
+        }
+        let inputs = signature
+            .parameters
+            .iter()
+            .flatten()
+            .filter(|own| own.mode.is_input());
+        let types: Vec<Oid> = inputs
+            .map(|own| self.written_type(&own.ty))
+            .collect::<Result<_, _>>()?;
+        let fits = |own: &[Oid]| signature.parameters.is_none() || own == types;
+        let mut built_in = registry()
+            .functions_named(&name)
+            .iter()
+            .chain(registry().extension_functions_named(&name));
+        if built_in.any(|own| fits(own.args) && self.finds_built_in(own.oid, schema.as_deref())) {
+            return Err(SqlError::unsupported("changing a built-in function"));
+        }
+        let mut found =
+            self.catalog()
+                .functions_named(self.search_path(), schema.as_deref(), &name);
+        found.retain(|own| fits(&own.parameter_types));
+        let shown = names::parts(&signature.name).join(".");
+        let missing = |message: String| Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message));
+        match found.as_slice() {
+            [one] => Ok(Arc::clone(one)),
+            [] if signature.parameters.is_none() => {
+                missing(format!("could not find a function named \"{shown}\""))
+            }
+            [] => missing(format!(
+                "function {shown}({}) does not exist",
+                type_list(&types, self)
+            )),
+            _ => Err(SqlError::new(
+                SqlState::AMBIGUOUS_FUNCTION,
+                format!("function name \"{shown}\" is not unique"),
+            )
+            .with_hint("Specify the argument list to select the function unambiguously.")),
+        }
+    }
+
+    /// The function that a statement changes.
+    pub(crate) fn owned_function(
+        &self,
+        signature: &FunctionSignature,
+    ) -> Result<FunctionDesc, SqlError> {
+        let function = self.function(signature)?;
+        self.rights()
+            .check_owner(&Securable::Function(Arc::clone(&function)))?;
+        Ok(Arc::unwrap_or_clone(function))
+    }
+
+    /// The function in the catalog that has the schema, name and parameter types of this one.
+    fn namesake(&self, function: &FunctionDesc) -> Option<Arc<FunctionDesc>> {
+        let mut overloads = self.catalog().functions_in(function.schema, &function.name);
+        overloads
+            .find(|own| own.parameter_types == function.parameter_types)
+            .cloned()
+    }
+
+    /// Adds a function, or stores it under a new name or schema.
+    pub(crate) fn put_function(
+        &mut self,
+        function: FunctionDesc,
+    ) -> Result<Arc<FunctionDesc>, SqlError> {
+        let catalog = self.catalog();
+        let mut relations = function
+            .required_types()
+            .filter_map(|ty| catalog.tables.get(&ty.relation_of_row_type()?));
+        if function.schema != TEMPORARY && relations.any(|own| own.schema == TEMPORARY) {
+            return Err(SqlError::unsupported(
+                "the row type of a temporary table in a permanent object",
+            ));
+        }
+        drop(relations);
+        self.rights()
+            .check_schema(function.schema, Privileges::CREATE)?;
+        let name = &function.name;
+        if registry()
+            .functions_named(name)
+            .iter()
+            .any(|own| !matches!(own.body, FunctionBody::Scalar { .. }))
+        {
+            return Err(SqlError::unsupported(
+                "overloading an aggregate, window or set-returning function",
+            ));
+        }
+        if self
+            .namesake(&function)
+            .is_some_and(|other| other.oid != function.oid)
+        {
+            let schema = self
+                .catalog()
+                .schemas
+                .get(&function.schema)
+                .map_or("", |schema| &schema.name);
+            let types = type_list(&function.parameter_types, self);
+            let message = format!("function {name}({types}) already exists in schema \"{schema}\"");
+            return Err(SqlError::new(SqlState::DUPLICATE_FUNCTION, message));
+        }
+        self.change.put(function)
+    }
+
+    fn set_function_options(
+        &self,
+        function: &mut FunctionDesc,
+        options: &[FunctionOption],
+    ) -> Result<(), SqlError> {
+        for option in options {
+            match option {
+                FunctionOption::Body(body) => function.body.clone_from(body),
+                FunctionOption::Volatility(letter) => function.volatility = *letter,
+                FunctionOption::Strict(is_strict) => function.is_strict = *is_strict,
+                FunctionOption::Leakproof(true) if !self.rights().is_superuser() => {
+                    return Err(denied("only superuser can define a leakproof function"));
+                }
+                FunctionOption::Leakproof(is_leakproof) => function.is_leakproof = *is_leakproof,
+                FunctionOption::Cost(cost) => function.cost = positive("COST", *cost)?,
+                FunctionOption::Rows(rows) if function.returns_set => {
+                    function.rows = positive("ROWS", *rows)?
+                }
+                FunctionOption::Rows(_) => {
+                    let message = "ROWS is not applicable when function does not return a set";
+                    return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+                }
+                FunctionOption::Definer(is_definer) => function.is_security_definer = *is_definer,
+                FunctionOption::Set(variable) => {
+                    let variable = variable
+                        .as_ref()
+                        .map(|(name, values)| (&**name, values.as_deref()));
+                    set_variable(
+                        &mut function.settings,
+                        variable,
+                        self.rights().is_superuser(),
+                    )?;
+                }
+                FunctionOption::Parallel(mode) => {
+                    let message = "parameter \"parallel\" must be SAFE, RESTRICTED, or UNSAFE";
+                    let letter = mode
+                        .chars()
+                        .next()
+                        .filter(|_| matches!(&**mode, "safe" | "restricted" | "unsafe"));
+                    function.parallel =
+                        letter.ok_or_else(|| SqlError::new(SqlState::SYNTAX_ERROR, message))?;
+                }
+                FunctionOption::Language(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// The descriptor of a new function, without an OID.
+    fn defined_function(&self, create: &CreateFunction) -> Result<FunctionDesc, SqlError> {
+        let (schema, _, name) =
+            creation_target(self.catalog(), self.search_path(), &create.signature.name)?;
+        let mut function = FunctionDesc {
+            name,
+            schema,
+            owner: self.user(),
+            grants: self.grants_of_new(schema, AclClass::Function),
+            language: language_of(&create.options)?,
+            returns_set: create.returns_set,
+            rows: if create.returns_set {
+                DEFAULT_ROWS
+            } else {
+                0.0
+            },
+            volatility: 'v',
+            parallel: 'u',
+            cost: DEFAULT_COST,
+            ..FunctionDesc::default()
+        };
+        self.set_heading(&mut function, create)?;
+        self.set_function_options(&mut function, &create.options)?;
+        Ok(function)
+    }
+
+    async fn function_oid(&self, schema: Oid) -> Result<Oid, SqlError> {
+        let is_free = |oid: &Oid| !self.catalog().functions.contains_key(oid);
+        match TEMPORARY_OIDS.map(Oid).find(is_free) {
+            Some(oid) if schema == TEMPORARY => Ok(oid),
+            _ => self.new_oid().await,
+        }
+    }
+
+    async fn create_function(&mut self, create: &CreateFunction) -> Result<(), SqlError> {
+        let new = self.defined_function(create)?;
+        let function = match self.namesake(&new) {
+            None => FunctionDesc {
+                oid: self.function_oid(new.schema).await?,
+                ..new
+            },
+            Some(old) if create.replace => self.replacement(&old, new)?,
+            Some(old) => {
+                let message = format!(
+                    "function \"{}\" already exists with same argument types",
+                    old.name
+                );
+                return Err(SqlError::new(SqlState::DUPLICATE_FUNCTION, message));
+            }
+        };
+        let function = self.put_function(function)?;
+        self.check_body(&function)
+    }
+
+    fn check_body(&mut self, function: &Arc<FunctionDesc>) -> Result<(), SqlError> {
+        let routine = Routine::parse(Arc::clone(function));
+        if self.runner.values.value("check_function_bodies") == Some("off") {
+            // A dump turns the check off. A body that can never run is refused all the same.
+            return routine
+                .err()
+                .filter(|error| error.state == SqlState::FEATURE_NOT_SUPPORTED)
+                .map_or(Ok(()), Err);
+        }
+        let (mut runner, catalog) = (self.runner.clone(), self.change.snapshot_so_far());
+        if let Some((_, path)) = function
+            .settings
+            .iter()
+            .find(|(name, _)| name == "search_path")
+        {
+            Arc::make_mut(&mut runner.values).set_search_path(path);
+        }
+        routine?.check(&Environment::new(runner, catalog))
+    }
+
+    /// The result of OR REPLACE.
+    fn replacement(
+        &self,
+        old: &Arc<FunctionDesc>,
+        new: FunctionDesc,
+    ) -> Result<FunctionDesc, SqlError> {
+        self.rights()
+            .check_owner(&Securable::Function(Arc::clone(old)))?;
+        let hint = format!("Use DROP FUNCTION {} first.", old.signature(self));
+        if (old.result, old.returns_set) != (new.result, new.returns_set) {
+            return Err(invalid("cannot change return type of existing function").with_hint(hint));
+        }
+        if old.result == Oid::RECORD && old.outputs != new.outputs {
+            return Err(invalid("cannot change return type of existing function")
+                .with_detail("Row type defined by OUT parameters is different.")
+                .with_hint(hint));
+        }
+        if old.defaults.len() > new.defaults.len() {
+            return Err(
+                invalid("cannot remove parameter defaults from existing function").with_hint(hint),
+            );
+        }
+        let mut names = old.parameter_names.iter().zip(&new.parameter_names);
+        if let Some((name, _)) = names.find(|(old, new)| !old.is_empty() && old != new) {
+            return Err(
+                invalid(format!("cannot change name of input parameter \"{name}\""))
+                    .with_hint(hint),
+            );
+        }
+        Ok(FunctionDesc {
+            oid: old.oid,
+            owner: old.owner,
+            grants: old.grants.clone(),
+            comment: old.comment.clone(),
+            ..new
+        })
+    }
+
+    fn alter_function(
+        &mut self,
+        signature: &FunctionSignature,
+        action: &AlterType,
+    ) -> Result<(), SqlError> {
+        let mut function = self.owned_function(signature)?;
+        match action {
+            AlterType::Rename(name) => function.name.clone_from(name),
+            AlterType::SetSchema(schema) => {
+                if function.schema == TEMPORARY || pontoon_parse::is_temporary(schema) {
+                    return Err(SqlError::new(
+                        SqlState::FEATURE_NOT_SUPPORTED,
+                        "cannot move objects into or out of temporary schemas",
+                    ));
+                }
+                function.schema = self.schema(schema)?.oid;
+                check_user_schema(function.schema, schema, &function.name)?;
+            }
+            AlterType::Owner(role) => {
+                return self.change_owner(Securable::Function(function.into()), role);
+            }
+            _ => return Err(SqlError::internal("unexpected ALTER FUNCTION action")),
+        }
+        self.put_function(function).map(drop)
+    }
+
+    fn dropped_functions(
+        &mut self,
+        signatures: &[FunctionSignature],
+        if_exists: bool,
+    ) -> Result<BTreeSet<Oid>, SqlError> {
+        const MISSING: [SqlState; 3] = [
+            SqlState::UNDEFINED_FUNCTION,
+            SqlState::UNDEFINED_OBJECT,
+            SqlState::INVALID_SCHEMA_NAME,
+        ];
+        let mut dropped = BTreeSet::new();
+        for signature in signatures {
+            match self.function(signature) {
+                Ok(function) => {
+                    dropped.insert(function.oid);
+                    let (rights, schema) =
+                        (self.rights(), self.catalog().schemas.get(&function.schema));
+                    if !schema.is_some_and(|schema| rights.has_privileges_of(schema.owner)) {
+                        rights.check_owner(&Securable::Function(function))?;
+                    }
+                }
+                Err(error) if if_exists && MISSING.contains(&error.state) => {
+                    self.notice(
+                        SqlState::SUCCESSFUL_COMPLETION,
+                        format!("{}, skipping", error.message),
+                    );
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(dropped)
+    }
+}

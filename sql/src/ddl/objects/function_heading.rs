@@ -1,0 +1,186 @@
+//! Resolves and checks the parameters and the result of a new function.
+
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::parameter_mode::ParameterMode;
+use pontoon_bind::routines::user_function::variadic_element;
+use pontoon_bind::routines::variable::DeclaredType;
+use pontoon_bind::{BindContext, StoredKind, canonical, is_polymorphic};
+use pontoon_parse::ddl::function::{CreateFunction, WrittenParameter, WrittenType};
+use pontoon_types::defined::user_function::Language;
+use pontoon_types::format_type::without_typmod;
+use pontoon_types::registry::registry;
+use pontoon_types::{FunctionDesc, Oid};
+
+use crate::ddl::execute::Ddl;
+
+/// The most parameters of a function, as in PostgreSQL.
+const PARAMETERS_MAX: usize = 100;
+
+pub(crate) fn invalid(message: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message.into())
+}
+
+/// Whether an argument for the type `input` determines the polymorphic type `output`.
+fn determines(input: Oid, output: Oid) -> bool {
+    let is_compatible = |ty| {
+        matches!(
+            ty,
+            Oid::ANYCOMPATIBLE | Oid::ANYCOMPATIBLEARRAY | Oid::ANYCOMPATIBLENONARRAY
+        )
+    };
+    let is_range = |ty| matches!(ty, Oid::ANYRANGE | Oid::ANYMULTIRANGE);
+    is_polymorphic(input)
+        && is_compatible(input) == is_compatible(output)
+        && (is_range(input) || !is_range(output))
+}
+
+/// Checks a parameter against those that `function` has so far.
+fn check_order(
+    function: &FunctionDesc,
+    WrittenParameter {
+        mode,
+        name,
+        default,
+        ..
+    }: &WrittenParameter,
+) -> Result<(), SqlError> {
+    // The body of an SQL function does not name its outputs.
+    let clashes = |other: ParameterMode| {
+        function.language == Language::Plpgsql
+            || other.is_input() && mode.is_input()
+            || other.is_output() && mode.is_output()
+    };
+    if !name.is_empty()
+        && function
+            .parameters()
+            .any(|own| own.name == name && clashes(own.mode))
+    {
+        return Err(invalid(format!(
+            "parameter name \"{name}\" used more than once"
+        )));
+    }
+    Err(match (mode.is_input(), default) {
+        (true, _) if function.parameter_types.len() == PARAMETERS_MAX => SqlError::new(
+            SqlState::TOO_MANY_ARGUMENTS,
+            format!("functions cannot have more than {PARAMETERS_MAX} arguments"),
+        ),
+        (true, _) if function.is_variadic() => {
+            invalid("VARIADIC parameter must be the last input parameter")
+        }
+        (true, None) if !function.defaults.is_empty() => {
+            invalid("input parameters after one with a default value must also have defaults")
+        }
+        (false, Some(_)) => invalid("only input parameters can have default values"),
+        _ => return Ok(()),
+    })
+}
+
+impl Ddl {
+    fn bind<T>(&self, bind: impl FnOnce(&BindContext<'_>) -> T) -> T {
+        self.runner
+            .with_bind_context(&self.catalog().clone().into(), bind)
+    }
+
+    pub(crate) fn written_type(&self, written: &WrittenType) -> Result<Oid, SqlError> {
+        self.bind(|cx| cx.bind(|binder| binder.declared_type(written)))
+            .map(DeclaredType::oid)
+    }
+
+    /// The type of a parameter or of the result.
+    fn function_type(&self, written: &WrittenType) -> Result<Oid, SqlError> {
+        let ty = self.written_type(written)?;
+        let is_pseudo = registry().type_info(ty).is_none_or(|info| info.kind == 'p');
+        if is_pseudo && !is_polymorphic(ty) && !matches!(ty, Oid::VOID | Oid::RECORD) {
+            let name = without_typmod(ty, self);
+            return Err(SqlError::unsupported(format!(
+                "a function that takes or returns type {name}"
+            )));
+        }
+        self.check_uses_type(ty).map(|()| ty)
+    }
+
+    fn add_parameter(
+        &self,
+        function: &mut FunctionDesc,
+        written: &WrittenParameter,
+    ) -> Result<(), SqlError> {
+        let (
+            WrittenParameter {
+                mode,
+                name,
+                default,
+                ..
+            },
+            ty,
+        ) = (written, self.function_type(&written.ty)?);
+        check_order(function, written)?;
+        if *mode == ParameterMode::Variadic && variadic_element(ty).is_none() {
+            return Err(invalid("VARIADIC parameter must be an array"));
+        }
+        if let Some(default) = default {
+            if is_polymorphic(ty) {
+                return Err(SqlError::unsupported(
+                    "the default of a polymorphic parameter",
+                ));
+            }
+            let kind = StoredKind::Default(name, DeclaredType::of(ty, self).base);
+            function
+                .defaults
+                .push(self.bind(|cx| canonical(cx, default, kind, "", &[]))?.1);
+        }
+        if mode.is_input() {
+            function.parameter_names.push(name.clone());
+            function.parameter_types.push(ty);
+        }
+        function
+            .outputs
+            .extend(mode.is_output().then(|| (name.clone(), ty)));
+        function.modes.push(*mode);
+        Ok(())
+    }
+
+    /// Sets the parameters and the result.
+    pub(crate) fn set_heading(
+        &self,
+        function: &mut FunctionDesc,
+        create: &CreateFunction,
+    ) -> Result<(), SqlError> {
+        for written in create.signature.parameters.iter().flatten() {
+            pontoon_base::interrupt::check()?;
+            self.add_parameter(function, written)?;
+        }
+        if function.modes.iter().all(|mode| *mode == ParameterMode::In) {
+            function.modes.clear();
+        }
+        let of_outputs = match function.outputs.as_slice() {
+            [] => None,
+            [(_, ty)] => Some(*ty),
+            _ => Some(Oid::RECORD),
+        };
+        let written = create
+            .result
+            .as_ref()
+            .map(|ty| self.function_type(ty))
+            .transpose()?;
+        function.result = of_outputs
+            .or(written)
+            .ok_or_else(|| invalid("function result type must be specified"))?;
+        if written.is_some_and(|written| written != function.result) {
+            let name = without_typmod(function.result, self);
+            return Err(invalid(format!(
+                "function result type must be {name} because of OUT parameters"
+            )));
+        }
+        let is_determined = |ty| {
+            !is_polymorphic(ty)
+                || function
+                    .parameter_types
+                    .iter()
+                    .any(|input| determines(*input, ty))
+        };
+        match function.types().all(is_determined) {
+            true => Ok(()),
+            false => Err(invalid("cannot determine result data type")),
+        }
+    }
+}

@@ -1,0 +1,11 @@
+//! Defines databases, schemas, sequences, functions and views.
+//!
+//! * `view_use`: the views that use a column.
+
+pub(super) mod database;
+mod function;
+mod function_heading;
+mod schema;
+mod sequence;
+mod view;
+mod view_use;

@@ -1,0 +1,207 @@
+//! [`FunctionDesc`]: a user-defined function. [`CallSignature`]: its types in one call.
+
+use std::sync::Arc;
+
+use pontoon_base::keywords::quoted;
+use pontoon_base::parameter_mode::ParameterMode;
+use serde::{Deserialize, Serialize};
+
+use super::user::UserTypes;
+use crate::acl::Grants;
+use crate::body::array_of;
+use crate::datum::Datum;
+use crate::format_type::without_typmod;
+use crate::oid::Oid;
+
+/// The COST of a function that declares none.
+pub const DEFAULT_COST: f32 = 100.0;
+
+/// The ROWS of a set-returning function that declares none.
+pub const DEFAULT_ROWS: f32 = 1_000.0;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Language {
+    #[default]
+    Sql,
+    Plpgsql,
+}
+
+/// A parameter of any mode.
+pub struct Parameter<'a> {
+    pub mode: ParameterMode,
+    pub name: &'a str,
+    pub ty: Oid,
+    pub default: Option<&'a str>,
+}
+
+/// The types of a function in one call, none of them polymorphic.
+#[derive(Default)]
+pub struct CallSignature {
+    pub function: Oid,
+    pub result: Oid,
+    pub inputs: Vec<Oid>,
+    /// The types of the output parameters, or of the call's column definition list.
+    pub columns: Vec<Oid>,
+}
+
+impl CallSignature {
+    pub fn to_datum(&self) -> Datum {
+        let all = [&self.function, &self.result]
+            .into_iter()
+            .chain(&self.inputs)
+            .chain(&self.columns);
+        array_of(Oid::OID, all.copied().map(Datum::Oid))
+    }
+
+    pub fn from_datum(array: &Datum, inputs: usize) -> Option<Self> {
+        let mut all = array.elements().iter().map_while(|item| {
+            if let Datum::Oid(oid) = item {
+                Some(*oid)
+            } else {
+                None
+            }
+        });
+        Some(Self {
+            function: all.next()?,
+            result: all.next()?,
+            inputs: all.by_ref().take(inputs).collect(),
+            columns: all.collect(),
+        })
+    }
+}
+
+/// A function in SQL or PL/pgSQL.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FunctionDesc {
+    pub oid: Oid,
+    pub name: String,
+    pub schema: Oid,
+    pub owner: Oid,
+    pub comment: Option<String>,
+    pub grants: Grants,
+    /// The types of the input parameters. Like `result`, they can be domains.
+    pub parameter_types: Vec<Oid>,
+    /// The name of each input parameter; empty if it has none.
+    pub parameter_names: Vec<String>,
+    pub result: Oid,
+    /// The body as it was written. Its names resolve by the caller's search path.
+    pub body: String,
+    /// provolatile.
+    pub volatility: char,
+    /// proparallel.
+    pub parallel: char,
+    pub is_strict: bool,
+    pub is_leakproof: bool,
+    pub cost: f32,
+    pub rows: f32,
+    pub language: Language,
+    /// The defaults of the last input parameters, as stored SQL.
+    pub defaults: Vec<String>,
+    /// The name and the type of each output parameter.
+    pub outputs: Vec<(String, Oid)>,
+    /// The mode of each parameter, in the written order; empty if all are IN.
+    pub modes: Vec<ParameterMode>,
+    pub returns_set: bool,
+    pub is_security_definer: bool,
+    /// The variables and values of its SET clauses.
+    pub settings: Vec<(String, String)>,
+}
+
+impl FunctionDesc {
+    /// The function that DO runs.
+    pub fn code_block(body: &str) -> Self {
+        Self {
+            name: "inline_code_block".to_owned(),
+            result: Oid::VOID,
+            body: body.to_owned(),
+            volatility: 'v',
+            language: Language::Plpgsql,
+            ..Self::default()
+        }
+    }
+
+    /// The types of its parameters and its result.
+    pub fn types(&self) -> impl Iterator<Item = Oid> {
+        self.parameters().map(|own| own.ty).chain([self.result])
+    }
+
+    pub fn is_variadic(&self) -> bool {
+        self.modes.contains(&ParameterMode::Variadic)
+    }
+
+    /// The default of the input parameter with this index.
+    pub fn default_of(&self, input: usize) -> Option<&str> {
+        let at = (input + self.defaults.len()).checked_sub(self.parameter_types.len())?;
+        self.defaults.get(at).map(String::as_str)
+    }
+
+    /// All parameters, in the written order.
+    pub fn parameters(&self) -> impl Iterator<Item = Parameter<'_>> {
+        let mut inputs = self
+            .parameter_names
+            .iter()
+            .zip(&self.parameter_types)
+            .enumerate();
+        let mut outputs = self.outputs.iter();
+        let modes = self
+            .modes
+            .iter()
+            .copied()
+            .chain(std::iter::repeat(ParameterMode::In));
+        modes.map_while(move |mode| {
+            let output = mode.is_output().then(|| outputs.next()).flatten();
+            let (name, &ty, default) = match mode.is_input() {
+                true => inputs
+                    .next()
+                    .map(|(at, (name, ty))| (name, ty, self.default_of(at)))?,
+                false => output.map(|(name, ty)| (name, ty, None))?,
+            };
+            Some(Parameter {
+                mode,
+                name,
+                ty,
+                default,
+            })
+        })
+    }
+
+    /// The parameters that its body can name.
+    pub fn variables(&self) -> impl Iterator<Item = Parameter<'_>> {
+        self.parameters()
+            .filter(|own| own.mode.is_input() || self.language == Language::Plpgsql)
+    }
+
+    /// The name of the result's column for each output parameter.
+    pub fn output_names(&self) -> impl Iterator<Item = Arc<str>> {
+        self.outputs
+            .iter()
+            .zip(1..)
+            .map(|((name, _), number)| match name.as_str() {
+                "" => format!("column{number}").into(),
+                name => name.into(),
+            })
+    }
+
+    /// Its name as SQL, after its schema unless the name alone finds it.
+    pub fn visible_name(&self, scope: &dyn UserTypes) -> String {
+        let parts = scope
+            .function_qualifier(self)
+            .into_iter()
+            .chain([&*self.name]);
+        Vec::from_iter(parts.map(quoted)).join(".")
+    }
+
+    /// Its text as `regprocedure`.
+    pub fn signature(&self, scope: &dyn UserTypes) -> String {
+        let types = self
+            .parameter_types
+            .iter()
+            .map(|ty| without_typmod(*ty, scope));
+        format!(
+            "{}({})",
+            self.visible_name(scope),
+            Vec::from_iter(types).join(",")
+        )
+    }
+}
