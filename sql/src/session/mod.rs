@@ -43,5 +43,7 @@ mod tests;
 mod transaction;
 
 pub use login::{Login, LoginFlags};
+pub use pontoon_base::interrupt::CancelHandle;
+pub use pontoon_parse::Parsed;
 pub use state::Session;
 pub(crate) use state::{StatementToRun, read_only_error};

@@ -1,6 +1,8 @@
 //! pgcrypto's raw encryption: AES in the modes CBC and ECB. A short key or IV is padded with zeros.
 
-use aes::cipher::{BlockDecrypt, BlockEncrypt, KeyInit};
+use aes::cipher::{
+    BlockCipher, BlockDecrypt, BlockDecryptMut, BlockEncrypt, BlockEncryptMut, InnerIvInit, KeyInit,
+};
 use aes::{Aes128, Aes192, Aes256, Block};
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::interrupt::InterruptCounter;
@@ -62,17 +64,17 @@ impl<'a> Parameters<'a> {
     fn apply(&self, direction: Direction, data: &mut [u8]) -> Result<(), SqlError> {
         match self.key.len() {
             ..=16 => self.apply_with(
-                &Aes128::new(&zero_padded::<16>(self.key).into()),
+                Aes128::new(&zero_padded::<16>(self.key).into()),
                 direction,
                 data,
             ),
             17..=24 => self.apply_with(
-                &Aes192::new(&zero_padded::<24>(self.key).into()),
+                Aes192::new(&zero_padded::<24>(self.key).into()),
                 direction,
                 data,
             ),
             _ => self.apply_with(
-                &Aes256::new(&zero_padded::<32>(self.key).into()),
+                Aes256::new(&zero_padded::<32>(self.key).into()),
                 direction,
                 data,
             ),
@@ -81,34 +83,35 @@ impl<'a> Parameters<'a> {
 
     fn apply_with<C>(
         &self,
-        cipher: &C,
+        cipher: C,
         direction: Direction,
         data: &mut [u8],
     ) -> Result<(), SqlError>
     where
-        C: BlockEncrypt<BlockSize = aes::cipher::consts::U16> + BlockDecrypt,
+        C: BlockEncrypt<BlockSize = aes::cipher::consts::U16> + BlockDecrypt + BlockCipher,
     {
         let (blocks, []) = data.as_chunks_mut::<BLOCK_BYTES>() else {
             return Err(failed(direction));
         };
-        // The previous block of ciphertext in the mode CBC.
-        let (mut previous, mut steps) = (self.iv, InterruptCounter::default());
-        for block in blocks {
-            steps.step()?;
-            let mask = u128::from_ne_bytes(previous.unwrap_or_default());
-            let masked =
-                |block: [u8; BLOCK_BYTES]| (u128::from_ne_bytes(block) ^ mask).to_ne_bytes();
-            if direction == Direction::Encrypt {
-                *block = masked(*block);
-                cipher.encrypt_block(<&mut Block>::from(&mut *block));
-                previous = previous.and(Some(*block));
-            } else {
-                previous = previous.and(Some(*block));
-                cipher.decrypt_block(<&mut Block>::from(&mut *block));
-                *block = masked(*block);
+        let mut steps = InterruptCounter::default();
+        let mut each_block = |apply: &mut dyn FnMut(&mut Block)| {
+            blocks.iter_mut().try_for_each(|block| {
+                apply(block.into());
+                steps.step()
+            })
+        };
+        match (direction, self.iv) {
+            (Direction::Encrypt, None) => each_block(&mut |block| cipher.encrypt_block(block)),
+            (Direction::Decrypt, None) => each_block(&mut |block| cipher.decrypt_block(block)),
+            (Direction::Encrypt, Some(iv)) => {
+                let mut chain = cbc::Encryptor::inner_iv_init(cipher, &iv.into());
+                each_block(&mut |block| chain.encrypt_block_mut(block))
+            }
+            (Direction::Decrypt, Some(iv)) => {
+                let mut chain = cbc::Decryptor::inner_iv_init(cipher, &iv.into());
+                each_block(&mut |block| chain.decrypt_block_mut(block))
             }
         }
-        Ok(())
     }
 }
 

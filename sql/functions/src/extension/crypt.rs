@@ -62,6 +62,8 @@ fn bcrypt_cost_and_salt(setting: &str) -> Option<(i64, [u8; 16])> {
 }
 
 /// `setting` is the salt argument of `crypt` after its prefix `$2a$`.
+///
+/// The crate `bcrypt` has the same loop over `blowfish`, but cannot be cancelled, and a cost of 31 takes days.
 fn bcrypt(password: &[u8], setting: &str) -> Result<String, SqlError> {
     let (cost, salt) =
         bcrypt_cost_and_salt(setting).ok_or_else(|| invalid_parameter("invalid salt"))?;

@@ -1,40 +1,53 @@
 //! The extension pgcrypto: digests, HMAC and random bytes, and the list of all its implemented functions.
 //! Random bytes come from the thread's ChaCha generator, which the operating system seeds.
 
+use hmac::digest::core_api::BlockSizeUser;
+use hmac::{Mac, SimpleHmac};
+use md5::{Digest, Md5};
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_types::Datum;
 use pontoon_types::body::{Args, DatumResult, Scalar};
 use pontoon_types::call::call_built_in;
 use pontoon_types::errors::invalid_parameter;
 use pontoon_types::registry::EvalContext;
+use sha1::Sha1;
+use sha2::{Sha224, Sha256, Sha384, Sha512};
 
 use super::{cipher, crypt};
-use crate::text::sha;
-use md5::{Digest, Md5};
 
 const RANDOM_BYTES_MAX: usize = 1_024;
 
-type HashFn = fn(&[u8]) -> Vec<u8>;
+/// The digest of a message, or its HMAC if there is a key.
+type HashFn = fn(&[u8], Option<&[u8]>) -> DatumResult;
+
+fn hash<D: Digest + BlockSizeUser>(message: &[u8], key: Option<&[u8]>) -> DatumResult {
+    let hash = match key {
+        None => D::digest(message),
+        Some(key) => {
+            let mac = SimpleHmac::<D>::new_from_slice(key).map_err(SqlError::internal)?;
+            mac.chain_update(message).finalize().into_bytes()
+        }
+    };
+    Ok(Datum::Bytea(hash.to_vec().into()))
+}
 
 pub(super) fn md5(message: &[u8]) -> Vec<u8> {
     Md5::digest(message).to_vec()
 }
 
 pub(super) fn sha1(message: &[u8]) -> Vec<u8> {
-    let digest = ring::digest::digest(&ring::digest::SHA1_FOR_LEGACY_USE_ONLY, message);
-    digest.as_ref().to_vec()
+    Sha1::digest(message).to_vec()
 }
 
-/// A hash function and its block size in bytes.
-fn hash_named(name: &str) -> Result<(HashFn, usize), SqlError> {
+fn hash_named(name: &str) -> Result<HashFn, SqlError> {
     const OTHERS_OF_OPENSSL: [&str; 5] = ["sha3-", "sha512-", "ripemd", "blake2", "sm3"];
     Ok(match name.to_ascii_lowercase().as_str() {
-        "md5" => (md5, 64),
-        "sha1" | "sha-1" => (sha1, 64),
-        "sha224" | "sha-224" => (sha::sha224, 64),
-        "sha256" | "sha-256" => (sha::sha256, 64),
-        "sha384" | "sha-384" => (sha::sha384, 128),
-        "sha512" | "sha-512" => (sha::sha512, 128),
+        "md5" => hash::<Md5>,
+        "sha1" | "sha-1" => hash::<Sha1>,
+        "sha224" | "sha-224" => hash::<Sha224>,
+        "sha256" | "sha-256" => hash::<Sha256>,
+        "sha384" | "sha-384" => hash::<Sha384>,
+        "sha512" | "sha-512" => hash::<Sha512>,
         other
             if OTHERS_OF_OPENSSL
                 .iter()
@@ -57,24 +70,11 @@ fn data(a: &[Datum], i: usize) -> Result<&[u8], SqlError> {
 }
 
 fn digest(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    let (hash, _) = hash_named(a.text(1)?)?;
-    Ok(Datum::Bytea(hash(data(a, 0)?).into()))
+    hash_named(a.text(1)?)?(data(a, 0)?, None)
 }
 
-/// RFC 2104.
 fn hmac(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    let (hash, block_bytes) = hash_named(a.text(2)?)?;
-    let mut key = data(a, 1)?.to_vec();
-    if key.len() > block_bytes {
-        key = hash(&key);
-    }
-    key.resize(block_bytes, 0);
-    let keyed = |pad: u8, message: &[u8]| {
-        let mut input: Vec<u8> = key.iter().map(|byte| byte ^ pad).collect();
-        input.extend_from_slice(message);
-        hash(&input)
-    };
-    Ok(Datum::Bytea(keyed(0x5c, &keyed(0x36, data(a, 0)?)).into()))
+    hash_named(a.text(2)?)?(data(a, 0)?, Some(data(a, 1)?))
 }
 
 fn random_bytes(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {

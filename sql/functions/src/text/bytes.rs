@@ -11,9 +11,9 @@ use pontoon_types::io;
 use pontoon_types::io::binary::invalid_utf8;
 use pontoon_types::oid::Oid;
 use pontoon_types::registry::EvalContext;
+use sha2::{Sha224, Sha256, Sha384, Sha512};
 
 use super::basic::{overlay_bounds, substr_bounds};
-use super::sha::{sha224, sha256, sha384, sha512};
 
 fn bytea(bytes: Vec<u8>) -> Datum {
     Datum::Bytea(bytes.into())
@@ -36,16 +36,16 @@ fn md5_bytea(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::text(hex(&Md5::digest(a.bytes(0)?))))
 }
 fn digest224(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    Ok(bytea(sha224(a.bytes(0)?)))
+    Ok(bytea(Sha224::digest(a.bytes(0)?).to_vec()))
 }
 fn digest256(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    Ok(bytea(sha256(a.bytes(0)?)))
+    Ok(bytea(Sha256::digest(a.bytes(0)?).to_vec()))
 }
 fn digest384(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    Ok(bytea(sha384(a.bytes(0)?)))
+    Ok(bytea(Sha384::digest(a.bytes(0)?).to_vec()))
 }
 fn digest512(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    Ok(bytea(sha512(a.bytes(0)?)))
+    Ok(bytea(Sha512::digest(a.bytes(0)?).to_vec()))
 }
 
 const BASE64: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";

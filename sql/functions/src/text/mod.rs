@@ -11,7 +11,6 @@ mod format;
 mod pad;
 mod pattern;
 mod regexp_functions;
-pub(crate) mod sha;
 mod split;
 
 use pontoon_types::body::{Scalar, SetReturning};
