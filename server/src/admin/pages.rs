@@ -1,4 +1,4 @@
-//! The contents of a node's admin pages.
+//! The routes and contents of a node's admin pages.
 //!
 //! `/health` is 200 while the node serves, and 503 while it starts; with `?scope=read` or `?scope=write` it
 //! is 200 only if the node can do that now. `/metrics` is Prometheus' text, `/cluster` has nodes and ranges
@@ -8,10 +8,17 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use axum::Router;
+use axum::extract::{FromRef, RawQuery, State};
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
 use pontoon_kv::cluster::Roles;
 use pontoon_kv::db::Node;
 use pontoon_sql::engine::Engine;
 use pontoon_sql::memory_limit::used_bytes;
+use tokio::sync::watch;
 
 use super::cluster;
 use crate::admin::StartupPhase;
@@ -22,8 +29,8 @@ use crate::rpc::Network;
 /// Timeout of a read or write health probe.
 const PROBE_TIME_MAX: Duration = Duration::from_secs(3);
 
-const OK: &str = "200 OK";
-const UNAVAILABLE: &str = "503 Service Unavailable";
+const OK: StatusCode = StatusCode::OK;
+const UNAVAILABLE: StatusCode = StatusCode::SERVICE_UNAVAILABLE;
 
 /// The data sources for the pages of a serving node.
 pub(crate) struct PageSources {
@@ -42,14 +49,14 @@ pub(crate) struct PageSources {
 }
 
 /// An HTTP response.
-pub(super) struct Page {
-    pub(super) status: &'static str,
-    pub(super) content_type: &'static str,
-    pub(super) body: String,
+struct Page {
+    status: StatusCode,
+    content_type: &'static str,
+    body: String,
 }
 
 impl Page {
-    pub(super) fn text(status: &'static str, body: impl Into<String>) -> Self {
+    fn text(status: StatusCode, body: impl Into<String>) -> Self {
         let (content_type, body) = ("text/plain", body.into());
         Self {
             status,
@@ -59,32 +66,74 @@ impl Page {
     }
 }
 
-/// The page at `target`, a path with its query.
-pub(super) async fn page(target: &str, phase: &StartupPhase) -> Page {
-    let (path, query) = target.split_once('?').unwrap_or((target, ""));
-    match (path, phase) {
-        ("/health", StartupPhase::Serving(sources)) => health(query, &sources.monitor).await,
-        ("/metrics", StartupPhase::Serving(sources)) => Page {
-            content_type: "text/plain; version=0.0.4",
-            ..Page::text(OK, metrics(sources))
-        },
-        ("/", StartupPhase::Serving(sources)) => Page {
-            content_type: "text/html; charset=utf-8",
-            ..Page::text(OK, status_page(sources))
-        },
-        ("/cluster", StartupPhase::Serving(sources)) => {
-            Page::text(OK, cluster::page(&sources.monitor))
-        }
-        ("/cluster", StartupPhase::Waiting(monitor)) => Page::text(OK, cluster::page(monitor)),
-        ("/" | "/health" | "/metrics" | "/cluster", _) => {
-            let detail = phase.detail();
-            Page::text(
-                UNAVAILABLE,
-                format!("the database system is starting up\n{detail}\n"),
-            )
-        }
-        _ => Page::text("404 Not Found", "no such page\n"),
+impl IntoResponse for Page {
+    fn into_response(self) -> Response {
+        (self.status, [(CONTENT_TYPE, self.content_type)], self.body).into_response()
     }
+}
+
+/// Gives a handler the phase at the time of its request.
+impl FromRef<watch::Receiver<Self>> for StartupPhase {
+    fn from_ref(phase: &watch::Receiver<Self>) -> Self {
+        phase.borrow().clone()
+    }
+}
+
+/// The routes of the admin port. Each answers GET and HEAD.
+pub(crate) fn router(phase: watch::Receiver<StartupPhase>) -> Router {
+    Router::new()
+        .route("/", get(status_route))
+        .route("/health", get(health_route))
+        .route("/metrics", get(metrics_route))
+        .route("/cluster", get(cluster_route))
+        .method_not_allowed_fallback(no_route)
+        .fallback(no_route)
+        .with_state(phase)
+}
+
+async fn status_route(State(phase): State<StartupPhase>) -> Result<Page, Page> {
+    Ok(Page {
+        content_type: "text/html; charset=utf-8",
+        ..Page::text(OK, status_page(serving(&phase)?))
+    })
+}
+
+async fn health_route(
+    State(phase): State<StartupPhase>,
+    RawQuery(query): RawQuery,
+) -> Result<Page, Page> {
+    Ok(health(&query.unwrap_or_default(), &serving(&phase)?.monitor).await)
+}
+
+async fn metrics_route(State(phase): State<StartupPhase>) -> Result<Page, Page> {
+    Ok(Page {
+        content_type: "text/plain; version=0.0.4",
+        ..Page::text(OK, metrics(serving(&phase)?))
+    })
+}
+
+async fn cluster_route(State(phase): State<StartupPhase>) -> Result<Page, Page> {
+    let monitor = match &phase {
+        StartupPhase::Waiting(monitor) => monitor,
+        phase => &serving(phase)?.monitor,
+    };
+    Ok(Page::text(OK, cluster::page(monitor)))
+}
+
+async fn no_route(method: Method) -> Page {
+    match method {
+        Method::GET | Method::HEAD => Page::text(StatusCode::NOT_FOUND, "no such page\n"),
+        _ => Page::text(StatusCode::METHOD_NOT_ALLOWED, "only GET\n"),
+    }
+}
+
+/// The sources of a serving node, or else the page that says what the node waits for.
+fn serving(phase: &StartupPhase) -> Result<&PageSources, Page> {
+    if let StartupPhase::Serving(sources) = phase {
+        return Ok(sources);
+    }
+    let body = format!("the database system is starting up\n{}\n", phase.detail());
+    Err(Page::text(UNAVAILABLE, body))
 }
 
 fn metrics(sources: &PageSources) -> String {
@@ -117,7 +166,12 @@ async fn health(query: &str, monitor: &Monitor) -> Page {
         "read" => tokio::time::timeout(PROBE_TIME_MAX, node.txn_context.probe_read()).await,
         "write" if diagnosis.refuses_writes => return Page::text(UNAVAILABLE, problem),
         "write" => tokio::time::timeout(PROBE_TIME_MAX, node.txn_context.probe_write()).await,
-        _ => return Page::text("400 Bad Request", "scope must be node, read or write\n"),
+        _ => {
+            return Page::text(
+                StatusCode::BAD_REQUEST,
+                "scope must be node, read or write\n",
+            );
+        }
     };
     let reason = match probe {
         Ok(Ok(())) => return Page::text(OK, format!("ok\n{problem}{}", role(node))),

@@ -11,7 +11,7 @@ const STORE_FILES_MAX: usize = 900;
 /// The store's smallest share: with fewer open SSTables, nearly every read would have to open a file.
 const STORE_FILES_MIN: usize = 64;
 /// Raft log segments, the storage engine's write-ahead logs, spilled rows, connections to other nodes,
-/// listeners, certificates.
+/// listeners, connections to the admin port, certificates.
 const OTHER_FILES: usize = 128;
 /// For the session thread of each processor: its I/O reactor, and the files that it opens briefly.
 const FILES_PER_PROCESSOR: usize = 4;

@@ -23,8 +23,8 @@ use super::clients::Clients;
 use super::data_dir::DataDir;
 use super::peers::Peers;
 use super::{Failure, first_password, memory};
-use crate::admin::pages::PageSources;
-use crate::admin::{StartupPhase, http};
+use crate::admin::pages::{self, PageSources};
+use crate::admin::{self, HttpLimits, StartupPhase};
 use crate::allocator;
 use crate::certs::CertDir;
 use crate::health::{EngineSlot, Monitor};
@@ -80,7 +80,8 @@ impl Node {
         let (shutdown, shutdown_rx) = watch::channel(false);
         let (shutdown_peers, shutdown_peers_rx) = watch::channel(false);
         let (phase, phases) = watch::channel(StartupPhase::Opening(config.join.clone()));
-        tokio::spawn(http::serve(admin, phases.clone(), shutdown_rx.clone()));
+        let (router, limits) = (pages::router(phases.clone()), HttpLimits::NODE);
+        tokio::spawn(admin::serve(admin, router, limits, shutdown_rx.clone()));
         let network = peers.as_ref().map(Peers::network);
         let opening = open(
             config,
