@@ -6,7 +6,6 @@ use std::convert::Infallible;
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
-use pontoon_kv::cluster::WatchedKind;
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
@@ -14,7 +13,7 @@ use super::args::WatchCommand;
 use super::contact::{Contact, POLL_INTERVAL, block_on, keyring};
 use crate::certs::Credentials;
 use crate::node::Failure;
-use crate::rpc::watch::{Event, Request, Response, watch};
+use crate::rpc::watch::{Event, EventKind, Request, Response, ResponseKind, watch};
 
 /// An unavailable node is retried for this long after the last stream that advanced the revision.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -99,7 +98,8 @@ async fn follow_once(command: &WatchCommand, credentials: &Credentials, since: &
     };
     loop {
         let page = match pages.message().await {
-            Ok(Some(page)) => page,
+            Ok(Some(page)) if page.has_known_kinds() => page,
+            Ok(Some(_)) => return End::Broken(Status::internal("unknown kind of message")),
             Ok(None) => return End::Broken(Status::unavailable("the stream was closed")),
             Err(status) => return End::Broken(status),
         };
@@ -127,15 +127,15 @@ fn as_json(page: &Response) -> String {
     let event = |event: &Event| {
         json!({
             "revision": event.revision,
-            "kind": if event.deleted { "delete" } else { "put" },
+            "kind": if event.kind() == EventKind::Delete { "delete" } else { "put" },
             "what": event.topic,
             "id": event.id,
             "value": row(&event.value),
             "old": row(&event.old),
         })
     };
-    let compacted = json!({ "revision": page.revision, "kind": page.kind.name() });
-    let compacted = (page.kind == WatchedKind::Compacted).then_some(compacted);
+    let compacted = json!({ "revision": page.revision, "kind": "compacted" });
+    let compacted = (page.kind() == ResponseKind::Compacted).then_some(compacted);
     let last = json!({ "revision": page.revision, "kind": "revision" });
     let lines = compacted
         .into_iter()
@@ -146,7 +146,7 @@ fn as_json(page: &Response) -> String {
 
 /// A line for each event, which begins with its revision.
 fn as_text(page: &Response) -> String {
-    let compacted = (page.kind == WatchedKind::Compacted).then(|| {
+    let compacted = (page.kind() == ResponseKind::Compacted).then(|| {
         let revision = page.revision;
         format!("{revision} earlier changes were compacted, the current state is:\n")
     });
@@ -154,7 +154,7 @@ fn as_text(page: &Response) -> String {
     // A snapshot omits decommissioned nodes: their rows remain only so that the cluster can refuse them.
     let is_decommissioned = |event: &&Event| {
         let row: Value = serde_json::from_str(&event.value).unwrap_or_default();
-        page.kind != WatchedKind::Changes && row.get("state") == Some(&json!("gone"))
+        page.kind() != ResponseKind::Changes && row.get("state") == Some(&json!("gone"))
     };
     let lines = page
         .events
@@ -221,13 +221,16 @@ fn plain(value: &Value) -> String {
 mod tests {
     use super::*;
 
-    fn page(kind: WatchedKind, value: &str, old: &str) -> Response {
+    fn page(kind: ResponseKind, value: &str, old: &str) -> Response {
         Response {
             revision: 9,
-            kind,
+            kind: kind.into(),
             events: vec![Event {
                 revision: 7,
-                deleted: value.is_empty(),
+                kind: i32::from(match value {
+                    "" => EventKind::Delete,
+                    _ => EventKind::Put,
+                }),
                 topic: "nodes".to_owned(),
                 id: "2".to_owned(),
                 value: value.to_owned(),
@@ -242,7 +245,7 @@ mod tests {
             "{\"state\":\"active\",\"roles\":[\"data\",\"query\"],\"sql\":\"\"}",
             "{\"state\":\"leaving\",\"roles\":[\"data\",\"query\"],\"sql\":\"\"}",
         );
-        let printed = |value, old| as_text(&page(WatchedKind::Changes, value, old));
+        let printed = |value, old| as_text(&page(ResponseKind::Changes, value, old));
         assert_eq!(
             printed(active, ""),
             "7 node 2: state active, roles [data query]\n"
@@ -259,16 +262,16 @@ mod tests {
         );
         let members = "{\"replicas\":[{\"replica_id\":4,\"node_id\":1}]}";
         assert_eq!(printed(members, ""), "7 node 2: replicas [n1]\n");
-        let gone = as_text(&page(WatchedKind::Compacted, "{\"state\":\"gone\"}", ""));
+        let gone = as_text(&page(ResponseKind::Compacted, "{\"state\":\"gone\"}", ""));
         assert!(!gone.contains("node 2"), "{gone}");
-        let compacted = as_text(&page(WatchedKind::Compacted, active, ""));
+        let compacted = as_text(&page(ResponseKind::Compacted, active, ""));
         assert!(compacted.starts_with("9 earlier changes were compacted"));
     }
 
     #[test]
     fn json_ends_with_the_revision_to_resume_from() {
         assert_eq!(
-            as_json(&page(WatchedKind::Compacted, "{\"a\":1}", "")),
+            as_json(&page(ResponseKind::Compacted, "{\"a\":1}", "")),
             "{\"revision\":9,\"kind\":\"compacted\"}\n\
              {\"revision\":7,\"kind\":\"put\",\"what\":\"nodes\",\"id\":\"2\",\"value\":{\"a\":1},\
              \"old\":null}\n\

@@ -38,7 +38,6 @@ mod message;
 mod network;
 mod outbox;
 mod permanent_failure;
-mod protobuf;
 #[cfg(test)]
 mod secure_tests;
 mod server;

@@ -398,7 +398,8 @@ async fn a_watch_streams_pages_until_the_node_shuts_down() {
         let [event] = &page.events[..] else {
             panic!("{page:?}");
         };
-        assert_eq!((event.revision, event.deleted), (revision, false));
+        assert_eq!(event.revision, revision);
+        assert_eq!(event.kind(), super::watch::EventKind::Put);
         assert_eq!([&*event.topic, &*event.id], ["settings", "name"]);
         assert_eq!([&*event.value, &*event.old], ["\"new\"", ""]);
     }

@@ -7,8 +7,9 @@ use tokio::time::timeout;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::{Status, Streaming};
+use tonic_prost::ProstCodec;
 
-use super::message::{MessageCodec, Request, Response};
+use super::message::{Request, Response};
 use super::service::PATH;
 use crate::certs::Credentials;
 use crate::rpc::link::error_chain;
@@ -35,7 +36,7 @@ pub(crate) async fn watch(
     let opening = async {
         let ready = client.ready().await;
         ready.map_err(|error| Status::unavailable(error_chain(&error)))?;
-        let codec = MessageCodec::<Request, Response>::new();
+        let codec = ProstCodec::<Request, Response>::new();
         let path = PathAndQuery::from_static(PATH);
         client
             .server_streaming(tonic::Request::new(request), path, codec)

@@ -7,7 +7,9 @@
 mod client;
 mod message;
 mod service;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use client::watch;
-pub(crate) use message::{Event, Request, Response};
+pub(crate) use message::{Event, EventKind, Request, Response, ResponseKind};
 pub(super) use service::{PATH, Service};

@@ -10,8 +10,9 @@ use pontoon_kv::{Error, Timestamp};
 use tokio::sync::{OwnedSemaphorePermit, TryAcquireError};
 use tonic::server::ServerStreamingService;
 use tonic::{Status, body::Body, codegen::http, server::Grpc};
+use tonic_prost::ProstCodec;
 
-use super::message::{MessageCodec, Request, Response};
+use super::message::{Request, Response};
 use crate::certs::Credentials;
 use crate::rpc::handshake::decommissioned_status;
 use crate::rpc::server::{RpcListener, wait_until_set};
@@ -45,7 +46,7 @@ struct WatchCursor {
 impl Service {
     /// Serves one watch.
     pub(in crate::rpc) async fn serve(self, request: http::Request<Body>) -> http::Response<Body> {
-        let codec = MessageCodec::<Response, Request>::new();
+        let codec = ProstCodec::<Response, Request>::new();
         let mut grpc = Grpc::new(codec).max_decoding_message_size(REQUEST_BYTES_MAX);
         grpc.server_streaming(self, request).await
     }
