@@ -44,7 +44,7 @@ fn execute(command: Command) -> Result<(), Failure> {
             "the nodes of the demo hold data and answer clients: leave out --role".to_owned(),
         ));
     }
-    // Re-executes the program to set the allocator's options.
+    // No thread may start before this.
     allocator::prepare();
     log::start(config.log_format, is_demo);
     let data_dir = match (&config.data_dir, is_demo) {
