@@ -11,9 +11,17 @@ use super::units::{bytes, duration};
 use super::verify::VerifyCommand;
 use crate::node::LogFormat;
 
+/// The text of `--version`. `build.rs` finds the commit.
+const VERSION_AND_COMMIT: &str = concat!(
+    env!("CARGO_PKG_VERSION"),
+    " (commit ",
+    env!("PONTOON_COMMIT"),
+    ")"
+);
+
 /// A PostgreSQL-compatible distributed SQL database.
 #[derive(Parser, Debug)]
-#[command(name = "pontoon", version)]
+#[command(name = "pontoon", version = VERSION_AND_COMMIT)]
 pub(crate) struct Arguments {
     /// The command.
     #[command(subcommand)]
@@ -240,7 +248,8 @@ pub(crate) struct NodeArguments {
     #[arg(long, value_name = "SIZE", value_parser = bytes::<usize>)]
     pub(crate) query_memory_bytes: Option<usize>,
     /// Memory use of the node above which statements cannot create large values [default: the
-    /// column cache, the query memory and 2 GiB, at most three quarters of the machine].
+    /// column cache, the query memory and 2 GiB; the 2 GiB shrink, down to 256 MiB, to keep the sum
+    /// within three quarters of the machine's memory].
     #[arg(long, value_name = "SIZE", value_parser = bytes::<usize>)]
     pub(crate) memory_bytes: Option<usize>,
     /// Temporary disk space in the data directory for all running queries [default: 100 GiB].
