@@ -11,7 +11,7 @@ use crate::coordinator::{self, Coordinator};
 use crate::db::{NodeParts, upgrade};
 use crate::error::Error;
 use crate::metadata::{self, MetadataService};
-use crate::range::SYSTEM_RANGE;
+use crate::range::{REPLICA_EVENTS_MAX, SYSTEM_RANGE};
 use crate::routing::{OracleService, Router};
 use crate::shell::{DataDirectory, Runtime};
 use crate::storage::{Engine, RowCache};
@@ -60,7 +60,7 @@ impl Node {
             .view_cache
             .learn_cluster_version(parts.config.cluster_version);
         let runtime = Runtime::current()?;
-        let (replica_events, events) = tokio::sync::mpsc::unbounded_channel();
+        let (replica_events, events) = tokio::sync::mpsc::channel(REPLICA_EVENTS_MAX);
         let opener = parts.open_storage(&runtime, replica_events).await?;
         let (ranges, removed_ranges) = opener
             .open_stored(&*parts.log, parts.initial_ranges())

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use pontoon_raft::{
     Clock, Host, HostConfig, HostEvents, LogEngine, Peer, SnapshotSpool, Transport,
 };
-use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::mpsc::Sender;
 
 use crate::cluster::{CoordinatorHint, NodeRow, Peers, ViewCache};
 use crate::config::DbConfig;
@@ -75,7 +75,7 @@ impl NodeParts {
     pub(super) async fn open_storage(
         &self,
         runtime: &Runtime,
-        replica_events: UnboundedSender<ReplicaEvent>,
+        replica_events: Sender<ReplicaEvent>,
     ) -> Result<ReplicaOpener, Error> {
         let mut host_config = HostConfig::new(self.me.node_store);
         host_config.timing = self.config.timing;

@@ -287,16 +287,17 @@ pub(super) fn install(
     }
     // Before writing the marker, so that a rejected snapshot changes nothing.
     let merged_ranges = merged_into(&*state.engine.snapshot(), &head.descriptor)?;
+    let mut events = state.reserve_events(merged_ranges.len() + 1)?;
     mark(state, spool_id, &applied)?;
     // Reads must be invalidated before the first row changes. `false`: the replica is not being removed.
     state.invalidate_reads(false);
     replace(&*state.engine, &head, &merged_ranges, &applied, chunks)?;
     chunks.discard();
     for other in merged_ranges {
-        state.report_event(ReplicaEvent::Merged(other.range));
+        events.report(ReplicaEvent::Merged(other.range));
     }
     reload_state(state, head, applied)?;
-    state.report_event(ReplicaEvent::SnapshotInstalled(state.range));
+    events.report(ReplicaEvent::SnapshotInstalled(state.range));
     Ok(())
 }
 

@@ -129,7 +129,7 @@ fn an_interrupted_snapshot_install_is_finished_on_restart() {
             let (done, engine, before) = install_and_restart(writes, loses_power, &spool);
             let engine = Arc::new(engine);
             let interrupted = is_interrupted(&*engine, 2).unwrap();
-            let (reported, _events) = tokio::sync::mpsc::unbounded_channel();
+            let (reported, _events) = tokio::sync::mpsc::channel(crate::range::REPLICA_EVENTS_MAX);
             let descriptor = super::Descriptor::uninitialized(2);
             let beginning = InitialState::Empty(descriptor);
             let state = RangeState::open(Arc::<MemoryEngine>::clone(&engine), beginning, reported);

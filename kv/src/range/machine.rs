@@ -22,7 +22,7 @@ use crate::keys::{self, Packer, Span, meta};
 use crate::mvcc::{self, Header, Intent, Replaced};
 use crate::range::command::{Body, Command, Merge, Outcome, Prewrite, RecordChange, Split};
 use crate::range::descriptor::Descriptor;
-use crate::range::state::{RangeState, ReplicaEvent, encode_applied, read_applied};
+use crate::range::state::{EventSlots, RangeState, ReplicaEvent, encode_applied, read_applied};
 use crate::range::{install, snapshot};
 use crate::storage::{Lookup, Space, WriteBatch};
 use crate::timestamp::Timestamp;
@@ -332,6 +332,7 @@ impl RangeMachine {
     fn publish(
         &self,
         effects: Effects,
+        mut events: EventSlots,
         applied: AppliedState,
         term: u64,
     ) -> Result<(), StorageError> {
@@ -351,14 +352,14 @@ impl RangeMachine {
             };
             resized.map_err(storage_error)?;
             for merged_range in effects.merged_ranges {
-                state.report_event(ReplicaEvent::Merged(merged_range.range));
+                events.report(ReplicaEvent::Merged(merged_range.range));
             }
             // Highest first: each child takes the remaining locks from its start key on.
             let mut children = effects.children;
             children.sort_by(|a, b| b.span.start.cmp(&a.span.start));
             for child in children {
                 let locks = state.locks.split_off(&child.span.start);
-                state.report_event(ReplicaEvent::Child(child, locks));
+                events.report(ReplicaEvent::Child(child, locks));
             }
         }
         state.applied_batches.fetch_add(1, Ordering::AcqRel);
@@ -518,6 +519,7 @@ impl StateMachine for RangeMachine {
                     .encode(),
             });
         }
+        let events = state.reserve_events(effects.children.len() + effects.merged_ranges.len())?;
         let number = |n: u64| Bytes::copy_from_slice(&n.to_be_bytes());
         if effects.window != window {
             effects.batch.put(
@@ -547,7 +549,7 @@ impl StateMachine for RangeMachine {
             .write(std::mem::take(&mut effects.batch))
             .map_err(storage_error)?;
         drop(guard);
-        self.publish(effects, applied, last.position.term)?;
+        self.publish(effects, events, applied, last.position.term)?;
         Ok(replies)
     }
 

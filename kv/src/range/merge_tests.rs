@@ -7,7 +7,7 @@ use bytes::Bytes;
 use pontoon_raft::{
     Entry, EntryPayload, LogPosition, Membership, NodeAndStore, ReplicaId, StateMachine,
 };
-use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::sync::mpsc::{Receiver, channel};
 
 use crate::keys::{Span, meta};
 use crate::mvcc::{self, CommitProtocolMark, Replaced, Write, encode_version};
@@ -18,11 +18,14 @@ use crate::range::{InitialState, RangeMachine, RangeState, ReplicaEvent, awaits_
 use crate::storage::{Engine, MemoryEngine, Space, WriteBatch};
 use crate::timestamp::Timestamp;
 
+/// The capacity of the queue of a [`TestReplica`].
+const EVENTS_MAX: usize = 64;
+
 /// A replica and the events it reports to its node.
 pub(super) struct TestReplica {
     pub(super) state: Arc<RangeState>,
     pub(super) machine: RangeMachine,
-    events: UnboundedReceiver<ReplicaEvent>,
+    events: Receiver<ReplicaEvent>,
     /// The index of the last applied entry.
     applied: u64,
 }
@@ -37,7 +40,7 @@ impl TestReplica {
         start: &'static str,
         end: &'static str,
     ) -> Self {
-        let (sender, events) = unbounded_channel();
+        let (sender, events) = channel(EVENTS_MAX);
         let descriptor = Descriptor {
             range,
             generation: 1,
@@ -157,6 +160,33 @@ pub(super) fn mergeable_pair(engine: &Arc<MemoryEngine>) -> (TestReplica, TestRe
 }
 
 use Outcome::{Applied, OtherBounds};
+
+#[test]
+fn a_merge_is_not_applied_while_the_queue_of_events_is_full() {
+    let engine = Arc::new(MemoryEngine::new());
+    let (mut left, right) = mergeable_pair(&engine);
+    let command = Command {
+        term: 1,
+        generation: 1,
+        latch_holder: 0,
+        body: merge_right(&right, MEMBERS_AT),
+    };
+    let entries = [Entry {
+        position: LogPosition {
+            term: 1,
+            index: left.applied + 1,
+        },
+        payload: EntryPayload::Command(command.encode()),
+    }];
+    let taken = left.state.reserve_events(EVENTS_MAX).unwrap();
+    assert!(left.machine.apply(&entries).is_err());
+    assert!(!left.state.contains(b"n"));
+    drop(taken);
+    left.machine = RangeMachine::new(Arc::clone(&left.state)).unwrap();
+    left.machine.apply(&entries).unwrap();
+    assert!(left.state.contains(b"n"));
+    assert_eq!(left.take_events(), ["Merged(3)"]);
+}
 
 #[test]
 fn a_frozen_range_rejects_commands_until_it_is_unfrozen() {

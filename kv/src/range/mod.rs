@@ -95,6 +95,7 @@ pub(crate) use replica::into_error;
 pub use replica::{Refusal, Replica};
 pub(crate) use snapshot::bounds as snapshot_bounds;
 pub use split_merge::{FrozenRange, MergeOutcome};
+pub(crate) use state::REPLICA_EVENTS_MAX;
 pub use state::{InitialState, RangeState, ReplicaEvent};
 pub use two_phase::{DecidedBy, PrewriteRequest, Prewritten};
 pub use watch::Watch;

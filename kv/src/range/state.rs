@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use bytes::{Buf, BufMut, Bytes};
 use parking_lot::{Mutex, RwLock};
-use pontoon_raft::{AppliedState, LogPosition};
-use tokio::sync::mpsc::UnboundedSender;
+use pontoon_raft::{AppliedState, LogPosition, StorageError};
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::mpsc::{OwnedPermit, Sender};
 
 use crate::concurrency::{Latches, LockTable, MovedLocks, ReadSpan};
 use crate::error::Error;
@@ -53,7 +54,7 @@ pub struct RangeState {
     #[cfg(test)]
     pub(crate) delayed_proposals: AtomicU64,
     /// Notifies the node, which opens split-off ranges and updates its index of replicas.
-    events: UnboundedSender<ReplicaEvent>,
+    events: Sender<ReplicaEvent>,
     /// For an uninitialized replica: the descriptor with which it was added to its range, or a later one. Its
     /// first snapshot must lie within these bounds, which no other local replica may overlap.
     awaited: Mutex<Option<Descriptor>>,
@@ -114,6 +115,21 @@ pub enum ReplicaEvent {
     Merged(u64),
 }
 
+/// The most events that wait for a node. A node reaches it only if it keeps failing to open or close a replica.
+pub(crate) const REPLICA_EVENTS_MAX: usize = 1 << 16;
+
+/// Reserved places in the node's queue of events.
+pub(super) struct EventSlots(Vec<OwnedPermit<ReplicaEvent>>);
+
+impl EventSlots {
+    /// Reports an event to the node, in one of the places.
+    pub(super) fn report(&mut self, event: ReplicaEvent) {
+        if let Some(slot) = self.0.pop() {
+            slot.send(event);
+        }
+    }
+}
+
 /// The initial state of a replica that is not in the engine yet.
 #[derive(Clone, Debug)]
 pub enum InitialState {
@@ -128,7 +144,7 @@ impl RangeState {
     pub fn open(
         engine: Arc<dyn Engine>,
         initial_state: InitialState,
-        events: UnboundedSender<ReplicaEvent>,
+        events: Sender<ReplicaEvent>,
     ) -> Result<Arc<Self>, Error> {
         let (InitialState::Empty(initial) | InitialState::Awaits(initial)) = &initial_state;
         let range = initial.range;
@@ -366,10 +382,27 @@ impl RangeState {
         self.rows_epoch.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// Reports an event to the node.
-    pub(crate) fn report_event(&self, event: ReplicaEvent) {
-        // The receiver is gone during shutdown; the next start finds the change in the store.
-        let _ = self.events.send(event);
+    /// Reserves places for `count` events. An event must not be lost and a state machine cannot wait, so this
+    /// precedes the write that the events report.
+    ///
+    /// # Errors
+    /// The queue is full. The replica then stops, and tries again when it is reopened.
+    pub(super) fn reserve_events(&self, count: usize) -> Result<EventSlots, StorageError> {
+        let mut slots = Vec::new();
+        for _ in 0..count {
+            match self.events.clone().try_reserve_owned() {
+                Ok(slot) => slots.push(slot),
+                // The receiver is gone during shutdown; the next start finds the change in the store.
+                Err(TrySendError::Closed(_)) => break,
+                Err(TrySendError::Full(_)) => {
+                    return Err(StorageError::new(format!(
+                        "range {} stops: the node has too many unfinished splits and merges",
+                        self.range
+                    )));
+                }
+            }
+        }
+        Ok(EventSlots(slots))
     }
 
     /// Signals that cluster metadata may have changed.

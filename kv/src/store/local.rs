@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use pontoon_raft::{Host, HostEvents, LogEngine, LogPosition, StorageError};
-use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::sync::mpsc::Receiver;
 use tokio::task::JoinHandle;
 
 use crate::error::Error;
@@ -50,7 +50,7 @@ impl Store {
     /// Starts the periodic jobs of the replicas, and the one that handles their `events`.
     pub(crate) fn start_tasks(
         self: &Arc<Self>,
-        events: UnboundedReceiver<ReplicaEvent>,
+        events: Receiver<ReplicaEvent>,
     ) -> Vec<JoinHandle<()>> {
         let (runtime, store) = (&self.runtime, || Arc::downgrade(self));
         let mut tasks = vec![

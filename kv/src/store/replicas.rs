@@ -17,7 +17,7 @@ use pontoon_raft::{
     GroupId, Host, LogEngine, LogPosition, Membership, MembershipError, OpenError, Peer, ReplicaId,
     StateMachine, StorageError,
 };
-use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::mpsc::Sender;
 
 use crate::cluster::OpenReplica;
 use crate::error::Error;
@@ -44,7 +44,7 @@ pub(crate) struct ReplicaOpener {
     pub(crate) time_limit: Duration,
     pub(crate) runtime: Runtime,
     pub(crate) disk_budget: Arc<DiskBudget>,
-    pub(crate) replica_events: UnboundedSender<ReplicaEvent>,
+    pub(crate) replica_events: Sender<ReplicaEvent>,
     /// Called before a replica allocates its Raft group. The server uses the call to pause transparent huge
     /// pages, which would make the group's large, mostly untouched queues resident.
     pub(crate) before_raft_group_alloc: fn(),

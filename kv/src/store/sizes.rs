@@ -202,7 +202,7 @@ fn measure(state: &RangeState, limit: u64, scan_bytes_max: u64) -> Result<Option
 
 #[cfg(test)]
 mod tests {
-    use tokio::sync::mpsc::unbounded_channel;
+    use tokio::sync::mpsc::channel;
 
     use super::*;
     use crate::range::{Descriptor, InitialState};
@@ -218,7 +218,7 @@ mod tests {
                 span: keys::user_span(),
                 frozen: None,
             };
-            let (replica_events, _) = unbounded_channel();
+            let (replica_events, _) = channel(crate::range::REPLICA_EVENTS_MAX);
             let engine = Arc::clone(&engine) as Arc<dyn Engine>;
             RangeState::open(engine, InitialState::Empty(descriptor), replica_events).unwrap()
         };

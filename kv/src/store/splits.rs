@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::sync::mpsc::Receiver;
 
 use crate::error::Error;
 use crate::keys;
@@ -24,7 +24,7 @@ const CAMPAIGNS_MAX: u32 = 10;
 
 /// Handles applied splits, snapshots and merges by opening, registering or closing replicas, until
 /// the node is dropped.
-pub(super) async fn handle_events(store: Weak<Store>, mut events: UnboundedReceiver<ReplicaEvent>) {
+pub(super) async fn handle_events(store: Weak<Store>, mut events: Receiver<ReplicaEvent>) {
     while let Some(event) = events.recv().await {
         loop {
             let Some(store) = store.upgrade() else { return };
