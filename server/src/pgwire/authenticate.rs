@@ -1,12 +1,13 @@
 //! Obtains from a client the proofs that the host rules demand: its certificate and its password.
 
-use bytes::{Buf, Bytes};
+use bytes::{Bytes, BytesMut};
+use pgwire::messages::startup::{Authentication, SASLInitialResponse, SASLResponse};
 use pontoon_sql::catalog::access::host_rules::CertificateDemand;
 use pontoon_sql::catalog::access::verifier::Verifier;
 use pontoon_sql::session::Login;
 use pontoon_sql::{SqlError, SqlState};
 
-use super::frames::utf8;
+use super::frames::{decode_whole, take_string, utf8};
 use super::io::{Io, Stream, WaitOutcome};
 use super::out;
 use super::scram::{self, Exchange, violation};
@@ -14,10 +15,6 @@ use super::tls::Channel;
 
 /// The longest SASL message, as in PostgreSQL.
 const MESSAGE_BYTES_MAX: usize = 1_024;
-// The codes of the server's authentication messages.
-const SASL: u32 = 10;
-const SASL_CONTINUE: u32 = 11;
-const SASL_FINAL: u32 = 12;
 
 /// Fails unless the client proves what `login` demands. `channel` is `None` without TLS.
 pub(super) async fn authenticate<S: Stream>(
@@ -39,7 +36,7 @@ pub(super) async fn authenticate<S: Stream>(
             format!("password authentication failed for user \"{user}\""),
         )
     })?;
-    out::authentication(&mut io.out, SASL_FINAL, signature.as_bytes());
+    out::send(&mut io.out, &Authentication::SASLFinal(signature.into()));
     Ok(())
 }
 
@@ -73,28 +70,31 @@ async fn exchange<S: Stream>(
     verifier: &Verifier,
     binding: Option<&[u8]>,
 ) -> Result<Option<String>, SqlError> {
-    let offer = scram::mechanisms(binding).join("\0") + "\0\0";
-    let first = ask(io, SASL, offer.as_bytes()).await?;
+    let offer = scram::mechanisms(binding).iter().map(|&name| name.into());
+    let mut body = ask(io, Authentication::SASL(offer.collect())).await?;
     let invalid = || violation("invalid message format");
-    let end = first
-        .iter()
-        .position(|byte| *byte == 0)
-        .ok_or_else(invalid)?;
-    let (mechanism, mut message) = (first.slice(..end), first.slice(end + 1..));
-    match message.try_get_i32().map_err(|_| invalid())? {
+    let mechanism_check = utf8(take_string(&mut &*body).ok_or_else(invalid)?).map(|_| ());
+    let first: SASLInitialResponse = decode_whole(&mut body).map_err(|_| invalid())?;
+    mechanism_check?;
+    let message = match first.data {
+        Some(message) => message,
         // The client sends its first message only when asked.
-        -1 if message.is_empty() => message = ask(io, SASL_CONTINUE, &[]).await?,
-        length if usize::try_from(length) == Ok(message.len()) => {}
-        _ => return Err(invalid()),
-    }
-    let exchange = Exchange::begin(verifier, utf8(&mechanism)?, utf8(&message)?, binding)?;
-    let last = ask(io, SASL_CONTINUE, exchange.challenge.as_bytes()).await?;
+        None => challenge(io, Bytes::new()).await?,
+    };
+    let exchange = Exchange::begin(verifier, &first.auth_method, utf8(&message)?, binding)?;
+    let last = challenge(io, exchange.challenge.clone().into()).await?;
     exchange.finish(verifier, utf8(&last)?)
 }
 
+/// Sends a SASL challenge, and returns the data of the response.
+async fn challenge<S: Stream>(io: &mut Io<S>, data: Bytes) -> Result<Bytes, SqlError> {
+    let mut body = ask(io, Authentication::SASLContinue(data)).await?;
+    Ok(decode_whole::<SASLResponse>(&mut body)?.data)
+}
+
 /// Sends an authentication message, and returns the body of the response.
-async fn ask<S: Stream>(io: &mut Io<S>, code: u32, data: &[u8]) -> Result<Bytes, SqlError> {
-    out::authentication(&mut io.out, code, data);
+async fn ask<S: Stream>(io: &mut Io<S>, request: Authentication) -> Result<BytesMut, SqlError> {
+    out::send(&mut io.out, &request);
     io.flush().await;
     loop {
         if let Some(&[kind, ref length @ ..]) = io.input.first_chunk::<5>() {
@@ -108,7 +108,7 @@ async fn ask<S: Stream>(io: &mut Io<S>, code: u32, data: &[u8]) -> Result<Bytes,
                 return Err(violation("invalid message length"));
             }
             if io.input.len() > length {
-                return Ok(io.input.split_to(1 + length).freeze().slice(5..));
+                return Ok(io.input.split_to(1 + length).split_off(5));
             }
         }
         if io.wait().await != WaitOutcome::Input {

@@ -14,15 +14,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
+use pgwire::messages::PgWireFrontendMessage as Frontend;
 use pontoon_sql::error::Severity;
 use pontoon_sql::result::{Format, SideMessage, TransactionStatus};
 use pontoon_sql::session::{CancelHandle, Session};
 use pontoon_sql::{SqlError, SqlState, scheduling};
 
 use super::admission::SessionSlot;
-use super::frames::{self, Frame, Frontend};
+use super::frames::{self, Frame};
 use super::io::{Io, OutputMark, Stream, WaitOutcome};
-use super::{out, transcode};
+use super::out;
 use crate::metrics::Metrics;
 
 /// How often an idle session checks that it still holds its advisory locks.
@@ -243,7 +244,7 @@ impl<S: Stream> Connection<S> {
             if self.io.must_end() {
                 return Next::Continue;
             }
-            let frame = match frames::take(&mut self.io.input) {
+            let mut frame = match frames::take(&mut self.io.input) {
                 Ok(Some(frame)) if is_long(&frame) => {
                     scheduling::move_to_pool().await;
                     frame
@@ -260,28 +261,18 @@ impl<S: Stream> Connection<S> {
                 scheduling::yield_if_long().await;
             }
             frame_count += 1;
-            if self.frame(&frame).await == Next::Close {
+            if self.frame(&mut frame).await == Next::Close {
                 return Next::Close;
             }
         }
     }
 
-    async fn frame(&mut self, frame: &Frame) -> Next {
+    async fn frame(&mut self, frame: &mut Frame) -> Next {
         if self.skipping && !matches!(frame.kind, b'S' | b'X') {
             return Next::Continue;
         }
         let encoding = (!frame.body.is_ascii()).then(|| self.session.client_encoding());
-        let converted = encoding
-            .flatten()
-            .map(|encoding| transcode::incoming(frame, encoding));
-        let read = match &converted {
-            None => frame.read(),
-            Some(converted) => converted
-                .as_ref()
-                .map_err(Clone::clone)
-                .and_then(Frame::read),
-        };
-        let message = match read {
+        let message = match frame.decode(encoding.flatten()) {
             Ok(message) => message,
             Err(e) if matches!(frame.kind, b'Q' | b'F') => {
                 self.report(e);
@@ -301,45 +292,38 @@ impl<S: Stream> Connection<S> {
         };
         let last_bind = self.last_bind.take();
         let done = match message {
-            Frontend::Query(sql) => {
-                Box::pin(self.query(sql)).await;
+            Frontend::Query(query) => {
+                Box::pin(self.query(&query.query)).await;
                 self.ready().await;
                 Ok(())
             }
-            Frontend::Parse { name, sql, types } => self.parse(name, sql, &types).await,
-            Frontend::Bind {
-                portal,
-                statement,
-                parameters,
-                formats,
-            } => self.bind(portal, statement, parameters, formats).await,
-            Frontend::Describe(target, name) => {
+            Frontend::Parse(parse) => self.parse(parse).await,
+            Frontend::Bind(bind) => self.bind(bind).await,
+            Frontend::Describe(describe) => {
                 self.last_bind = last_bind;
-                self.describe(target, name)
+                self.describe(&describe)
             }
-            Frontend::Execute { portal, rows_max } => {
+            Frontend::Execute(execute) => {
+                let portal = execute.name.as_deref().unwrap_or_default();
+                let rows_max = usize::try_from(execute.max_rows).unwrap_or(0);
                 let done = self.execute(portal, rows_max).await;
                 done.inspect_err(|error| self.retract_stale_bind(last_bind, portal, error))
             }
-            Frontend::Close(target, name) => {
-                self.close(target, name);
+            Frontend::Close(close) => {
+                self.close(&close);
                 Ok(())
             }
-            Frontend::Flush => {
+            Frontend::Flush(_) => {
                 self.io.flush().await;
                 Ok(())
             }
-            Frontend::Sync => {
+            Frontend::Sync(_) => {
                 self.sync().await;
                 Ok(())
             }
-            Frontend::Terminate => return Next::Close,
-            Frontend::CopyData(_) | Frontend::CopyDone | Frontend::CopyFail(_) => Ok(()),
-            Frontend::FunctionCall => {
-                self.report(SqlError::unsupported("the function call protocol"));
-                self.ready().await;
-                Ok(())
-            }
+            Frontend::Terminate(_) => return Next::Close,
+            // Only the messages of COPY remain.
+            _ => Ok(()),
         };
         if let Err(e) = done {
             self.fail_batch(e);

@@ -1,10 +1,12 @@
 //! COPY FROM STDIN and COPY TO STDOUT, streamed in both directions.
 
+use pgwire::messages::PgWireFrontendMessage as Frontend;
+use pgwire::messages::copy::{CopyData, CopyDone, CopyInResponse, CopyOutResponse};
 use pontoon_sql::result::{CopySink, CopySource};
 use pontoon_sql::{SqlError, SqlState};
 
 use super::connection::Connection;
-use super::frames::{self, Frontend};
+use super::frames;
 use super::io::{Stream, WaitOutcome};
 use super::out;
 
@@ -15,8 +17,9 @@ impl<S: Stream> Connection<S> {
         mut sink: Box<dyn CopySink>,
     ) -> Result<String, SqlError> {
         let (columns, binary) = sink.shape();
-        out::copy_response(&mut self.io.out, b'G', columns, binary);
+        out::copy_response(&mut self.io.out, CopyInResponse::new, columns, binary);
         self.io.flush().await;
+        let encoding = self.session.client_encoding();
         loop {
             let mut frame = match frames::take(&mut self.io.input)? {
                 Some(frame) => frame,
@@ -35,29 +38,31 @@ impl<S: Stream> Connection<S> {
             if matches!(kind, b'c' | b'H' | b'S') {
                 frame.body.clear();
             }
-            match frame.read()? {
+            let unexpected = || {
+                SqlError::new(
+                    SqlState::PROTOCOL_VIOLATION,
+                    format!("unexpected message type 0x{kind:02X} during COPY from stdin"),
+                )
+            };
+            let message = frame.decode(encoding);
+            match message.map_err(|e| if kind == b'f' { e } else { unexpected() })? {
                 Frontend::CopyData(piece) => {
                     let Self { io, cancel, .. } = self;
-                    io.run_cancellable(cancel, sink.data(&piece)).await?;
+                    io.run_cancellable(cancel, sink.data(&piece.data)).await?;
                 }
-                Frontend::CopyDone => {
+                Frontend::CopyDone(_) => {
                     let Self { io, cancel, .. } = self;
                     return io.run_cancellable(cancel, sink.done()).await;
                 }
                 Frontend::CopyFail(reason) => {
                     return Err(SqlError::new(
                         SqlState::QUERY_CANCELED,
-                        format!("COPY from stdin failed: {reason}"),
+                        format!("COPY from stdin failed: {}", reason.message),
                     ));
                 }
                 // Sent ahead by clients that do not wait for the answer to Execute.
-                Frontend::Flush | Frontend::Sync => {}
-                _ => {
-                    return Err(SqlError::new(
-                        SqlState::PROTOCOL_VIOLATION,
-                        format!("unexpected message type 0x{kind:02X} during COPY from stdin"),
-                    ));
-                }
+                Frontend::Flush(_) | Frontend::Sync(_) => {}
+                _ => return Err(unexpected()),
             }
         }
     }
@@ -68,7 +73,7 @@ impl<S: Stream> Connection<S> {
         mut source: Box<dyn CopySource>,
     ) -> Result<String, SqlError> {
         let (columns, binary) = source.shape();
-        out::copy_response(&mut self.io.out, b'H', columns, binary);
+        out::copy_response(&mut self.io.out, CopyOutResponse::new, columns, binary);
         loop {
             let lines = {
                 let Self { io, cancel, .. } = self;
@@ -76,7 +81,7 @@ impl<S: Stream> Connection<S> {
             };
             let Some(lines) = lines else { break };
             for line in lines {
-                out::frame(&mut self.io.out, b'd', |o| o.extend_from_slice(&line));
+                out::try_send(&mut self.io.out, &CopyData::new(line.into()))?;
                 self.io.flush_if_large().await;
             }
             if self.io.closed {
@@ -86,7 +91,7 @@ impl<S: Stream> Connection<S> {
                 ));
             }
         }
-        self.io.out.extend_from_slice(out::COPY_DONE);
+        out::send(&mut self.io.out, &CopyDone::new());
         Ok(source.tag())
     }
 }

@@ -5,55 +5,58 @@
 
 use std::time::Instant;
 
+use pgwire::messages::PgWireFrontendMessage as Frontend;
+use pgwire::messages::data::NoData;
+use pgwire::messages::extendedquery::{
+    Bind, BindComplete, Close, CloseComplete, Describe, Parse, ParseComplete, PortalSuspended,
+    TARGET_TYPE_BYTE_STATEMENT,
+};
+use pgwire::messages::response::EmptyQueryResponse;
 use pontoon_sql::error::STALE_STATEMENT_ROUTINE;
-use pontoon_sql::result::{Format, Outcome, ResultStream, RowsTag, WireValue};
+use pontoon_sql::result::{Format, Outcome, ResultStream, RowsTag};
 use pontoon_sql::types::Oid;
 use pontoon_sql::{SqlError, SqlState};
 
 use super::connection::{Connection, Portal};
-use super::frames::{self, Frontend, Target};
+use super::frames;
 use super::io::{OutputMark, Stream};
 use super::out;
 use super::rows::RowEncoder;
 use super::simple::{rows_in, rows_tag};
 
 impl<S: Stream> Connection<S> {
-    pub(crate) async fn parse(
-        &mut self,
-        name: &str,
-        sql: &str,
-        types: &[Oid],
-    ) -> Result<(), SqlError> {
+    pub(crate) async fn parse(&mut self, parse: Parse) -> Result<(), SqlError> {
+        let name = parse.name.as_deref().unwrap_or_default();
+        let types: Vec<Oid> = parse.type_oids.into_iter().map(Oid).collect();
         let Self {
             io,
             session,
             cancel,
             ..
         } = self;
-        io.run_cancellable(cancel, session.prepare(name, sql, types))
+        io.run_cancellable(cancel, session.prepare(name, &parse.query, &types))
             .await?;
-        self.io.out.extend_from_slice(out::PARSE_COMPLETE);
+        out::send(&mut self.io.out, &ParseComplete::new());
         Ok(())
     }
 
-    pub(crate) async fn bind(
-        &mut self,
-        portal: &str,
-        statement: &str,
-        parameters: Vec<WireValue>,
-        formats: Vec<Format>,
-    ) -> Result<(), SqlError> {
+    pub(crate) async fn bind(&mut self, bind: Bind) -> Result<(), SqlError> {
+        let portal = bind.portal_name.unwrap_or_default();
+        let statement = bind.statement_name.as_deref().unwrap_or_default();
+        let parameters = frames::parameters(bind.parameters, &bind.parameter_format_codes);
+        let codes = bind.result_column_format_codes.into_iter();
+        let formats: Vec<Format> = codes.map(frames::format).collect();
         let Self {
             io,
             session,
             cancel,
             ..
         } = self;
-        let bound = session.bind(portal, statement, parameters, &formats);
+        let bound = session.bind(&portal, statement, parameters, &formats);
         io.run_cancellable(cancel, bound).await?;
-        self.put_portal(portal, Portal::Bound(formats));
-        self.last_bind = Some((portal.to_owned(), self.io.mark()));
-        self.io.out.extend_from_slice(out::BIND_COMPLETE);
+        self.put_portal(&portal, Portal::Bound(formats));
+        self.last_bind = Some((portal, self.io.mark()));
+        out::send(&mut self.io.out, &BindComplete::new());
         Ok(())
     }
 
@@ -72,35 +75,37 @@ impl<S: Stream> Connection<S> {
         }
     }
 
-    pub(crate) fn describe(&mut self, target: Target, name: &str) -> Result<(), SqlError> {
-        match target {
-            Target::Statement => {
+    pub(crate) fn describe(&mut self, describe: &Describe) -> Result<(), SqlError> {
+        let name = describe.name.as_deref().unwrap_or_default();
+        match describe.target_type {
+            TARGET_TYPE_BYTE_STATEMENT => {
                 let description = self.session.describe_statement(name)?;
                 out::parameter_description(&mut self.io.out, &description.parameters);
                 match description.columns {
                     Some(columns) => out::row_description(&mut self.io.out, &columns, &[]),
-                    None => self.io.out.extend_from_slice(out::NO_DATA),
+                    None => out::send(&mut self.io.out, &NoData::new()),
                 }
             }
-            Target::Portal => match self.session.describe_portal(name)? {
+            _ => match self.session.describe_portal(name)? {
                 Some((columns, formats)) => {
                     out::row_description(&mut self.io.out, &columns, &formats);
                 }
-                None => self.io.out.extend_from_slice(out::NO_DATA),
+                None => out::send(&mut self.io.out, &NoData::new()),
             },
         }
         Ok(())
     }
 
-    pub(crate) fn close(&mut self, target: Target, name: &str) {
-        match target {
-            Target::Statement => self.session.close_statement(name),
-            Target::Portal => {
+    pub(crate) fn close(&mut self, close: &Close) {
+        let name = close.name.as_deref().unwrap_or_default();
+        match close.target_type {
+            TARGET_TYPE_BYTE_STATEMENT => self.session.close_statement(name),
+            _ => {
                 self.take_portal(name);
                 self.session.close_portal(name);
             }
         }
-        self.io.out.extend_from_slice(out::CLOSE_COMPLETE);
+        out::send(&mut self.io.out, &CloseComplete::new());
     }
 
     pub(crate) async fn execute(&mut self, name: &str, rows_max: usize) -> Result<(), SqlError> {
@@ -124,7 +129,7 @@ impl<S: Stream> Connection<S> {
         match state {
             Some(Portal::Finished(Some(tag))) => {
                 self.put_portal(name, Portal::Finished(Some(tag)));
-                out::complete(&mut self.io.out, &format!("{tag} 0"));
+                out::complete(&mut self.io.out, format!("{tag} 0"));
                 Ok(())
             }
             Some(Portal::Finished(None)) => {
@@ -181,16 +186,7 @@ impl<S: Stream> Connection<S> {
     ) -> Result<u64, SqlError> {
         self.metrics.statements.add();
         if self.session.wants_prefetch() {
-            let next = frames::pipelined_binds(&self.io.input);
-            let next = next.iter().map_while(|frame| match frame.read() {
-                Ok(Frontend::Bind {
-                    statement,
-                    parameters,
-                    ..
-                }) => Some((statement, parameters)),
-                _ => None,
-            });
-            self.session.queue_prefetch(name, next);
+            self.queue_prefetch(name);
         }
         let outcome = {
             let Self {
@@ -216,14 +212,33 @@ impl<S: Stream> Connection<S> {
             Outcome::Done(tag) => tag,
             Outcome::Empty => {
                 self.put_portal(name, Portal::Finished(None));
-                self.io.out.extend_from_slice(out::EMPTY_QUERY);
+                out::send(&mut self.io.out, &EmptyQueryResponse::new());
                 return Ok(0);
             }
             Outcome::CopyIn(sink) => Box::pin(self.copy_in(sink)).await?,
             Outcome::CopyOut(source) => Box::pin(self.copy_out(source)).await?,
         };
         self.put_portal(name, Portal::Finished(None));
-        self.complete(&tag).await.map(|()| rows_in(&tag))
+        let rows = rows_in(&tag);
+        self.complete(tag).await.map(|()| rows)
+    }
+
+    fn queue_prefetch(&mut self, portal: &str) {
+        let mut binds: Vec<Bind> = frames::pipelined_binds(&self.io.input)
+            .into_iter()
+            .map_while(|mut frame| match frame.decode(None) {
+                Ok(Frontend::Bind(bind)) => Some(bind),
+                _ => None,
+            })
+            .collect();
+        let next = binds.iter_mut().map(|bind| {
+            let values = std::mem::take(&mut bind.parameters);
+            (
+                bind.statement_name.as_deref().unwrap_or_default(),
+                frames::parameters(values, &bind.parameter_format_codes),
+            )
+        });
+        self.session.queue_prefetch(portal, next);
     }
 
     /// Sends at most `rows_max` rows, then suspends or completes the portal; returns the number sent.
@@ -238,7 +253,7 @@ impl<S: Stream> Connection<S> {
         if !is_exhausted {
             self.write_notices_and_parameters();
             self.session.suspend_portal(name, running);
-            self.io.out.extend_from_slice(out::PORTAL_SUSPENDED);
+            out::send(&mut self.io.out, &PortalSuspended::new());
             return Ok(sent as u64);
         }
         let repeatable_verb = match running.tag {
@@ -246,13 +261,13 @@ impl<S: Stream> Connection<S> {
             _ => None,
         };
         self.put_portal(name, Portal::Finished(repeatable_verb));
-        self.complete(&rows_tag(&running.tag, sent)).await?;
+        self.complete(rows_tag(&running.tag, sent)).await?;
         Ok(sent as u64)
     }
 
     /// CommandComplete. If Sync follows at once (the usual case) the implicit transaction ends
     /// before it, so that a failed commit is reported instead of success.
-    async fn complete(&mut self, tag: &str) -> Result<(), SqlError> {
+    async fn complete(&mut self, tag: String) -> Result<(), SqlError> {
         if frames::peek(&self.io.input) == Some(b'S') {
             let Self {
                 io,

@@ -1,66 +1,30 @@
-//! Framing and decoding of frontend messages after start-up.
+//! Cuts the input after start-up into frames, and guards pgwire's decoder.
 //!
-//! Every read is bounds-checked: a malformed frame gives `08P01`, invalid UTF-8 gives `22021`. The length
-//! that a frame declares reserves at most 1 MiB beyond the bytes received.
+//! pgwire checks the bounds within a frame, but replaces invalid UTF-8, takes a string without a terminator for
+//! an empty one, and ignores trailing bytes. PostgreSQL answers `22021` or `08P01`, so the strings are checked
+//! before decoding, and the end after it. The length that a frame declares reserves at most 1 MiB beyond the
+//! bytes received.
 
-use bytes::{Buf, Bytes, BytesMut};
+use std::ffi::CStr;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use pgwire::error::{PgWireError, PgWireResult};
+use pgwire::messages::data::{FORMAT_CODE_BINARY, FORMAT_CODE_TEXT};
+use pgwire::messages::extendedquery::{Bind, TARGET_TYPE_BYTE_PORTAL, TARGET_TYPE_BYTE_STATEMENT};
+use pgwire::messages::terminate::Terminate;
+use pgwire::messages::{DecodeContext, Message, PgWireFrontendMessage as Frontend};
 use pontoon_sql::result::{Format, WireValue};
-use pontoon_sql::types::Oid;
+use pontoon_sql::types::encoding::Encoding;
 use pontoon_sql::{SqlError, SqlState};
+
+use super::transcode;
 
 /// Longest frame of the kinds that carry statements, parameters and COPY data.
 pub(crate) const LARGE_FRAME_BYTES_MAX: usize = 256 << 20;
 /// Longest frame of the other kinds.
 pub(crate) const SMALL_FRAME_BYTES_MAX: usize = 10_000;
-
-/// The target of Describe and Close.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Target {
-    /// A prepared statement.
-    Statement,
-    /// A portal.
-    Portal,
-}
-
-/// A decoded frontend message.
-#[derive(Debug)]
-pub(crate) enum Frontend<'a> {
-    /// A string of statements.
-    Query(&'a str),
-    /// Prepare.
-    Parse {
-        name: &'a str,
-        sql: &'a str,
-        types: Vec<Oid>,
-    },
-    /// Make a portal; `formats` are those of the result columns.
-    Bind {
-        portal: &'a str,
-        statement: &'a str,
-        parameters: Vec<WireValue>,
-        formats: Vec<Format>,
-    },
-    /// Describe.
-    Describe(Target, &'a str),
-    /// Run a portal; 0 rows means all.
-    Execute { portal: &'a str, rows_max: usize },
-    /// Close a statement or portal.
-    Close(Target, &'a str),
-    /// Flush the output buffer.
-    Flush,
-    /// End of a batch.
-    Sync,
-    /// End of the session.
-    Terminate,
-    /// COPY data.
-    CopyData(Bytes),
-    /// End of COPY data.
-    CopyDone,
-    /// The client aborts COPY.
-    CopyFail(&'a str),
-    /// The function call protocol.
-    FunctionCall,
-}
+/// How much of a Bind is kept to choose among its errors.
+const BIND_COPY_BYTES_MAX: usize = 16 << 10;
 
 /// An undecoded frame.
 #[derive(Debug)]
@@ -68,7 +32,9 @@ pub(crate) struct Frame {
     /// Its type byte.
     pub(crate) kind: u8,
     /// The bytes after the length field.
-    pub(crate) body: Bytes,
+    pub(crate) body: BytesMut,
+    /// The start of a Bind's body, which pgwire consumes even if it fails.
+    bind_copy: Vec<u8>,
 }
 
 /// The most frames that [`pipelined_binds`] returns.
@@ -111,10 +77,9 @@ fn frame_bytes(input: &[u8]) -> Result<Option<usize>, SqlError> {
 pub(crate) fn take(input: &mut BytesMut) -> Result<Option<Frame>, SqlError> {
     match frame_bytes(input)? {
         Some(n) if input.len() >= n => {
-            let mut body = input.split_to(n).freeze();
-            let kind = body.first().copied().unwrap_or_default();
-            body.advance(5);
-            Ok(Some(Frame { kind, body }))
+            let kind = input.get_u8();
+            input.advance(4);
+            Ok(Some(Frame::new(kind, input.split_to(n - 5))))
         }
         Some(n) => {
             // Reserve in steps, so that a declared length alone cannot force a large allocation.
@@ -143,10 +108,7 @@ pub(crate) fn pipelined_binds(input: &[u8]) -> Vec<Frame> {
         && let Some((frame, after_frame)) = rest.split_at_checked(n)
     {
         match frame.first() {
-            Some(b'B') => found.push(Frame {
-                kind: b'B',
-                body: Bytes::copy_from_slice(frame.get(5..).unwrap_or_default()),
-            }),
+            Some(b'B') => found.push(Frame::new(b'B', frame.get(5..).unwrap_or_default().into())),
             Some(b'C' | b'D' | b'E' | b'H') => {}
             _ => break,
         }
@@ -156,189 +118,175 @@ pub(crate) fn pipelined_binds(input: &[u8]) -> Vec<Frame> {
 }
 
 impl Frame {
-    /// Decodes the frame. An error affects this frame only.
-    pub(crate) fn read(&self) -> Result<Frontend<'_>, SqlError> {
-        let mut r = Reader {
-            frame: &self.body,
-            rest: &self.body,
-        };
+    fn new(kind: u8, body: BytesMut) -> Self {
+        Self {
+            kind,
+            body,
+            bind_copy: Vec::new(),
+        }
+    }
+
+    /// Consumes the body, whose strings are in `encoding` or else UTF-8. An error affects this frame only.
+    pub(crate) fn decode(&mut self, encoding: Option<Encoding>) -> Result<Frontend, SqlError> {
+        self.check_strings(encoding)?;
+        let body = &mut self.body;
         let message = match self.kind {
-            b'Q' => Frontend::Query(r.text()?),
-            b'P' => r.parse()?,
-            b'B' => r.bind()?,
-            b'D' => {
-                let target = r.target("DESCRIBE")?;
-                Frontend::Describe(target, r.text()?)
-            }
-            b'C' => {
-                let target = r.target("CLOSE")?;
-                Frontend::Close(target, r.text()?)
-            }
-            b'E' => {
-                let portal = r.text()?;
-                Frontend::Execute {
-                    portal,
-                    rows_max: usize::try_from(r.i32()?).unwrap_or(0),
-                }
-            }
-            b'H' => Frontend::Flush,
-            b'S' => Frontend::Sync,
-            b'X' => return Ok(Frontend::Terminate),
-            b'd' => return Ok(Frontend::CopyData(self.body.clone())),
-            b'c' => Frontend::CopyDone,
-            b'f' => Frontend::CopyFail(r.text()?),
-            _ => return Ok(Frontend::FunctionCall),
+            b'Q' => Frontend::Query(decode_whole(body)?),
+            b'P' => Frontend::Parse(decode_whole(body)?),
+            b'B' => Frontend::Bind(self.decode_bind()?),
+            b'D' => Frontend::Describe(decode_whole(body)?),
+            b'C' => Frontend::Close(decode_whole(body)?),
+            b'E' => Frontend::Execute(decode_whole(body)?),
+            b'H' => Frontend::Flush(decode_whole(body)?),
+            b'S' => Frontend::Sync(decode_whole(body)?),
+            b'X' => Frontend::Terminate(Terminate::new()),
+            b'd' => Frontend::CopyData(decode_whole(body)?),
+            b'c' => Frontend::CopyDone(decode_whole(body)?),
+            b'f' => Frontend::CopyFail(decode_whole(body)?),
+            _ => return Err(SqlError::unsupported("the function call protocol")),
         };
-        r.end().map(|()| message)
+        match &message {
+            Frontend::Describe(describe) => check_target("DESCRIBE", describe.target_type)?,
+            Frontend::Close(close) => check_target("CLOSE", close.target_type)?,
+            _ => {}
+        }
+        Ok(message)
     }
 
-    /// The name of the statement, if the frame is a Bind that has one.
-    pub(crate) fn bound_statement(&self) -> Option<&str> {
-        let mut r = Reader {
-            frame: &self.body,
-            rest: &self.body,
+    /// Leaves the strings of the body terminated and in valid UTF-8, or fails.
+    fn check_strings(&mut self, encoding: Option<Encoding>) -> Result<(), SqlError> {
+        // The bytes before the strings, and the number of strings.
+        let (skipped, strings) = match self.kind {
+            b'Q' | b'E' | b'f' => (0, 1),
+            b'P' | b'B' => (0, 2),
+            b'C' | b'D' => (1, 1),
+            _ => return Ok(()),
         };
-        (self.kind == b'B').then(|| r.text().and_then(|_| r.text()).ok())?
-    }
-}
-
-struct Reader<'a> {
-    frame: &'a Bytes,
-    rest: &'a [u8],
-}
-
-/// Decodes a list of format codes.
-fn formats(codes: &[[u8; 2]]) -> Result<Vec<Format>, SqlError> {
-    let format = |code: &[u8; 2]| match i16::from_be_bytes(*code) {
-        0 => Ok(Format::Text),
-        1 => Ok(Format::Binary),
-        other => Err(SqlError::new(
-            SqlState::INVALID_PARAMETER_VALUE,
-            format!("unsupported format code: {other}"),
-        )),
-    };
-    codes.iter().map(format).collect()
-}
-
-impl<'a> Reader<'a> {
-    fn end(&self) -> Result<(), SqlError> {
-        match self.rest.is_empty() {
-            true => Ok(()),
-            false => Err(violation("invalid message format")),
+        if let Some(encoding) = encoding {
+            self.body = transcode::incoming(&self.body, skipped, strings, encoding)?;
         }
-    }
-
-    fn bytes(&mut self, n: usize) -> Result<&'a [u8], SqlError> {
-        let (head, rest) = self
-            .rest
-            .split_at_checked(n)
-            .ok_or_else(|| violation("insufficient data left in message"))?;
-        self.rest = rest;
-        Ok(head)
-    }
-
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], SqlError> {
-        let (head, rest) = self
-            .rest
-            .split_first_chunk::<N>()
-            .ok_or_else(|| violation("insufficient data left in message"))?;
-        self.rest = rest;
-        Ok(*head)
-    }
-
-    fn u16(&mut self) -> Result<u16, SqlError> {
-        self.array().map(u16::from_be_bytes)
-    }
-
-    fn i32(&mut self) -> Result<i32, SqlError> {
-        self.array().map(i32::from_be_bytes)
-    }
-
-    /// A zero-terminated string.
-    fn text(&mut self) -> Result<&'a str, SqlError> {
-        let end = self
-            .rest
-            .iter()
-            .position(|b| *b == 0)
-            .ok_or_else(|| violation("invalid string in message"))?;
-        let bytes = self.bytes(end + 1)?;
-        utf8(bytes.get(..end).unwrap_or_default())
-    }
-
-    fn target(&mut self, what: &str) -> Result<Target, SqlError> {
-        match self.array::<1>()? {
-            [b'S'] => Ok(Target::Statement),
-            [b'P'] => Ok(Target::Portal),
-            [other] => Err(violation(format!("invalid {what} message subtype {other}"))),
+        let mut rest = self.body.get(skipped..).ok_or_else(truncated)?;
+        for _ in 0..strings {
+            utf8(take_string(&mut rest).ok_or_else(|| violation("invalid string in message"))?)?;
         }
+        Ok(())
     }
 
-    fn parse(&mut self) -> Result<Frontend<'a>, SqlError> {
-        let (name, sql) = (self.text()?, self.text()?);
-        let n = usize::from(self.u16()?);
-        let raw = self.bytes(n * 4)?;
-        let types = raw
-            .chunks_exact(4)
-            .map(|c| Oid(u32::from_be_bytes(c.try_into().unwrap_or_default())))
-            .collect();
-        Ok(Frontend::Parse { name, sql, types })
-    }
-
-    fn format_codes(&mut self) -> Result<&'a [[u8; 2]], SqlError> {
-        let n = usize::from(self.u16()?);
-        Ok(self.bytes(n * 2)?.as_chunks().0)
-    }
-
-    /// A wrong length is reported before a wrong format code.
-    fn bind(&mut self) -> Result<Frontend<'a>, SqlError> {
-        let (portal, statement) = (self.text()?, self.text()?);
-        let codes = self.format_codes()?;
-        let n = usize::from(self.u16()?);
-        if codes.len() > 1 && codes.len() != n {
+    /// As in PostgreSQL, a bad text parameter is reported before a bad end, and that before a bad format code.
+    fn decode_bind(&mut self) -> Result<Bind, SqlError> {
+        let length = self.body.len();
+        self.bind_copy = self
+            .body
+            .get(..BIND_COPY_BYTES_MAX)
+            .unwrap_or(&self.body)
+            .to_vec();
+        let (bind, end) = match decode_start::<Bind>(&mut self.body) {
+            Ok(bind) => (bind, check_end(&self.body)),
+            Err(error) => {
+                let bind = self.bind_without_result_formats(length - self.body.len(), &error);
+                (bind.ok_or_else(truncated)?, Err(truncated()))
+            }
+        };
+        let (codes, count) = (&bind.parameter_format_codes, bind.parameters.len());
+        if codes.len() > 1 && codes.len() != count {
             return Err(violation(format!(
-                "bind message has {} parameter formats but {n} parameters",
+                "bind message has {} parameter formats but {count} parameters",
                 codes.len()
             )));
         }
-        let mut parameters = Vec::with_capacity(n.min(self.rest.len() / 4));
-        for _ in 0..n {
-            let bytes = match usize::try_from(self.i32()?) {
-                Ok(length) => Some(self.frame.slice_ref(self.bytes(length)?)),
-                Err(_) => None,
-            };
-            parameters.push(WireValue {
-                bytes,
-                format: Format::Text,
-            });
-        }
-        let rest = self
-            .format_codes()
-            .and_then(|codes| self.end().map(|()| codes));
-        // PostgreSQL converts the parameters before it reads the rest.
-        let result_codes = rest.map_err(|error| {
-            let is_text = |at: usize| {
-                codes
-                    .get(at)
-                    .or(codes.first())
-                    .is_none_or(|code| *code == [0, 0])
-            };
-            let mut texts = parameters.iter().enumerate().filter(|(at, _)| is_text(*at));
-            texts
-                .find_map(|(_, value)| encoding_error(value.bytes.as_deref()?))
+        end.map_err(|error| {
+            let values = bind.parameters.iter().enumerate();
+            values
+                .filter(|(at, _)| code_of(codes, *at) == FORMAT_CODE_TEXT)
+                .find_map(|(_, value)| encoding_error(value.as_deref()?))
                 .unwrap_or(error)
         })?;
-        // A single code applies to all parameters.
-        for (parameter, format) in parameters.iter_mut().zip(formats(codes)?.iter().cycle()) {
-            parameter.format = *format;
+        let mut codes = codes.iter().chain(&bind.result_column_format_codes);
+        match codes.find(|code| !matches!(**code, FORMAT_CODE_TEXT | FORMAT_CODE_BINARY)) {
+            None => Ok(bind),
+            Some(code) => Err(SqlError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!("unsupported format code: {code}"),
+            )),
         }
-        let formats = formats(result_codes)?;
-        Ok(Frontend::Bind {
-            portal,
-            statement,
-            parameters,
-            formats,
-        })
     }
+
+    /// Decodes again a Bind that failed after `consumed` bytes, with an empty list in place of the rest. That
+    /// succeeds only if its parameters are complete.
+    fn bind_without_result_formats(&self, consumed: usize, error: &PgWireError) -> Option<Bind> {
+        let valid = match error {
+            PgWireError::InvalidElementCount(..) => consumed.checked_sub(size_of::<u16>())?,
+            _ => consumed,
+        };
+        let mut body = BytesMut::from(self.bind_copy.get(..valid)?);
+        body.put_u16(0);
+        decode_start(&mut body).ok()
+    }
+
+    /// After [`Frame::decode`], the name of the statement if the frame is a Bind that has one.
+    pub(crate) fn bound_statement(&self) -> Option<&str> {
+        let mut rest = self.bind_copy.as_slice();
+        take_string(&mut rest)?;
+        utf8(take_string(&mut rest)?).ok()
+    }
+}
+
+/// Runs pgwire's decoder. Unlike [`Message::decode`], this leaves trailing bytes in `body`.
+fn decode_start<M: Message>(body: &mut BytesMut) -> PgWireResult<M> {
+    let length = body.len() + 4;
+    M::decode_body(body, length, &DecodeContext::default())
+}
+
+/// Decodes a message that must fill `body`, the bytes after its length field. The caller checks its strings.
+pub(super) fn decode_whole<M: Message>(body: &mut BytesMut) -> Result<M, SqlError> {
+    let message = decode_start(body).map_err(|_| truncated())?;
+    check_end(body).map(|()| message)
+}
+
+fn truncated() -> SqlError {
+    violation("insufficient data left in message")
+}
+
+fn check_end(rest: &[u8]) -> Result<(), SqlError> {
+    match rest.is_empty() {
+        true => Ok(()),
+        false => Err(violation("invalid message format")),
+    }
+}
+
+fn check_target(what: &str, target: u8) -> Result<(), SqlError> {
+    match target {
+        TARGET_TYPE_BYTE_STATEMENT | TARGET_TYPE_BYTE_PORTAL => Ok(()),
+        other => Err(violation(format!("invalid {what} message subtype {other}"))),
+    }
+}
+
+/// Takes a zero-terminated string from `rest`.
+pub(super) fn take_string<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = CStr::from_bytes_until_nul(rest).ok()?.count_bytes();
+    rest.split_off(..=length)?.get(..length)
+}
+
+/// The format code of parameter `at`: none given means text, one given means all.
+fn code_of(codes: &[i16], at: usize) -> i16 {
+    *codes.get(at).or(codes.first()).unwrap_or(&FORMAT_CODE_TEXT)
+}
+
+/// The format for a code of a decoded Bind.
+pub(super) fn format(code: i16) -> Format {
+    match code {
+        FORMAT_CODE_BINARY => Format::Binary,
+        _ => Format::Text,
+    }
+}
+
+/// Pairs the parameters of a decoded Bind with their formats.
+pub(super) fn parameters(values: Vec<Option<Bytes>>, codes: &[i16]) -> Vec<WireValue> {
+    let value = |(at, bytes)| WireValue {
+        bytes,
+        format: format(code_of(codes, at)),
+    };
+    values.into_iter().enumerate().map(value).collect()
 }
 
 /// The error of a text that is not UTF-8 or has a NUL.
@@ -390,9 +338,9 @@ mod tests {
     }
 
     fn error_code(kind: u8, body: &[u8]) -> String {
-        let frame = take(&mut frame(kind, body)).unwrap().unwrap();
+        let mut frame = take(&mut frame(kind, body)).unwrap().unwrap();
         frame
-            .read()
+            .decode(None)
             .map(|_| ())
             .unwrap_err()
             .state
@@ -484,21 +432,18 @@ mod tests {
     #[test]
     fn bind_reads_values() {
         let body = b"p\0s\0\0\x01\0\x01\0\x02\0\0\0\x02ab\xff\xff\xff\xff\0\x01\0\x01";
-        let frame = take(&mut frame(b'B', body)).unwrap().unwrap();
-        let Frontend::Bind {
-            portal,
-            statement,
-            parameters,
-            formats,
-        } = frame.read().unwrap()
-        else {
+        let mut frame = take(&mut frame(b'B', body)).unwrap().unwrap();
+        let Frontend::Bind(bind) = frame.decode(None).unwrap() else {
             panic!("not a bind")
         };
-        assert_eq!((portal, statement), ("p", "s"));
+        assert_eq!(bind.portal_name.unwrap(), "p");
+        assert_eq!(bind.statement_name.unwrap(), "s");
+        let parameters = parameters(bind.parameters, &bind.parameter_format_codes);
         assert_eq!(parameters[0].bytes.as_deref(), Some(&b"ab"[..]));
         assert_eq!(parameters[0].format, Format::Binary);
         assert!(parameters[1].bytes.is_none());
-        assert_eq!(formats, [Format::Binary]);
+        assert_eq!(parameters[1].format, Format::Binary);
+        assert_eq!(bind.result_column_format_codes, [FORMAT_CODE_BINARY]);
     }
 
     #[test]
@@ -507,7 +452,7 @@ mod tests {
             take(&mut frame(b'B', body))
                 .unwrap()
                 .unwrap()
-                .read()
+                .decode(None)
                 .err()
                 .unwrap()
                 .state
@@ -520,6 +465,53 @@ mod tests {
             state(b"\0\0\0\0\0\x01\0\0\0\x01a"),
             SqlState::PROTOCOL_VIOLATION
         );
+    }
+
+    #[test]
+    fn bind_reports_a_bad_text_only_if_its_parameters_are_complete() {
+        let body = b"p\0s\0\0\x01\0\0\0\x02\0\0\0\x01\xff\0\0\0\x02ab\0\x01\0\0";
+        for length in 4..body.len() {
+            let mut frame = Frame::new(b'B', body[..length].into());
+            let expected = if length < body.len() - 4 {
+                "08P01"
+            } else {
+                "22021"
+            };
+            assert_eq!(
+                frame.decode(None).unwrap_err().state.code(),
+                expected,
+                "{length}"
+            );
+            assert_eq!(frame.bound_statement(), Some("s"));
+        }
+    }
+
+    #[test]
+    fn every_cut_trailing_byte_and_invalid_string_is_refused() {
+        for (kind, body) in [
+            (b'Q', &b"x\0"[..]),
+            (b'P', b"x\0x\0\0\x01\0\0\0\x17"),
+            (b'B', b"x\0x\0\0\x01\0\0\0\x01\0\0\0\x01a\0\x01\0\0"),
+            (b'D', b"Sx\0"),
+            (b'C', b"Px\0"),
+            // Cut after four bytes, pgwire alone takes the name for a row limit.
+            (b'E', b"xxxx\0\0\0\0\0"),
+            (b'f', b"x\0"),
+            (b'H', b""),
+            (b'S', b""),
+            (b'c', b""),
+        ] {
+            Frame::new(kind, body.into()).decode(None).unwrap();
+            assert_eq!(error_code(kind, &[body, b"\0"].concat()), "08P01");
+            for (at, byte) in body.iter().enumerate() {
+                assert_eq!(error_code(kind, &body[..at]), "08P01");
+                if *byte == b'x' {
+                    let mut invalid = body.to_vec();
+                    invalid[at] = 0xff;
+                    assert_eq!(error_code(kind, &invalid), "22021");
+                }
+            }
+        }
     }
 
     #[test]

@@ -56,7 +56,7 @@ pub(crate) struct Io<S> {
     /// Bytes received and not yet decoded.
     pub(crate) input: BytesMut,
     /// To be sent.
-    pub(crate) out: Vec<u8>,
+    pub(crate) out: BytesMut,
     /// The client's encoding, unless that is UTF-8.
     encoding: Option<Encoding>,
     /// The length of the start of `out` that is already in the client's encoding.
@@ -76,7 +76,7 @@ impl<S: Stream> Io<S> {
         Self {
             socket,
             input,
-            out: Vec::new(),
+            out: BytesMut::new(),
             encoding: None,
             converted: 0,
             generation: 0,
@@ -120,14 +120,15 @@ impl<S: Stream> Io<S> {
             self.input = BytesMut::new();
         }
         if self.out.is_empty() && self.out.capacity() > IDLE_BUFFER_BYTES_MAX {
-            self.out = Vec::new();
+            self.out = BytesMut::new();
         }
     }
 
     /// Converts the output so far to the encoding that was in effect, and sets the one for further output.
     pub(crate) fn set_encoding(&mut self, encoding: Option<Encoding>) {
         if let Some(earlier) = std::mem::replace(&mut self.encoding, encoding) {
-            let frames = self.out.split_off(self.converted.min(self.out.len()));
+            let frames = self.out.get(self.converted..).unwrap_or_default().to_vec();
+            self.out.truncate(self.converted);
             super::transcode::outgoing(&frames, earlier, &mut self.out);
         }
         self.converted = self.out.len();
@@ -168,7 +169,7 @@ impl<S: Stream> Io<S> {
             }
             self.out.clear();
             if self.out.capacity() > OUT_BYTES_KEPT {
-                self.out = Vec::new();
+                self.out = BytesMut::new();
             }
         }
     }

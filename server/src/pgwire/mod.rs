@@ -6,9 +6,8 @@
 //! results into one output buffer that is written once per Sync, Flush, ReadyForQuery or when it exceeds
 //! [`io::FLUSH_BYTES`].
 //!
-//! Frames are decoded by [`frames`] and encoded by [`out`] rather than by the pgwire crate, whose decoder
-//! panics on truncated frames and silently replaces invalid UTF-8, and whose handlers write once per message.
-//! Frame lengths are validated before memory is reserved.
+//! The pgwire crate defines, decodes and encodes the messages. [`frames`] refuses the malformed input that its
+//! decoder accepts, and [`out`] builds its backend messages. Only DataRow is written directly.
 //!
 //! `io` holds a connection's buffers, `socket` detects a disconnect during a statement, and `shutdown` is a
 //! connection's view of the node's shutdown signal. `transcode` converts frames for a `client_encoding`.

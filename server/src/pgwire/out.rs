@@ -1,22 +1,50 @@
-//! Messages to the client, appended to one buffer.
+//! Builds pgwire's backend messages from the session's types, and appends them to one buffer.
 //!
-//! Nothing here writes to a socket.
+//! pgwire writes strings unchecked, so zero bytes are removed first. Nothing here writes to a socket.
 
-use pontoon_sql::SqlError;
+use bytes::{BufMut, BytesMut};
+use pgwire::error::PgWireError;
+use pgwire::messages::Message;
+use pgwire::messages::data::{
+    FORMAT_CODE_BINARY, FORMAT_CODE_TEXT, FieldDescription, ParameterDescription, RowDescription,
+};
+use pgwire::messages::response::{
+    self, CommandComplete, ErrorResponse, NoticeResponse, NotificationResponse, ReadyForQuery,
+};
+use pgwire::messages::startup::ParameterStatus;
 use pontoon_sql::bind::tree::OutputColumn;
 use pontoon_sql::error::Severity;
 use pontoon_sql::result::{Format, Notification, SideMessage, TransactionStatus};
 use pontoon_sql::types::Oid;
 use pontoon_sql::types::registry::registry;
+use pontoon_sql::{SqlError, SqlState};
 
-/// Appends a frame whose contents `body` writes. The protocol cannot carry a body over 2 GiB, so the caller
-/// must reject such values first (see [`super::rows`]).
-pub(crate) fn frame(out: &mut Vec<u8>, kind: u8, body: impl FnOnce(&mut Vec<u8>)) {
-    out.push(kind);
-    let at = out.len();
-    out.extend_from_slice(&[0; 4]);
-    body(out);
-    close_frame(out, at);
+/// Appends a message. Fails and appends nothing if it exceeds the 2 GiB that the protocol can carry.
+pub(crate) fn try_send(out: &mut BytesMut, message: &impl Message) -> Result<(), SqlError> {
+    let start = out.len();
+    let mut encoded = message.encode(out);
+    // pgwire stops after the type byte at limits that the protocol lacks, such as 30,000 bytes for a setting.
+    if let Err(PgWireError::MessageTooLarge(_, length)) = encoded
+        && let Ok(length) = i32::try_from(length)
+    {
+        out.put_i32(length);
+        encoded = message.encode_body(out);
+    }
+    encoded.map_err(|cause| {
+        out.truncate(start);
+        SqlError::new(
+            SqlState::PROGRAM_LIMIT_EXCEEDED,
+            "message is too large to be sent",
+        )
+        .with_detail(cause.to_string())
+    })
+}
+
+/// Appends a message, or the error of [`try_send`] in its place.
+pub(crate) fn send(out: &mut BytesMut, message: &impl Message) {
+    if let Err(e) = try_send(out, message) {
+        error(out, &e);
+    }
 }
 
 /// Fills in the length field at `at`.
@@ -29,113 +57,62 @@ pub(crate) fn close_frame(out: &mut [u8], at: usize) {
     }
 }
 
-fn text(out: &mut Vec<u8>, s: &str) {
+fn text(text: impl Into<String>) -> String {
+    let text = text.into();
     // A zero byte would end the string for the client.
-    out.extend(s.bytes().filter(|b| *b != 0));
-    out.push(0);
-}
-
-fn count(out: &mut Vec<u8>, n: usize) {
-    out.extend_from_slice(&u16::try_from(n).unwrap_or(u16::MAX).to_be_bytes());
-}
-
-/// ParseComplete.
-pub(crate) const PARSE_COMPLETE: &[u8] = b"1\0\0\0\x04";
-/// BindComplete.
-pub(crate) const BIND_COMPLETE: &[u8] = b"2\0\0\0\x04";
-/// CloseComplete.
-pub(crate) const CLOSE_COMPLETE: &[u8] = b"3\0\0\0\x04";
-/// NoData.
-pub(crate) const NO_DATA: &[u8] = b"n\0\0\0\x04";
-/// PortalSuspended.
-pub(crate) const PORTAL_SUSPENDED: &[u8] = b"s\0\0\0\x04";
-/// EmptyQueryResponse.
-pub(crate) const EMPTY_QUERY: &[u8] = b"I\0\0\0\x04";
-/// CopyDone.
-pub(crate) const COPY_DONE: &[u8] = b"c\0\0\0\x04";
-/// AuthenticationOk.
-pub(crate) const AUTHENTICATION_OK: &[u8] = b"R\0\0\0\x08\0\0\0\0";
-
-/// A message of the authentication exchange.
-pub(crate) fn authentication(out: &mut Vec<u8>, code: u32, data: &[u8]) {
-    frame(out, b'R', |o| {
-        o.extend_from_slice(&code.to_be_bytes());
-        o.extend_from_slice(data);
-    });
+    match text.as_bytes().contains(&0) {
+        true => text.replace('\0', ""),
+        false => text,
+    }
 }
 
 /// ReadyForQuery.
-pub(crate) fn ready(out: &mut Vec<u8>, status: TransactionStatus) {
-    let byte = match status {
-        TransactionStatus::Idle => b'I',
-        TransactionStatus::InBlock => b'T',
-        TransactionStatus::Failed => b'E',
+pub(crate) fn ready(out: &mut BytesMut, status: TransactionStatus) {
+    let status = match status {
+        TransactionStatus::Idle => response::TransactionStatus::Idle,
+        TransactionStatus::InBlock => response::TransactionStatus::Transaction,
+        TransactionStatus::Failed => response::TransactionStatus::Error,
     };
-    out.extend_from_slice(&[b'Z', 0, 0, 0, 5, byte]);
+    send(out, &ReadyForQuery::new(status));
 }
 
 /// CommandComplete.
-pub(crate) fn complete(out: &mut Vec<u8>, tag: &str) {
-    frame(out, b'C', |o| text(o, tag));
+pub(crate) fn complete(out: &mut BytesMut, tag: impl Into<String>) {
+    send(out, &CommandComplete::new(text(tag)));
 }
 
 /// ParameterStatus.
-pub(crate) fn parameter_status(out: &mut Vec<u8>, name: &str, value: &str) {
-    frame(out, b'S', |o| {
-        text(o, name);
-        text(o, value);
-    });
-}
-
-/// BackendKeyData.
-pub(crate) fn backend_key(out: &mut Vec<u8>, pid: i32, secret: &[u8]) {
-    frame(out, b'K', |o| {
-        o.extend_from_slice(&pid.to_be_bytes());
-        o.extend_from_slice(secret);
-    });
-}
-
-/// NegotiateProtocolVersion: the newest version we speak, the options we do not know.
-pub(crate) fn negotiate(out: &mut Vec<u8>, version: u32, unknown: &[&str]) {
-    frame(out, b'v', |o| {
-        o.extend_from_slice(&version.to_be_bytes());
-        o.extend_from_slice(&u32::try_from(unknown.len()).unwrap_or(0).to_be_bytes());
-        unknown.iter().for_each(|name| text(o, name));
-    });
+pub(crate) fn parameter_status(out: &mut BytesMut, name: &str, value: &str) {
+    send(out, &ParameterStatus::new(text(name), text(value)));
 }
 
 /// ParameterDescription.
-pub(crate) fn parameter_description(out: &mut Vec<u8>, types: &[Oid]) {
-    frame(out, b't', |o| {
-        count(o, types.len());
-        types
-            .iter()
-            .for_each(|t| o.extend_from_slice(&t.0.to_be_bytes()));
-    });
+pub(crate) fn parameter_description(out: &mut BytesMut, types: &[Oid]) {
+    let types = types.iter().map(|ty| ty.0).collect();
+    send(out, &ParameterDescription::new(types));
 }
 
 /// RowDescription. Without `formats` all columns are text; a single format applies to all.
-pub(crate) fn row_description(out: &mut Vec<u8>, columns: &[OutputColumn], formats: &[Format]) {
-    frame(out, b'T', |o| {
-        count(o, columns.len());
-        for (i, column) in columns.iter().enumerate() {
-            text(o, &column.name);
-            let (table, attnum) = column.origin.unwrap_or((Oid::INVALID, 0));
-            o.extend_from_slice(&table.0.to_be_bytes());
-            o.extend_from_slice(&attnum.to_be_bytes());
-            o.extend_from_slice(&column.ty.oid.0.to_be_bytes());
-            let length = registry().type_info(column.ty.oid).map_or(-1, |t| t.len);
-            o.extend_from_slice(&length.to_be_bytes());
-            o.extend_from_slice(&column.ty.declared().typmod.to_be_bytes());
-            o.extend_from_slice(&code(format_of(formats, i)).to_be_bytes());
-        }
+pub(crate) fn row_description(out: &mut BytesMut, columns: &[OutputColumn], formats: &[Format]) {
+    let fields = columns.iter().enumerate().map(|(i, column)| {
+        let (table, attnum) = column.origin.unwrap_or((Oid::INVALID, 0));
+        FieldDescription::new(
+            text(&*column.name),
+            table.0.cast_signed(),
+            attnum,
+            column.ty.oid.0,
+            registry().type_info(column.ty.oid).map_or(-1, |t| t.len),
+            column.ty.declared().typmod,
+            code(format_of(formats, i)),
+        )
     });
+    send(out, &RowDescription::new(fields.collect()));
 }
 
-fn code(format: Format) -> u16 {
+fn code(format: Format) -> i16 {
     match format {
-        Format::Text => 0,
-        Format::Binary => 1,
+        Format::Text => FORMAT_CODE_TEXT,
+        Format::Binary => FORMAT_CODE_BINARY,
     }
 }
 
@@ -148,77 +125,81 @@ pub(crate) fn format_of(formats: &[Format], i: usize) -> Format {
     }
 }
 
-/// CopyInResponse (`G`) or CopyOutResponse (`H`).
-pub(crate) fn copy_response(out: &mut Vec<u8>, kind: u8, columns: usize, binary: bool) {
-    frame(out, kind, |o| {
-        o.push(u8::from(binary));
-        count(o, columns);
-        (0..columns).for_each(|_| o.extend_from_slice(&u16::from(binary).to_be_bytes()));
-    });
+/// CopyInResponse or CopyOutResponse, whichever `new` constructs.
+pub(crate) fn copy_response<M: Message>(
+    out: &mut BytesMut,
+    new: fn(i8, i16, Vec<i16>) -> M,
+    columns: usize,
+    binary: bool,
+) {
+    let count = u16::try_from(columns).unwrap_or(u16::MAX).cast_signed();
+    send(
+        out,
+        &new(binary.into(), count, vec![binary.into(); columns]),
+    );
 }
 
 /// ErrorResponse or NoticeResponse, by severity.
-pub(crate) fn error(out: &mut Vec<u8>, e: &SqlError) {
-    let (kind, severity) = match e.severity {
-        Severity::Error => (b'E', "ERROR"),
-        Severity::Fatal => (b'E', "FATAL"),
-        Severity::Warning => (b'N', "WARNING"),
-        Severity::Notice => (b'N', "NOTICE"),
-        Severity::Info => (b'N', "INFO"),
-        Severity::Log => (b'N', "LOG"),
-        Severity::Debug => (b'N', "DEBUG"),
+pub(crate) fn error(out: &mut BytesMut, e: &SqlError) {
+    let severity = match e.severity {
+        Severity::Error => "ERROR",
+        Severity::Fatal => "FATAL",
+        Severity::Warning => "WARNING",
+        Severity::Notice => "NOTICE",
+        Severity::Info => "INFO",
+        Severity::Log => "LOG",
+        Severity::Debug => "DEBUG",
     };
-    frame(out, kind, |o| {
-        let mut field = |code: u8, value: &str| {
-            o.push(code);
-            text(o, value);
-        };
-        field(b'S', severity);
-        field(b'V', severity);
-        field(b'C', e.state.code());
-        field(b'M', &e.message);
-        let optional = [
-            (b'D', &e.detail),
-            (b'H', &e.hint),
-            (b'W', &e.context),
-            (b's', &e.schema),
-            (b't', &e.table),
-            (b'c', &e.column),
-            (b'd', &e.data_type),
-            (b'n', &e.constraint),
-        ];
-        for (code, value) in optional {
-            if let Some(value) = value {
-                field(code, value);
-            }
+    let mut fields = Vec::new();
+    let mut field = |code: u8, value: &str| fields.push((code, text(value)));
+    field(b'S', severity);
+    field(b'V', severity);
+    field(b'C', e.state.code());
+    field(b'M', &e.message);
+    let optional = [
+        (b'D', &e.detail),
+        (b'H', &e.hint),
+        (b'W', &e.context),
+        (b's', &e.schema),
+        (b't', &e.table),
+        (b'c', &e.column),
+        (b'd', &e.data_type),
+        (b'n', &e.constraint),
+    ];
+    for (code, value) in optional {
+        if let Some(value) = value {
+            field(code, value);
         }
-        if let Some((query, position)) = &e.internal {
-            field(b'p', &position.to_string());
-            field(b'q', query);
-        }
-        field(b'F', e.source.file().rsplit('/').next().unwrap_or_default());
-        field(b'L', &e.source.line().to_string());
-        if let Some(routine) = e.routine {
-            field(b'R', routine);
-        }
-        if let Some(position) = e.position {
-            field(b'P', &position.to_string());
-        }
-        o.push(0);
-    });
+    }
+    if let Some((query, position)) = &e.internal {
+        field(b'p', &position.to_string());
+        field(b'q', query);
+    }
+    field(b'F', e.source.file().rsplit('/').next().unwrap_or_default());
+    field(b'L', &e.source.line().to_string());
+    if let Some(routine) = e.routine {
+        field(b'R', routine);
+    }
+    if let Some(position) = e.position {
+        field(b'P', &position.to_string());
+    }
+    match e.severity {
+        Severity::Error | Severity::Fatal => send(out, &ErrorResponse::new(fields)),
+        _ => send(out, &NoticeResponse::new(fields)),
+    }
 }
 
 /// NotificationResponse.
-pub(crate) fn notification(out: &mut Vec<u8>, notification: &Notification) {
-    frame(out, b'A', |o| {
-        o.extend_from_slice(&notification.sender.to_be_bytes());
-        text(o, &notification.channel);
-        text(o, &notification.payload);
-    });
+pub(crate) fn notification(out: &mut BytesMut, notification: &Notification) {
+    let (channel, payload) = (text(&*notification.channel), text(&*notification.payload));
+    send(
+        out,
+        &NotificationResponse::new(notification.sender, channel, payload),
+    );
 }
 
 /// NoticeResponse, or ParameterStatus for a changed setting.
-pub(crate) fn side_message(out: &mut Vec<u8>, message: &SideMessage) {
+pub(crate) fn side_message(out: &mut BytesMut, message: &SideMessage) {
     match message {
         SideMessage::Notice(e) => error(out, e),
         SideMessage::Parameter(name, value) => parameter_status(out, name, value),
@@ -228,11 +209,10 @@ pub(crate) fn side_message(out: &mut Vec<u8>, message: &SideMessage) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use pontoon_sql::SqlState;
 
     #[test]
     fn error_fields() {
-        let mut out = Vec::new();
+        let mut out = BytesMut::new();
         let e = SqlError::new(
             SqlState::UNDEFINED_TABLE,
             "relation \"a\0b\" does not exist",
@@ -249,11 +229,18 @@ mod tests {
 
     #[test]
     fn frames_have_their_length() {
-        let mut out = Vec::new();
+        let mut out = BytesMut::new();
         complete(&mut out, "SELECT 1");
-        assert_eq!(out, b"C\0\0\0\x0dSELECT 1\0");
+        assert_eq!(&out[..], b"C\0\0\0\x0dSELECT 1\0");
         out.clear();
         ready(&mut out, TransactionStatus::Failed);
-        assert_eq!(out, b"Z\0\0\0\x05E");
+        assert_eq!(&out[..], b"Z\0\0\0\x05E");
+    }
+
+    #[test]
+    fn a_setting_over_the_limit_of_pgwire_is_sent_whole() {
+        let (mut out, value) = (BytesMut::new(), "x".repeat(1 << 16));
+        parameter_status(&mut out, "a", &value);
+        assert_eq!(out, format!("S\0\x01\0\x07a\0{value}\0"));
     }
 }

@@ -3,6 +3,9 @@
 //! How a column is written is chosen once per result ([`RowEncoder::new`]); the common types are
 //! written from the Arrow arrays or datums without an intermediate form, all others through
 //! `types::io`. A row that cannot be written leaves nothing in the buffer.
+//!
+//! pgwire's `DataRow` takes values that are already encoded, and copies them. `docs/internals/sessions.md` has
+//! the measured cost, for which rows bypass it.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -11,6 +14,7 @@ use arrow::array::{
     Array, ArrayRef, BooleanArray, Float32Array, Float64Array, Int16Array, Int32Array, Int64Array,
     StringArray, UInt32Array,
 };
+use bytes::{Bytes, BytesMut};
 use pontoon_sql::bind::tree::OutputColumn;
 use pontoon_sql::result::{Format, RowBatch};
 use pontoon_sql::types::encoding::Encoding;
@@ -139,6 +143,20 @@ impl RowEncoder {
     /// Writes the rows `range` of a batch; stops early, after a whole row, when `out` reaches
     /// `bytes_max`. Gives the number of rows written.
     pub(crate) fn write(
+        &mut self,
+        batch: &RowBatch,
+        range: Range<usize>,
+        out: &mut BytesMut,
+        bytes_max: usize,
+    ) -> Result<usize, SqlError> {
+        // `types::io` appends to a `Vec`. The buffer is never shared, so both conversions keep its allocation.
+        let mut buffer = Vec::from(std::mem::take(out));
+        let written = self.append(batch, range, &mut buffer, bytes_max);
+        *out = Bytes::from(buffer).into();
+        written
+    }
+
+    fn append(
         &mut self,
         batch: &RowBatch,
         range: Range<usize>,

@@ -6,6 +6,7 @@
 
 use std::time::Instant;
 
+use pgwire::messages::response::EmptyQueryResponse;
 use pontoon_sql::SqlError;
 use pontoon_sql::result::{Format, Outcome, ResultStream, RowsTag};
 use pontoon_sql::session::Parsed;
@@ -46,7 +47,7 @@ impl<S: Stream> Connection<S> {
         let statements = self.session.split(sql)?;
         if statements.is_empty() {
             self.session.finish().await?;
-            self.io.out.extend_from_slice(out::EMPTY_QUERY);
+            out::send(&mut self.io.out, &EmptyQueryResponse::new());
             return Ok(());
         }
         for (i, statement) in statements.iter().enumerate() {
@@ -60,8 +61,8 @@ impl<S: Stream> Connection<S> {
             let completion = completion?;
             self.write_notices_and_parameters();
             match completion {
-                Completion::Tag(tag) => out::complete(&mut self.io.out, &tag),
-                Completion::Empty => self.io.out.extend_from_slice(out::EMPTY_QUERY),
+                Completion::Tag(tag) => out::complete(&mut self.io.out, tag),
+                Completion::Empty => out::send(&mut self.io.out, &EmptyQueryResponse::new()),
             }
         }
         Ok(())

@@ -7,8 +7,14 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, BytesMut};
 use futures::FutureExt;
+use pgwire::messages::cancel::CancelRequest;
+use pgwire::messages::response::{GssEncResponse, SslResponse};
+use pgwire::messages::startup::{
+    Authentication, BackendKeyData, GssEncRequest, NegotiateProtocolVersion, SecretKey, SslRequest,
+    Startup as StartupMessage,
+};
 use pontoon_sql::catalog::access::host_rules::LoginRequest;
 use pontoon_sql::engine::SessionStart;
 use pontoon_sql::error::Severity;
@@ -22,7 +28,7 @@ use tokio_rustls::TlsAcceptor;
 use super::admission::{SessionSlot, StartupSlot};
 use super::authenticate::authenticate;
 use super::connection::Connection;
-use super::frames::utf8;
+use super::frames::{decode_whole, take_string, utf8};
 use super::io::{Io, Stream};
 use super::listener::{AUTHENTICATION_TIME_MAX, SqlListener};
 use super::out;
@@ -31,12 +37,8 @@ use super::tls::{self, Channel};
 
 /// Longest start-up packet, PostgreSQL's number.
 const PACKET_BYTES_MAX: usize = 10_000;
-// The request codes that a packet may carry in place of a protocol version.
-const CANCEL: u32 = 80_877_102;
-const SSL: u32 = 80_877_103;
-const GSSENC: u32 = 80_877_104;
 /// Minor version of protocol 3 that we speak at most.
-const MINOR_MAX: u32 = 2;
+const MINOR_MAX: u16 = 2;
 /// First byte of a TLS handshake.
 const TLS_HANDSHAKE: u8 = 0x16;
 
@@ -82,10 +84,10 @@ pub(super) async fn refuse(
     tls: Option<&TlsAcceptor>,
     error: SqlError,
 ) -> Option<()> {
-    let (mut input, mut answer) = (BytesMut::new(), Vec::new());
+    let (mut input, mut answer) = (BytesMut::new(), BytesMut::new());
     out::error(&mut answer, &error);
     match read_opening(&mut socket, &mut input, tls.is_some()).await? {
-        ConnectionOpening::Packet(Packet { code: CANCEL, .. }) => None,
+        ConnectionOpening::Packet(Packet::Cancel(_)) => None,
         ConnectionOpening::Packet(_) => socket.write_all(&answer).await.ok(),
         ConnectionOpening::Tls { .. } => {
             let mut socket = tls?.accept(socket).await.ok()?;
@@ -117,10 +119,30 @@ enum ConnectionOpening {
     },
 }
 
-struct Packet {
-    /// The protocol version, or a request code such as [`CANCEL`].
-    code: u32,
-    body: Bytes,
+/// A packet before login, with the bytes after its length field.
+enum Packet {
+    Ssl(BytesMut),
+    Gss(BytesMut),
+    Cancel(BytesMut),
+    Startup(BytesMut),
+}
+
+impl Packet {
+    /// Classifies a whole packet. pgwire's own dispatch ignores the length of an encryption request, and would
+    /// take its excess for the next packet.
+    fn of(mut bytes: BytesMut) -> Self {
+        let kind = if SslRequest::is_ssl_request_packet(&bytes) {
+            Self::Ssl
+        } else if GssEncRequest::is_gss_enc_request_packet(&bytes) {
+            Self::Gss
+        } else if CancelRequest::is_cancel_request_packet(&bytes) {
+            Self::Cancel
+        } else {
+            Self::Startup
+        };
+        bytes.advance(4);
+        kind(bytes)
+    }
 }
 
 /// Reads the start of a connection: a packet or a TLS handshake.
@@ -144,22 +166,20 @@ async fn negotiate_encryption(
 ) -> Option<ConnectionOpening> {
     // At most a GSSENCRequest, an SSLRequest and the start-up packet.
     for _ in 0..3 {
-        let packet = packet(socket, input).await?;
-        match packet.code {
-            SSL => {
-                let answer: &[u8] = if has_tls { b"S" } else { b"N" };
-                if has_tls && !input.is_empty() {
-                    // Unencrypted bytes behind the request would be taken for encrypted ones.
-                    return None;
-                }
-                socket.write_all(answer).await.ok()?;
-                if has_tls {
-                    return Some(ConnectionOpening::Tls { is_direct: false });
-                }
+        let mut answer = BytesMut::new();
+        match packet(socket, input).await? {
+            // Unencrypted bytes behind the request would be taken for encrypted ones.
+            Packet::Ssl(_) if has_tls && !input.is_empty() => return None,
+            Packet::Ssl(_) if has_tls => {
+                out::send(&mut answer, &SslResponse::Accept);
+                socket.write_all(&answer).await.ok()?;
+                return Some(ConnectionOpening::Tls { is_direct: false });
             }
-            GSSENC => socket.write_all(b"N").await.ok()?,
-            _ => return Some(ConnectionOpening::Packet(packet)),
+            Packet::Ssl(_) => out::send(&mut answer, &SslResponse::Refuse),
+            Packet::Gss(_) => out::send(&mut answer, &GssEncResponse::Refuse),
+            packet => return Some(ConnectionOpening::Packet(packet)),
         }
+        socket.write_all(&answer).await.ok()?;
     }
     None
 }
@@ -176,10 +196,7 @@ async fn packet<S: Stream>(socket: &mut S, input: &mut BytesMut) -> Option<Packe
                 return None;
             }
             if input.len() >= length {
-                let mut body = input.split_to(length).freeze();
-                body.advance(4);
-                let code = body.get_u32();
-                return Some(Packet { code, body });
+                return Some(Packet::of(input.split_to(length)));
             }
         }
         input.reserve(1024);
@@ -200,7 +217,7 @@ struct Client {
 /// A parsed start-up packet.
 struct Startup {
     /// Negotiated minor version.
-    minor: u32,
+    minor: u16,
     /// Whether to send NegotiateProtocolVersion.
     negotiate: bool,
     /// The protocol options (`_pq_.*`) that the client requests; none is supported.
@@ -220,20 +237,26 @@ async fn session<S: Stream>(
     startup_slot: StartupSlot,
     sql_listener: &SqlListener,
 ) {
-    if packet.code == CANCEL {
-        if let Some((pid, secret)) = packet.body.split_first_chunk::<4>() {
-            sql_listener
-                .cancels
-                .cancel(i32::from_be_bytes(*pid), secret);
+    let body = match packet {
+        Packet::Cancel(mut body) => {
+            if let Ok(request) = decode_whole::<CancelRequest>(&mut body) {
+                sql_listener
+                    .cancels
+                    .cancel(request.pid, &request.secret_key.to_bytes());
+            }
+            return;
         }
-        return;
-    }
-    if packet.code >> 16 == 2 {
-        return;
-    }
+        Packet::Startup(body) if body.starts_with(&2_u16.to_be_bytes()) => return,
+        // As in PostgreSQL, an encryption request within TLS counts as an unknown protocol version.
+        Packet::Startup(body) | Packet::Ssl(body) | Packet::Gss(body) => body,
+    };
     let mut io = Io::new(socket, input, sql_listener.shutdown.clone());
     let pid = sql_listener.cancels.next_pid();
-    let opened = match parse_startup(&packet) {
+    let startup = parse_startup(&body);
+    // Free the first input buffer: kept or grown, it adds 1 to 2 kB to every idle session.
+    io.input = BytesMut::from(&*io.input);
+    drop(body);
+    let opened = match startup {
         Ok(startup) => {
             Box::pin(open(
                 &mut io,
@@ -295,8 +318,11 @@ async fn open<S: Stream>(
     };
     let login = engine.login(&request, sql_listener.login_flags).await?;
     if negotiate {
-        let unknown: Vec<&str> = unknown.iter().map(String::as_str).collect();
-        out::negotiate(&mut io.out, (3 << 16) | minor, &unknown);
+        let version = StartupMessage::PROTOCOL_VERSION_3_0 | i32::from(minor);
+        out::send(
+            &mut io.out,
+            &NegotiateProtocolVersion::new(version, unknown),
+        );
     }
     let proved = with_startup_timeout(
         startup_slot,
@@ -326,18 +352,22 @@ async fn open<S: Stream>(
     };
     let session = engine.open_session(login, start).await?;
     let answer = &mut io.out;
-    answer.extend_from_slice(out::AUTHENTICATION_OK);
+    out::send(answer, &Authentication::Ok);
     for (name, value) in session.parameter_statuses() {
         out::parameter_status(answer, name, &value);
     }
     let mut secret = vec![0; if minor >= 2 { 32 } else { 4 }];
     rand::rng().fill_bytes(&mut secret);
-    out::backend_key(answer, pid, &secret);
+    let key = SecretKey::Bytes(secret.clone().into());
+    out::send(answer, &BackendKeyData::new(pid, key));
     Ok((session, secret, slot))
 }
 
-fn parse_startup(packet: &Packet) -> Result<Startup, SqlError> {
-    let (major, minor) = (packet.code >> 16, packet.code & 0xffff);
+/// Checks the version, the terminators and the encoding of a start-up packet. Returns its names and values in
+/// the client's order and with repetitions, which matter for settings and which pgwire's map loses.
+fn check_startup(mut body: &[u8]) -> Result<Vec<(&str, &str)>, SqlError> {
+    let version = body.try_get_u32().unwrap_or_default();
+    let (major, minor) = (version >> 16, version & 0xffff);
     if major != 3 {
         return Err(SqlError::new(
             SqlState::FEATURE_NOT_SUPPORTED,
@@ -350,30 +380,31 @@ fn parse_startup(packet: &Packet) -> Result<Startup, SqlError> {
             "invalid startup packet layout: expected terminator as last byte",
         )
     };
-    let body = packet.body.strip_suffix(b"\0").ok_or_else(invalid)?;
-    let mut words = Vec::new();
-    if !body.is_empty() {
-        let body = body.strip_suffix(b"\0").ok_or_else(invalid)?;
-        for word in body.split(|b| *b == 0) {
-            words.push(utf8(word)?);
-        }
+    let mut rest = body.strip_suffix(b"\0").ok_or_else(invalid)?;
+    let mut pairs = Vec::new();
+    while !rest.is_empty() {
+        let name = take_string(&mut rest).filter(|name| !name.is_empty());
+        let (name, value) = name.zip(take_string(&mut rest)).ok_or_else(invalid)?;
+        pairs.push((utf8(name)?, utf8(value)?));
     }
-    let (mut user, mut database) = (None, None);
+    Ok(pairs)
+}
+
+fn parse_startup(body: &[u8]) -> Result<Startup, SqlError> {
+    let pairs = check_startup(body)?;
+    let mut message: StartupMessage = decode_whole(&mut body.into())?;
+    let minor = message.protocol_number_minor;
+    let [user, database] = ["user", "database"].map(|name| message.parameters.remove(name));
     let (mut unknown, mut settings) = (Vec::new(), Vec::new());
-    for pair in words.chunks(2) {
-        let [name, value] = pair else {
-            return Err(invalid());
-        };
-        match *name {
-            "user" => user = Some((*value).to_owned()),
-            "database" => database = Some((*value).to_owned()),
+    for (name, value) in pairs {
+        match name {
             "replication" if !is_false(value) => {
                 return Err(SqlError::unsupported("the replication protocol"));
             }
-            "replication" => {}
+            "user" | "database" | "replication" => {}
             "options" => settings.extend(options(value)?),
             other if other.starts_with("_pq_.") => unknown.push(other.to_owned()),
-            other => settings.push((other.to_owned(), (*value).to_owned())),
+            other => settings.push((other.to_owned(), value.to_owned())),
         }
     }
     let user = user.filter(|u| !u.is_empty()).ok_or_else(|| {
@@ -447,10 +478,7 @@ mod tests {
     use super::*;
 
     fn read(code: u32, body: &'static [u8]) -> Result<Startup, SqlError> {
-        parse_startup(&Packet {
-            code,
-            body: Bytes::from_static(body),
-        })
+        parse_startup(&[&code.to_be_bytes(), body].concat())
     }
 
     #[test]
@@ -471,6 +499,19 @@ mod tests {
             ]
         );
         assert!(!s.negotiate);
+    }
+
+    #[test]
+    fn settings_keep_their_order_and_repetitions() {
+        let s = read(196_608, b"user\0u\0z\0x\0a\0\0z\0y\0user\0v\0\0")
+            .ok()
+            .unwrap();
+        assert_eq!(s.user, "v");
+        let expected = [("z", "x"), ("a", ""), ("z", "y")];
+        assert_eq!(
+            s.settings,
+            expected.map(|(a, b)| (a.to_owned(), b.to_owned()))
+        );
     }
 
     #[test]
@@ -495,6 +536,7 @@ mod tests {
         let state = |body| read(196_608, body).err().map(|e| e.state.code().to_owned());
         assert_eq!(state(b"user\0u\0").as_deref(), Some("08P01"));
         assert_eq!(state(b"user\0u").as_deref(), Some("08P01"));
+        assert_eq!(state(b"user\0u\0\0x\0\0").as_deref(), Some("08P01"));
         assert_eq!(state(b"").as_deref(), Some("08P01"));
         assert_eq!(state(b"\0").as_deref(), Some("28000"));
         assert_eq!(state(b"user\0\xff\0\0").as_deref(), Some("22021"));

@@ -1,78 +1,63 @@
-//! Tests this module's codec against that of the pgwire crate: each decodes what the other encodes.
+//! Tests that valid messages pass the guard unchanged, and that the session's types reach the right fields.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use pgwire::messages::data::{ParameterDescription, RowDescription};
 use pgwire::messages::extendedquery::{Bind, Close, Describe, Execute, Parse};
 use pgwire::messages::response::{CommandComplete, ErrorResponse, ReadyForQuery};
-use pgwire::messages::{DecodeContext, Message};
+use pgwire::messages::{DecodeContext, Message, PgWireFrontendMessage as Frontend};
 use pontoon_sql::bind::tree::OutputColumn;
 use pontoon_sql::result::{Format, TransactionStatus};
 use pontoon_sql::types::{Oid, PgType};
 use pontoon_sql::{SqlError, SqlState};
 
-use super::frames::{self, Frontend, Target};
+use super::frames;
 use super::out;
 
-/// Encodes `message` with the pgwire crate and cuts its frame off the input; a Sync after it must remain.
-fn read(message: &impl Message) -> frames::Frame {
+/// Encodes `message` with the pgwire crate and decodes it behind the guard; a Sync after it must remain.
+fn read(message: &impl Message) -> Frontend {
     let mut bytes = BytesMut::new();
     message.encode(&mut bytes).unwrap();
     bytes.put_slice(b"S\0\0\0\x04");
-    let frame = frames::take(&mut bytes).unwrap().unwrap();
+    let mut frame = frames::take(&mut bytes).unwrap().unwrap();
     assert_eq!(frames::peek(&bytes), Some(b'S'));
-    frame
+    frame.decode(None).unwrap()
 }
 
 #[test]
 fn frontend_messages_of_the_pgwire_crate_are_decoded() {
     let some = |s: &str| Some(s.to_owned());
-    let frame = read(&Parse::new(some("s"), "SELECT $1".to_owned(), vec![23, 0]));
-    let Frontend::Parse { name, sql, types } = frame.read().unwrap() else {
-        panic!("parse")
-    };
-    assert_eq!(
-        (name, sql, types),
-        ("s", "SELECT $1", vec![Oid(23), Oid(0)])
-    );
+    let parse = Parse::new(some("s"), "SELECT $1, '\u{fffd}'".to_owned(), vec![23, 0]);
+    assert!(matches!(read(&parse), Frontend::Parse(m) if m == parse));
 
     let values = vec![Some(Bytes::from_static(b"x")), None];
-    let frame = read(&Bind::new(some("p"), None, vec![0, 1], values, vec![1]));
-    let Frontend::Bind {
-        portal,
-        statement,
-        parameters,
-        formats,
-    } = frame.read().unwrap()
-    else {
-        panic!("bind")
-    };
-    assert_eq!((portal, statement), ("p", ""));
+    let bind = Bind::new(some("p"), None, vec![0, 1], values, vec![1]);
+    assert!(matches!(read(&bind), Frontend::Bind(m) if m == bind));
+    let parameters = frames::parameters(bind.parameters, &bind.parameter_format_codes);
     assert_eq!(parameters[0].bytes.as_deref(), Some(&b"x"[..]));
     assert_eq!(
         (parameters[0].format, parameters[1].format),
         (Format::Text, Format::Binary)
     );
     assert!(parameters[1].bytes.is_none());
-    assert_eq!(formats, [Format::Binary]);
 
-    let frame = read(&Execute::new(None, 7));
-    assert!(matches!(
-        frame.read().unwrap(),
-        Frontend::Execute {
-            portal: "",
-            rows_max: 7
-        }
-    ));
-    let frame = read(&Describe::new(b'P', some("p")));
-    assert!(matches!(
-        frame.read().unwrap(),
-        Frontend::Describe(Target::Portal, "p")
-    ));
-    let frame = read(&Close::new(b'S', None));
-    assert!(matches!(
-        frame.read().unwrap(),
-        Frontend::Close(Target::Statement, "")
-    ));
+    let execute = Execute::new(None, 7);
+    assert!(matches!(read(&execute), Frontend::Execute(m) if m == execute));
+    let describe = Describe::new(b'P', some("p"));
+    assert!(matches!(read(&describe), Frontend::Describe(m) if m == describe));
+    let close = Close::new(b'S', None);
+    assert!(matches!(read(&close), Frontend::Close(m) if m == close));
+}
+
+#[test]
+fn counts_of_parameters_are_unsigned() {
+    let n = usize::from(u16::MAX);
+    let parse = Parse::new(None, String::new(), vec![23; n]);
+    assert!(matches!(read(&parse), Frontend::Parse(m) if m == parse));
+    let bind = Bind::new(None, None, vec![1; n], vec![None; n], Vec::new());
+    assert!(matches!(read(&bind), Frontend::Bind(m) if m == bind));
+    let mut buffer = BytesMut::new();
+    out::parameter_description(&mut buffer, &vec![Oid(23); n]);
+    assert_eq!(decoded::<ParameterDescription>(&buffer).types.len(), n);
 }
 
 fn decoded<M: Message>(out: &[u8]) -> M {
@@ -86,7 +71,7 @@ fn decoded<M: Message>(out: &[u8]) -> M {
 
 #[test]
 fn the_pgwire_crate_decodes_backend_messages() {
-    let mut buffer = Vec::new();
+    let mut buffer = BytesMut::new();
     let columns = [
         OutputColumn {
             name: "a".into(),

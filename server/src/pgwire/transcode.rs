@@ -1,50 +1,43 @@
 //! Converts frames between UTF-8 and a `client_encoding` other than that. The session converts the values of
 //! parameters and the data of COPY, since only it knows their types.
 
+use bytes::{BufMut, BytesMut};
 use pontoon_sql::SqlError;
 use pontoon_sql::types::encoding::Encoding;
 
-use super::frames::Frame;
+use super::frames::take_string;
 use super::out;
 
-/// Takes a zero-terminated string from `rest`.
-fn take_string<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let length = rest.iter().position(|byte| *byte == 0)?;
-    rest.split_off(..=length)?.get(..length)
-}
-
-/// A client's frame with its strings in UTF-8. A malformed frame stays malformed.
-pub(super) fn incoming(frame: &Frame, encoding: Encoding) -> Result<Frame, SqlError> {
-    // The bytes before the strings, and the number of strings.
-    let (skipped, strings) = match frame.kind {
-        b'Q' | b'E' | b'f' => (0, 1),
-        b'P' | b'B' => (0, 2),
-        b'C' | b'D' => (1, 1),
-        _ => (0, 0),
-    };
-    let mut rest = &frame.body[..];
-    let mut body = rest.split_off(..skipped).unwrap_or_default().to_vec();
+/// The body of a client's frame, with the `strings` that follow its first `skipped` bytes in UTF-8. A malformed
+/// body stays malformed.
+pub(super) fn incoming(
+    mut rest: &[u8],
+    skipped: usize,
+    strings: usize,
+    encoding: Encoding,
+) -> Result<BytesMut, SqlError> {
+    let mut body = BytesMut::from(rest.split_off(..skipped).unwrap_or_default());
     for string in (0..strings).map_while(|_| take_string(&mut rest)) {
-        body.extend(encoding.decode(string)?.bytes().chain([0]));
+        body.extend_from_slice(encoding.decode(string)?.as_bytes());
+        body.put_u8(0);
     }
     body.extend_from_slice(rest);
-    Ok(Frame {
-        kind: frame.kind,
-        body: body.into(),
-    })
+    Ok(body)
 }
 
 /// Appends `frames` to `out`, with the texts of errors, notices, notifications, settings and column names
 /// converted. A character that the encoding lacks becomes a question mark.
-pub(super) fn outgoing(mut frames: &[u8], encoding: Encoding, out: &mut Vec<u8>) {
-    let convert = |text: &[u8], out: &mut Vec<u8>| {
-        out.extend(encoding.encode_lossy(&String::from_utf8_lossy(text)));
+pub(super) fn outgoing(mut frames: &[u8], encoding: Encoding, out: &mut BytesMut) {
+    let convert = |text: &[u8], out: &mut BytesMut| {
+        out.extend_from_slice(&encoding.encode_lossy(&String::from_utf8_lossy(text)));
     };
     while let Some(&[kind, a, b, c, d]) = frames.first_chunk()
         && let Some(frame) = frames.split_off(..=u32::from_be_bytes([a, b, c, d]) as usize)
     {
         let mut body = frame.get(5..).unwrap_or_default();
-        out::frame(out, kind, |out| match kind {
+        let length_at = out.len() + 1;
+        out.extend_from_slice(&[kind, 0, 0, 0, 0]);
+        match kind {
             b'E' | b'N' | b'S' => convert(body, out),
             b'A' => {
                 out.extend_from_slice(body.split_off(..4).unwrap_or_default());
@@ -54,12 +47,13 @@ pub(super) fn outgoing(mut frames: &[u8], encoding: Encoding, out: &mut Vec<u8>)
                 out.extend_from_slice(body.split_off(..2).unwrap_or_default());
                 while let Some(name) = take_string(&mut body) {
                     convert(name, out);
-                    out.push(0);
+                    out.put_u8(0);
                     out.extend_from_slice(body.split_off(..COLUMN_BYTES).unwrap_or_default());
                 }
             }
             _ => out.extend_from_slice(body),
-        });
+        }
+        out::close_frame(out, length_at);
     }
 }
 
