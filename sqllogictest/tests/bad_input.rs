@@ -139,6 +139,23 @@ fn garbage_before_login_is_refused() {
 }
 
 #[test]
+fn a_query_sent_with_the_startup_packet_is_answered() {
+    let server = start();
+    let mut stream = server.address().dial().unwrap();
+    stream
+        .set_read_timeout(Some(Duration::from_secs(20)))
+        .unwrap();
+    let request = [login(), message(b'Q', b"SELECT 42\0"), message(b'X', b"")];
+    stream.write_all(&request.concat()).unwrap();
+    let mut answer = Vec::new();
+    stream.read_to_end(&mut answer).unwrap();
+    assert!(
+        answer.ends_with(b"42C\0\0\0\x0dSELECT 1\0Z\0\0\0\x05I"),
+        "{answer:?}"
+    );
+}
+
+#[test]
 fn broken_frames_are_protocol_errors() {
     let server = start();
     let mut bystander = Bystander::of(&server);

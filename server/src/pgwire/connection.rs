@@ -116,9 +116,12 @@ impl<S: Stream> Connection<S> {
         self.session.report_idle();
         out::ready(&mut self.io.out, self.session.status());
         self.io.flush().await;
+        // A client may send its first messages without waiting for the end of its login.
+        let mut has_early_input = !self.io.input.is_empty();
         loop {
             scheduling::return_to_session_thread().await;
             let woken = match self.slot.is_reserved() {
+                _ if std::mem::take(&mut has_early_input) => WaitOutcome::Input,
                 false => self.wait().await,
                 true => Box::pin(self.wait_in_reserved_slot()).await,
             };
