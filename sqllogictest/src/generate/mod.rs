@@ -1,10 +1,10 @@
 //! Runs random statements on Pontoon and on PostgreSQL 15, and compares the answers.
 //!
-//! A seed determines tables ([`table`]) and statements over them. A statement is a [`tree`] of text:
-//! expressions ([`expression`], from the table of [`operations`]), FROM items ([`from`]), queries
-//! ([`query`]), groups and windows ([`group`]), writes (`write`), deliberate errors ([`mistake`]). Both
-//! servers answer it ([`pair`]); where the answers differ ([`difference`]), the statement and its tables are
-//! minimized ([`shrink`]) and printed as a script. `statement` defines one test input: a statement, a
+//! A seed determines tables (`table`) and statements over them. A statement is a `tree` of text:
+//! expressions (`expression`, from the table of `operations`), FROM items (`from`), queries
+//! (`query`), groups and windows (`group`), writes (`write`), deliberate errors (`mistake`). Both
+//! servers answer it (`pair`); where the answers differ (`difference`), the statement and its tables are
+//! minimized (`shrink`) and printed as a script. `statement` defines one test input: a statement, a
 //! prepared statement or a script. `session` is the connection to one server.
 //!
 //! Each statement has exactly one correct result. The generator avoids unspecified behaviour, such as the order

@@ -1,11 +1,11 @@
 //! Isolation checkers: concurrent clients record their results, and each checker verifies that the isolation
 //! level allows them.
 //!
-//! Each [`Checker`] has its own tables, a transaction that its clients repeat, and a verdict over their
+//! Each `Checker` has its own tables, a transaction that its clients repeat, and a verdict over their
 //! results. [`run`] runs all of them concurrently while its caller injects faults. A reported anomaly is a
 //! violation of the isolation level: no delay or fault can explain it.
 //!
-//! The central one is [`lists`], after Elle (Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies
+//! The central one is `lists`, after Elle (Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies
 //! from Experimental Observations", VLDB 2020). The others look for particular anomalies in the form in
 //! which applications meet them.
 //!
