@@ -3,10 +3,9 @@
 
 #![cfg(test)]
 
-use std::process::Command;
 use std::time::{Duration, Instant};
 
-use pontoon_sqllogictest::server::{NodeHost, PontoonNode};
+use pontoon_sqllogictest::server::{NodeHost, PontoonNode, skips_without_open_files};
 use pontoon_sqllogictest::wire::Client;
 
 /// The limit that shells and service managers give by default.
@@ -14,16 +13,6 @@ const OPEN_FILES: usize = 1_024;
 const CONNECTIONS: usize = 1_500;
 /// The timeout for an expected event.
 const WAIT_MAX: Duration = Duration::from_secs(60);
-
-/// Raises the test process's open-file limit above the number of connections that it opens.
-fn raise_open_file_limit() {
-    let pid = std::process::id().to_string();
-    let limit = (4 * CONNECTIONS).to_string();
-    let raised = Command::new("prlimit")
-        .args(["--pid", &pid, &format!("--nofile={limit}:{limit}")])
-        .status();
-    assert!(raised.unwrap().success());
-}
 
 fn node_with_open_file_limit() -> (PontoonNode, tempfile::TempDir) {
     let folder = tempfile::tempdir().unwrap();
@@ -50,7 +39,9 @@ fn connect_with_retry(node: &PontoonNode) -> Client {
 
 #[test]
 fn excess_connections_are_refused_and_the_store_keeps_working() {
-    raise_open_file_limit();
+    if skips_without_open_files(4 * CONNECTIONS as u64) {
+        return;
+    }
     let (mut node, _folder) = node_with_open_file_limit();
     let mut early = Client::connect(&node.address()).unwrap();
     early
@@ -85,7 +76,9 @@ fn excess_connections_are_refused_and_the_store_keeps_working() {
 
 #[test]
 fn connections_without_a_startup_message_do_not_block_clients() {
-    raise_open_file_limit();
+    if skips_without_open_files(4 * CONNECTIONS as u64) {
+        return;
+    }
     let (node, _folder) = node_with_open_file_limit();
     let silent: Vec<_> = (0..CONNECTIONS / 10)
         .map(|_| node.address().dial().unwrap())

@@ -5,7 +5,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use pontoon_sqllogictest::server::{PontoonNode, SmallDisk};
+use pontoon_sqllogictest::server::{PontoonNode, SmallDisk, report_skip};
 use pontoon_sqllogictest::wire::{Client, WireError};
 
 #[test]
@@ -122,7 +122,7 @@ fn wait_until_all_writes_are_refused(node: &PontoonNode) {
 fn a_full_disk_loses_nothing_that_was_acknowledged() {
     let folder = tempfile::tempdir().unwrap();
     let Some(disk) = SmallDisk::mount(&folder.path().join("disk"), 400) else {
-        println!("skipped: mounting a small file system needs root");
+        report_skip("mounting a small file system needs root");
         return;
     };
     let mut node = PontoonNode::start_in(&disk.path().join("data")).unwrap();
@@ -234,7 +234,7 @@ fn drop_and_truncate_reclaim_space_on_a_full_disk() {
     let rounds = std::env::var("PONTOON_DISK_ROUNDS").map_or(3, |n| n.parse().unwrap());
     let folder = tempfile::tempdir().unwrap();
     let Some(disk) = SmallDisk::mount(&folder.path().join("disk"), 400) else {
-        println!("skipped: mounting a small file system needs root");
+        report_skip("mounting a small file system needs root");
         return;
     };
     let mut node = PontoonNode::start_in(&disk.path().join("data")).unwrap();

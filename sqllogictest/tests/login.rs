@@ -11,7 +11,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use pontoon_sqllogictest::server::{
-    PontoonNode, pontoon_binary, postgres_program, skips_without_postgres,
+    PontoonNode, pontoon_binary, postgres_program, report_skip, skips_without_openssl,
+    skips_without_postgres,
 };
 use pontoon_sqllogictest::wire::{
     Address, Client, FrameReader, ServerError, message, startup_message,
@@ -66,6 +67,9 @@ fn set_rules(node: &PontoonNode, rules: &str) {
 
 #[test]
 fn a_password_is_prepared_as_libpq_does() {
+    if skips_without_postgres() {
+        return;
+    }
     let node = PontoonNode::start_fresh().unwrap();
     run(&node, "CREATE USER ann");
     for password in [
@@ -280,7 +284,7 @@ fn certify(folder: &Path, file: &str, name: &str, is_signed: bool) -> String {
 
 #[test]
 fn host_rules_demand_certificates_and_a_flag_overrides_them() {
-    if skips_without_postgres() {
+    if skips_without_postgres() || skips_without_openssl() {
         return;
     }
     let folder = tempfile::tempdir().unwrap();
@@ -412,7 +416,7 @@ fn another_machine_needs_tls_and_the_first_password() {
         .status()
         .is_ok_and(|status| status.success())
     {
-        eprintln!("skipped: this user cannot make network namespaces");
+        report_skip("this user cannot make network namespaces");
         return;
     }
     let folder = tempfile::tempdir().unwrap();

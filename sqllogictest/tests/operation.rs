@@ -7,7 +7,10 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use pontoon_sqllogictest::server::{PontoonNode, skips_without_postgres};
+use pontoon_sqllogictest::server::{
+    PontoonNode, postgres_program, skips_without_open_files, skips_without_openssl,
+    skips_without_postgres,
+};
 use pontoon_sqllogictest::wire::{Client, ServerError, WireError};
 
 /// The timeout for an expected event.
@@ -29,7 +32,7 @@ fn is_closed(client: &mut Client) -> bool {
 
 #[test]
 fn a_client_connects_over_tls() {
-    if skips_without_postgres() {
+    if skips_without_postgres() || skips_without_openssl() {
         return;
     }
     let folder = tempfile::tempdir().unwrap();
@@ -60,7 +63,7 @@ fn a_client_connects_over_tls() {
             "host=localhost hostaddr=127.0.0.1 port={} user=postgres sslmode={mode} {extra}",
             node.address().port
         );
-        let output = Command::new("psql")
+        let output = Command::new(postgres_program("psql"))
             .args(["-XAt", &target, "-c", "SELECT 6 * 7", "-c", "\\conninfo"])
             .output()
             .unwrap();
@@ -98,7 +101,7 @@ fn a_node_without_a_certificate_declines_tls() {
         "host=127.0.0.1 port={} user=postgres sslmode=require",
         node.address().port
     );
-    let output = Command::new("psql")
+    let output = Command::new(postgres_program("psql"))
         .args(["-XAt", &target, "-c", "SELECT 1"])
         .output()
         .unwrap();
@@ -315,6 +318,9 @@ fn idle_sessions_use_little_memory() {
     const SESSIONS: u64 = 2_000;
     /// Far above the measured value, which is printed.
     const SESSION_KIB_MAX: u64 = 64;
+    if skips_without_open_files(3 * SESSIONS) {
+        return;
+    }
     let node = PontoonNode::start_fresh().unwrap();
     let open = || {
         let mut client = Client::connect(&node.address()).unwrap();

@@ -13,7 +13,9 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 use std::{env, fs};
 
-use pontoon_sqllogictest::server::{NodeHost, PontoonNode, ServerControlError, pontoon_binary};
+use pontoon_sqllogictest::server::{
+    NodeHost, PontoonNode, ServerControlError, pontoon_binary, report_skip,
+};
 use pontoon_sqllogictest::wire::{Address, Client, WireError};
 
 const WAIT_MAX: Duration = Duration::from_secs(180);
@@ -41,7 +43,7 @@ struct MixedCluster {
 impl MixedCluster {
     fn start_old() -> Option<Self> {
         let Some(old) = env::var_os("PONTOON_OLD_BIN") else {
-            println!("skipped: PONTOON_OLD_BIN is not set");
+            report_skip("PONTOON_OLD_BIN is not set");
             return None;
         };
         let mut cluster = Self {

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
 use std::net::TcpListener;
-use std::process::Child;
+use std::process::{Child, Command};
 use std::str::FromStr;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -154,6 +154,13 @@ impl Server {
             Self::Postgres(cluster) => cluster.log_tail(),
         }
     }
+}
+
+/// The shell's `kill`, which takes a signal and process ids. A minimal system has no program of that name.
+pub fn kill_command() -> Command {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", "kill \"$@\"", "kill"]);
+    shell
 }
 
 /// The lowest port that [`free_port`] picks.

@@ -9,8 +9,10 @@ mod disk;
 mod engine;
 mod pontoon;
 mod postgres;
+mod skip;
 
 pub use disk::SmallDisk;
-pub use engine::{Engine, Server, ServerControlError};
+pub use engine::{Engine, Server, ServerControlError, kill_command};
 pub use pontoon::{NodeHost, PontoonNode, pontoon_binary};
 pub use postgres::{PostgresCluster, postgres_program, skips_without_postgres};
+pub use skip::{report_skip, skips_without_open_files, skips_without_openssl};

@@ -10,7 +10,9 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-use super::engine::{ServerControlError, free_port, tail, wait_until, wait_until_ready};
+use super::engine::{
+    ServerControlError, free_port, kill_command, tail, wait_until, wait_until_ready,
+};
 use crate::wire::{Address, Client};
 
 /// The binary under test: `PONTOON_BIN`, else beside this program, else in `CARGO_TARGET_DIR`.
@@ -227,7 +229,7 @@ impl PontoonNode {
     /// # Errors
     /// When the signal cannot be sent.
     pub fn terminate(&self) -> Result<(), ServerControlError> {
-        let sent = Command::new("kill")
+        let sent = kill_command()
             .args(["-TERM", &self.pid().to_string()])
             .status();
         sent.map_err(ServerControlError::io("send SIGTERM"))?;

@@ -9,7 +9,8 @@ use std::process::{Child, Command, Output, Stdio};
 
 use tempfile::TempDir;
 
-use super::engine::{ServerControlError, free_port, tail, wait_until_ready};
+use super::engine::{ServerControlError, free_port, kill_command, tail, wait_until_ready};
+use super::skip::report_skip;
 use crate::wire::Address;
 
 /// A running cluster and its directory.
@@ -110,7 +111,7 @@ impl PostgresCluster {
 impl Drop for PostgresCluster {
     fn drop(&mut self) {
         // SIGQUIT: immediate shutdown of the postmaster with all its children.
-        let kill_status = Command::new("kill")
+        let kill_status = kill_command()
             .args(["-QUIT", &self.child.id().to_string()])
             .status();
         if !kill_status.is_ok_and(|status| status.success()) {
@@ -130,18 +131,12 @@ pub fn postgres_program(name: &str) -> PathBuf {
         .join(name)
 }
 
-/// Whether PostgreSQL is not installed, so that a test that needs it must return. Reports the skip past the
-/// test harness's capture of output.
+/// Whether PostgreSQL is not installed, so that a test that needs it must return. Reports the skip.
 pub fn skips_without_postgres() -> bool {
-    use std::io::Write;
     let program = postgres_program("initdb");
     let is_missing = !program.exists();
     if is_missing {
-        let _ = writeln!(
-            std::io::stderr(),
-            "skipped: there is no {}",
-            program.display()
-        );
+        report_skip(&format!("there is no {}", program.display()));
     }
     is_missing
 }

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use lab::{Disk, Lab, tool};
 use load::{Load, Op, PAIR_OFFSET, STATEMENT_MAX};
-use pontoon_sqllogictest::server::PontoonNode;
+use pontoon_sqllogictest::server::{PontoonNode, report_skip};
 use pontoon_sqllogictest::verify::{self, Level, Options};
 use pontoon_sqllogictest::wire::Client;
 
@@ -80,7 +80,7 @@ impl Testbed {
             match Disk::make(&path) {
                 Ok(disk) => disks.push(disk),
                 // The node uses a plain directory instead.
-                Err(reason) => println!("the slow disk is skipped: {reason}"),
+                Err(reason) => report_skip(&format!("there is no slow disk: {reason}")),
             }
             let first = nodes.first().map(PontoonNode::rpc_address);
             let mut flags = vec!["--insecure"];
@@ -366,7 +366,7 @@ fn slowest_and_first_error(
 #[test]
 fn faults_cause_bounded_outages_and_lose_no_write() {
     if let Some(reason) = Lab::unavailable_reason() {
-        println!("skipped: {reason}");
+        report_skip(&reason);
         return;
     }
     let rounds = std::env::var("PONTOON_FAULT_ROUNDS").ok();

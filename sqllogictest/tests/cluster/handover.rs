@@ -1,10 +1,10 @@
 //! Leadership transfers and leader failover cause no errors for the clients of any node.
 
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use pontoon_sqllogictest::server::kill_command;
 use pontoon_sqllogictest::wire::Client;
 
 use super::ranges::range;
@@ -85,12 +85,7 @@ fn commit_with_a_discarded_log_entry_is_retried_on_the_new_leader() {
         .query_all("BEGIN; UPDATE t SET n = n + 1 WHERE id = 1")
         .unwrap();
     let leader = cluster.nodes[0].pid().to_string();
-    let signal = |signal: &str| {
-        Command::new("kill")
-            .args([signal, &leader])
-            .status()
-            .unwrap()
-    };
+    let signal = |signal: &str| kill_command().args([signal, &leader]).status().unwrap();
     cluster.nodes[1..]
         .iter_mut()
         .for_each(|node| node.kill9().unwrap());

@@ -1,10 +1,10 @@
 //! Runs the isolation checkers against three nodes under injected faults: kills, freezes, range splits and
 //! merges, clock jumps and drains.
 
-use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use pontoon_sqllogictest::server::kill_command;
 use pontoon_sqllogictest::verify::{self, Level, Options};
 use pontoon_sqllogictest::wire::Client;
 
@@ -19,7 +19,7 @@ const FAULT_KINDS: usize = 6;
 /// Sends a signal to a node.
 fn signal(cluster: &Cluster, node: usize, name: &str) {
     let pid = cluster.nodes[node].pid().to_string();
-    let sent = Command::new("kill").args([name, &pid]).status();
+    let sent = kill_command().args([name, &pid]).status();
     assert!(sent.unwrap().success());
 }
 

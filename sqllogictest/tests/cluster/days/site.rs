@@ -6,7 +6,9 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
-use pontoon_sqllogictest::server::{NodeHost, PontoonNode, SmallDisk, pontoon_binary};
+use pontoon_sqllogictest::server::{
+    NodeHost, PontoonNode, SmallDisk, kill_command, pontoon_binary, report_skip,
+};
 use pontoon_sqllogictest::wire::Client;
 
 use super::clients::Clients;
@@ -42,7 +44,7 @@ impl Site {
     pub(super) fn start(disks: &[u32]) -> Option<Self> {
         let folder = tempfile::tempdir().unwrap();
         if SmallDisk::mount(&folder.path().join("probe"), 1).is_none() {
-            println!("skipped: mounting a small file system needs root");
+            report_skip("mounting a small file system needs root");
             return None;
         }
         let mut site = Self {
@@ -194,7 +196,7 @@ impl Machine {
     }
 
     pub(super) fn signal(&self, name: &str) {
-        let mut kill = Command::new("kill");
+        let mut kill = kill_command();
         assert!(
             kill.args([name, &self.node.pid().to_string()])
                 .status()
