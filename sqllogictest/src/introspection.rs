@@ -11,7 +11,7 @@ use std::time::Instant;
 use serde_json::Value;
 
 use crate::corpus::list_files;
-use crate::tally::{Failure, FileResult, Tally};
+use crate::tally::{Failure, FailureKind, FileResult, Tally};
 use crate::target::{Target, TargetFailure};
 use crate::wire::{Client, Outcome, WireError};
 
@@ -58,7 +58,7 @@ pub fn replay(
         }
         let text = read(&folder.join(&file))?;
         // The answers were recorded in a new database.
-        let mut client = Some(target.fresh_database()?);
+        let mut client = Some(target.connect_to_new()?);
         let started = Instant::now();
         let mut result = FileResult {
             name: name.clone(),
@@ -72,16 +72,18 @@ pub fn replay(
                 source,
             })?;
             result.counted += 1;
+            let sql = entry.get("sql").and_then(Value::as_str).unwrap_or_default();
             let Some(session) = client.as_mut() else {
+                result
+                    .failures
+                    .push(Failure::of_kind(place, sql, FailureKind::Unreached));
                 continue;
             };
             match replay_entry(session, &entry) {
                 Ok(()) => result.passed += 1,
-                Err((cause, detail)) => {
-                    let sql = entry.get("sql").and_then(Value::as_str).unwrap_or_default();
-                    result
-                        .failures
-                        .push(Failure::new(place, sql, &cause, detail));
+                Err((kind, (cause, detail))) => {
+                    let failure = Failure::new(place, sql, &cause, detail);
+                    result.failures.push(Failure { kind, ..failure });
                 }
             }
             if session.is_dead() {
@@ -124,9 +126,10 @@ fn load(client: Option<&mut Client>, schema: &str) {
 type ReplayMismatch = (String, String);
 
 /// Runs one recorded statement and compares its result with the recording.
-fn replay_entry(client: &mut Client, entry: &Value) -> Result<(), ReplayMismatch> {
+fn replay_entry(client: &mut Client, entry: &Value) -> Result<(), (FailureKind, ReplayMismatch)> {
+    let wrong = |mismatch| (FailureKind::Wrong, mismatch);
     let sql = entry.get("sql").and_then(Value::as_str).unwrap_or_default();
-    let sql = with_oids(client, sql)?;
+    let sql = with_oids(client, sql).map_err(wrong)?;
     let parameters: Option<Vec<Option<&str>>> = entry
         .get("params")
         .and_then(Value::as_array)
@@ -140,9 +143,9 @@ fn replay_entry(client: &mut Client, entry: &Value) -> Result<(), ReplayMismatch
             let _ = client.cancel();
         }
         let cause = cause_of(&error);
-        (cause.clone(), cause)
+        (FailureKind::of_error(&error), (cause.clone(), cause))
     })?;
-    compare(&outcome, entry, &sql)
+    compare(&outcome, entry, &sql).map_err(wrong)
 }
 
 fn cause_of(error: &WireError) -> String {

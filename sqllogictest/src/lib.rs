@@ -7,12 +7,15 @@
 //!
 //! It uses only the wire protocol and the binary's command line, so its checks also run against PostgreSQL 15.
 //!
-//! `target` is the database that a suite runs against.
+//! `target` is the database that a suite runs against. `scripts` runs the suites that bring their own script,
+//! and `known` compares the failures of a suite with its committed list.
 
 pub mod cases;
 pub mod corpus;
 pub mod generate;
 pub mod introspection;
+pub mod known;
+pub mod scripts;
 pub mod server;
 pub mod tally;
 pub mod target;

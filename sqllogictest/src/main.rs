@@ -7,16 +7,20 @@
 //! It starts a server unless `--connect` names one. It exits with 1 when a check fails or the server dies,
 //! and with 2 when it cannot run.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
 use clap::Parser;
+use clap::builder::ArgPredicate;
 
 use pontoon_sqllogictest::cases::{rewrite, run_cases};
-use pontoon_sqllogictest::corpus::{Dialect, Exclusions, Suite, list_files};
+use pontoon_sqllogictest::corpus::{Dialect, Exclusions, SlowRecords, Suite, Unstable, list_files};
 use pontoon_sqllogictest::generate::{GenerateOptions, generate};
 use pontoon_sqllogictest::introspection::replay;
+use pontoon_sqllogictest::known::KnownFailures;
+use pontoon_sqllogictest::scripts::{SCRIPT_SUITES, run_script};
 use pontoon_sqllogictest::server::Engine;
 use pontoon_sqllogictest::tally::{FileResult, Tally, shortened};
 use pontoon_sqllogictest::target::Target;
@@ -32,6 +36,12 @@ const FAMILIES: [&str; 5] = [
     "risingwave",
     "pgregress",
 ];
+/// How many differences from a list of known failures are printed.
+const DIFFERENCES_SHOWN_MAX: usize = 50;
+/// One in this many generated statements may be refused, unless `--refused-max` is given.
+const STATEMENTS_PER_REFUSAL: usize = 1000;
+/// One in this many generated statements may lack an answer of PostgreSQL.
+const STATEMENTS_PER_SKIP: usize = 50;
 
 type BoxError = Box<dyn std::error::Error>;
 
@@ -62,6 +72,13 @@ struct Options {
     /// Replay the recorded introspection queries of drivers and tools.
     #[arg(long)]
     introspection: bool,
+    /// Run a suite of the corpus that has its own script.
+    #[arg(long, value_parser = SCRIPT_SUITES, conflicts_with = "file")]
+    script: Vec<String>,
+    /// Fail unless the failures of each foreign suite are those of its list in this folder. With
+    /// PONTOON_REWRITE=1, write the list first.
+    #[arg(long, conflicts_with_all = ["min_rate", "all", "generate", "rewrite", "with"])]
+    known: Option<PathBuf>,
     /// Only files whose name contains this.
     #[arg(long, default_value = "")]
     file: String,
@@ -72,8 +89,12 @@ struct Options {
     /// another.
     #[arg(long, default_value = "sqllogictest/cases")]
     case_dir: PathBuf,
-    /// Seconds that one statement may take.
-    #[arg(long, default_value_t = 20)]
+    /// Seconds that one statement may take; 300 with --known.
+    #[arg(
+        long,
+        default_value_t = 20,
+        default_value_if("known", ArgPredicate::IsPresent, "300")
+    )]
     timeout_s: u64,
     /// How many causes of failure to print.
     #[arg(long, default_value_t = 25)]
@@ -99,6 +120,9 @@ struct Options {
     /// How many statements to generate.
     #[arg(long, default_value_t = 10_000)]
     statements: usize,
+    /// How many generated statements Pontoon may refuse as unsupported; by default one in 1,000.
+    #[arg(long)]
+    refused_max: Option<usize>,
     /// Leave out generated statements that contain this text.
     #[arg(long)]
     leave_out: Vec<String>,
@@ -132,12 +156,18 @@ fn run(options: &Options) -> Result<bool, BoxError> {
         return Ok(true);
     }
     if let Some(command) = &options.with {
-        return run_with(command, &target);
+        let mut shell = Command::new("sh");
+        let status = shell
+            .args(["-c", command])
+            .envs(target.libpq_variables())
+            .status()?;
+        return Ok(has_survived(&mut target) && status.success());
     }
     let has_suite_flag = options.cases
         || options.sqlite
         || options.all
         || options.introspection
+        || !options.script.is_empty()
         || !options.family.is_empty();
     let mut report = String::new();
     let mut all_pass = true;
@@ -159,27 +189,28 @@ fn run(options: &Options) -> Result<bool, BoxError> {
     if options.introspection {
         all_pass &= introspection(options, &mut target, &mut report)?;
     }
-    if target.restarts() > 0 {
-        println!("the server died {} times", target.restarts());
-        all_pass = false;
+    for name in &options.script {
+        if let Some(folder) = corpus_folder(options, name)? {
+            let tally = run_script(name, &folder, &unstable(options, name)?, &target)?;
+            all_pass &= judge(options, name, name, &tally, &mut report)?;
+        }
     }
+    if report.is_empty() && !options.file.is_empty() {
+        return Err(format!("no file has {:?} in its name", options.file).into());
+    }
+    all_pass &= has_survived(&mut target);
     if let Some(path) = &options.report {
         std::fs::write(path, report)?;
     }
     Ok(all_pass)
 }
 
-/// Runs a command that finds the server through libpq's environment variables.
-fn run_with(command: &str, target: &Target) -> Result<bool, BoxError> {
-    let address = target.address();
-    let status = Command::new("sh")
-        .args(["-c", command])
-        .env("PGHOST", &address.host)
-        .env("PGPORT", address.port.to_string())
-        .env("PGUSER", &address.user)
-        .env("PGDATABASE", &address.database)
-        .status()?;
-    Ok(status.success())
+fn has_survived(target: &mut Target) -> bool {
+    let deaths = target.deaths();
+    if deaths > 0 {
+        println!("the server died {deaths} times");
+    }
+    deaths == 0
 }
 
 fn open(options: &Options) -> Result<Target, BoxError> {
@@ -219,7 +250,26 @@ fn generated(options: &Options) -> Result<bool, BoxError> {
     if findings.restarts > 0 {
         println!("the server died {} times", findings.restarts);
     }
-    Ok(findings.different == 0 && findings.restarts == 0)
+    let refused: usize = findings.refused.values().sum();
+    let refused_max = options
+        .refused_max
+        .unwrap_or(options.statements / STATEMENTS_PER_REFUSAL);
+    let skipped_max = options.statements.div_ceil(STATEMENTS_PER_SKIP);
+    let mut passes = findings.compared > 0 && findings.different == 0 && findings.restarts == 0;
+    for (count, count_max, reason) in [
+        (refused, refused_max, "Pontoon refuses the statement"),
+        (
+            findings.unanswered,
+            skipped_max,
+            "PostgreSQL refuses the statement or takes too long",
+        ),
+    ] {
+        if count > 0 {
+            println!("skipped {count}: {reason}; more than {count_max} fail the run");
+        }
+        passes &= count <= count_max;
+    }
+    Ok(passes)
 }
 
 fn case_files(options: &Options) -> Result<Vec<PathBuf>, BoxError> {
@@ -247,22 +297,28 @@ fn own_cases(
         target.force_replay();
     }
     let tally = run_cases(&options.case_dir, &files, target, &mut progress(options))?;
-    for failure in tally.files.iter().flat_map(|file| &file.failures) {
+    for failure in tally.failures() {
         println!("  {}  {}", failure.place, shortened(&failure.sql, 100));
         println!("    {}", failure.detail.trim_end().replace('\n', "\n    "));
     }
-    finish("own cases", &tally, 0, report);
+    print_rate("own cases", &tally, 0);
+    append_report("own cases", &tally, report);
     let replays = options.force_replay.then(|| target.replays());
     if let Some(replays) = replays {
         println!("own cases: {replays} replays");
     }
-    Ok(tally.passed() == tally.counted() && replays != Some(0))
+    Ok(tally.counted() > 0 && tally.passed() == tally.counted() && replays != Some(0))
 }
 
 fn sqlite(options: &Options, target: &mut Target, report: &mut String) -> Result<bool, BoxError> {
-    let Some(folder) = corpus_folder(options, "sqlite") else {
+    let Some(folder) = corpus_folder(options, "sqlite")? else {
         return Ok(true);
     };
+    if options.known.is_some() && !options.file.is_empty() {
+        return Err(
+            "--file changes the sample of the SQLite files, so --known does not apply".into(),
+        );
+    }
     let suite = Suite {
         files: chosen_files(&folder, "test", &options.file),
         folder,
@@ -270,6 +326,8 @@ fn sqlite(options: &Options, target: &mut Target, report: &mut String) -> Result
         label: "postgresql".to_owned(),
         exclusions: Exclusions::read(&options.corpus.join("sqlite-exclude.tsv"))?,
         query_budget: (!options.all).then_some(SQLITE_SAMPLE_QUERIES),
+        unstable: unstable(options, "sqlite")?,
+        slow: slow(options, "sqlite")?,
     };
     let tally = suite.run(target, &mut progress(options))?;
     let name = if options.all {
@@ -277,8 +335,7 @@ fn sqlite(options: &Options, target: &mut Target, report: &mut String) -> Result
     } else {
         "SQLite, sample"
     };
-    finish(name, &tally, options.causes, report);
-    Ok(meets_min_rate(options, &tally))
+    judge(options, "sqlite", name, &tally, report)
 }
 
 fn family(
@@ -290,7 +347,7 @@ fn family(
     if !FAMILIES.contains(&name) {
         return Err(format!("unknown family {name:?}; expected one of {FAMILIES:?}").into());
     }
-    let Some(folder) = corpus_folder(options, name) else {
+    let Some(folder) = corpus_folder(options, name)? else {
         return Ok(true);
     };
     let mut files = chosen_files(&folder, "slt", &options.file);
@@ -302,10 +359,11 @@ fn family(
         label: target.engine().label().to_owned(),
         exclusions: Exclusions::default(),
         query_budget: None,
+        unstable: unstable(options, name)?,
+        slow: slow(options, name)?,
     };
     let tally = suite.run(target, &mut progress(options))?;
-    finish(name, &tally, options.causes, report);
-    Ok(meets_min_rate(options, &tally))
+    judge(options, name, name, &tally, report)
 }
 
 fn introspection(
@@ -313,26 +371,97 @@ fn introspection(
     target: &mut Target,
     report: &mut String,
 ) -> Result<bool, BoxError> {
-    let Some(folder) = corpus_folder(options, "introspection") else {
+    let Some(folder) = corpus_folder(options, "introspection")? else {
         return Ok(true);
     };
     let tally = replay(&folder, &options.file, target, &mut progress(options))?;
-    finish("introspection", &tally, options.causes, report);
-    Ok(meets_min_rate(options, &tally))
+    judge(options, "introspection", "introspection", &tally, report)
 }
 
-/// The folder of an external suite; prints a notice and returns `None` if it is absent.
-fn corpus_folder(options: &Options, name: &str) -> Option<PathBuf> {
+/// The folder of an external suite. If it is absent, that is an error with `--known`, and else a notice.
+fn corpus_folder(options: &Options, name: &str) -> Result<Option<PathBuf>, BoxError> {
     let folder = options.corpus.join(name);
     if folder.is_dir() {
-        return Some(folder);
+        return Ok(Some(folder));
+    }
+    if options.known.is_some() {
+        return Err(format!("{} does not exist", folder.display()).into());
     }
     println!("{name}: skipped, {} does not exist", folder.display());
-    None
+    Ok(None)
 }
 
-fn meets_min_rate(options: &Options, tally: &Tally) -> bool {
-    options.min_rate.is_none_or(|rate| tally.rate() >= rate)
+fn rewrites_lists() -> bool {
+    std::env::var_os("PONTOON_REWRITE").is_some()
+}
+
+fn known_failures(options: &Options, suite: &str) -> Result<Option<KnownFailures>, BoxError> {
+    let Some(folder) = &options.known else {
+        return Ok(None);
+    };
+    let path = folder.join(format!("{suite}.tsv"));
+    Ok(Some(KnownFailures::read(&path, &options.file)?))
+}
+
+fn slow(options: &Options, suite: &str) -> Result<SlowRecords, BoxError> {
+    Ok(match known_failures(options, suite)? {
+        Some(_) if rewrites_lists() => SlowRecords::Measured,
+        Some(list) => SlowRecords::Listed(list.slow()),
+        None => SlowRecords::Listed(BTreeSet::new()),
+    })
+}
+
+fn unstable(options: &Options, suite: &str) -> Result<Vec<Unstable>, BoxError> {
+    let Some(folder) = &options.known else {
+        return Ok(Vec::new());
+    };
+    let mut entries = Unstable::read(&folder.join("unstable.tsv"), suite)?;
+    entries.retain(|entry| entry.file.contains(&options.file));
+    Ok(entries)
+}
+
+/// Prints the results of a foreign suite under `title`, and checks them against `--known` or `--min-rate`.
+fn judge(
+    options: &Options,
+    suite: &str,
+    title: &str,
+    tally: &Tally,
+    report: &mut String,
+) -> Result<bool, BoxError> {
+    // `--file` may match in only one of several suites.
+    if tally.files.is_empty() && !options.file.is_empty() {
+        return Ok(true);
+    }
+    if tally.counted() == 0 {
+        return Err(format!("{title}: no record has run").into());
+    }
+    append_report(title, tally, report);
+    let skipped = tally.skipped();
+    for (reason, count) in &skipped {
+        println!("skipped {count}: {reason}");
+    }
+    let Some(mut list) = known_failures(options, suite)? else {
+        print_rate(title, tally, options.causes);
+        return Ok(options.min_rate.is_none_or(|rate| tally.rate() >= rate));
+    };
+    if rewrites_lists() {
+        list.rewrite(tally)?;
+    }
+    let comparison = list.compare(tally);
+    for difference in comparison.differences.iter().take(DIFFERENCES_SHOWN_MAX) {
+        println!("  {difference}");
+    }
+    let failed = comparison.differences.len();
+    if failed > 0 && !rewrites_lists() {
+        println!("To accept these changes: PONTOON_REWRITE=1 scripts/test-second {suite}");
+    }
+    println!(
+        "{title}: {} passed, {failed} failed, {} known, {} skipped",
+        tally.passed(),
+        comparison.known,
+        skipped.values().sum::<usize>()
+    );
+    Ok(failed == 0)
 }
 
 fn progress(options: &Options) -> impl FnMut(&FileResult) {
@@ -351,8 +480,8 @@ fn progress(options: &Options) -> impl FnMut(&FileResult) {
     }
 }
 
-/// Prints a suite's pass rate and at most `causes` causes of failure; appends all failures to `report`.
-fn finish(name: &str, tally: &Tally, causes: usize, report: &mut String) {
+/// Prints a suite's pass rate and at most `causes` causes of failure.
+fn print_rate(name: &str, tally: &Tally, causes: usize) {
     if causes > 0 && tally.passed() < tally.counted() {
         println!("{name}: most frequent causes of failure");
         print!("{}", tally.causes(causes));
@@ -364,12 +493,16 @@ fn finish(name: &str, tally: &Tally, causes: usize, report: &mut String) {
         tally.rate(),
         tally.files.len()
     );
+}
+
+/// Appends the results of each file and all failures to `report`.
+fn append_report(name: &str, tally: &Tally, report: &mut String) {
     report.push_str(&format!(
         "# {name}\n{}\n{}\n",
         tally.file_table(),
         tally.causes(200)
     ));
-    for failure in tally.files.iter().flat_map(|file| &file.failures) {
+    for failure in tally.failures() {
         report.push_str(&format!(
             "{}\n{}\n    {}\n\n",
             failure.place, failure.sql, failure.detail

@@ -3,7 +3,63 @@
 //! A record is one statement or query of a test file, with its expected result.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
+
+use crate::wire::WireError;
+
+/// How a record failed. Its text is the kind in a list of known failures.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum FailureKind {
+    /// Another answer than the expected one.
+    Wrong,
+    /// Success in place of an error.
+    Accepted,
+    /// SQLSTATE 0A000.
+    Refused,
+    /// A SQLSTATE of class XX.
+    Internal,
+    /// Any other unexpected SQLSTATE.
+    Error(String),
+    /// The session ended.
+    Lost,
+    /// No answer in time.
+    Timeout,
+    /// The record was not run, because its file was abandoned.
+    Unreached,
+}
+
+impl FailureKind {
+    pub(crate) fn of_sqlstate(code: &str) -> Self {
+        match code {
+            "0A000" => Self::Refused,
+            _ if code.starts_with("XX") => Self::Internal,
+            _ => Self::Error(code.to_owned()),
+        }
+    }
+
+    pub(crate) fn of_error(error: &WireError) -> Self {
+        match error {
+            WireError::Server(server) => Self::of_sqlstate(&server.code),
+            WireError::Timeout(_) => Self::Timeout,
+            WireError::Closed | WireError::Io(_) | WireError::Protocol(_) => Self::Lost,
+        }
+    }
+}
+
+impl fmt::Display for FailureKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Wrong => "wrong",
+            Self::Accepted => "accepted",
+            Self::Refused => "refused",
+            Self::Internal => "internal",
+            Self::Error(code) => return write!(f, "error {code}"),
+            Self::Lost => "lost",
+            Self::Timeout => "timeout",
+            Self::Unreached => "unreached",
+        })
+    }
+}
 
 /// One failed record.
 #[derive(Debug, Clone)]
@@ -16,17 +72,26 @@ pub struct Failure {
     pub key: String,
     /// The expected and the actual result.
     pub detail: String,
+    /// How it failed.
+    pub kind: FailureKind,
 }
 
 impl Failure {
-    /// A failure whose key is made from the text of an error or mismatch.
+    /// A wrong answer whose key is made from the text of an error or mismatch.
     pub fn new(place: String, sql: &str, cause: &str, detail: String) -> Self {
         Self {
             place,
             sql: sql.to_owned(),
             key: generalised(cause),
             detail,
+            kind: FailureKind::Wrong,
         }
+    }
+
+    /// A failure whose kind is its only cause.
+    pub(crate) fn of_kind(place: String, sql: &str, kind: FailureKind) -> Self {
+        let failure = Self::new(place, sql, &kind.to_string(), String::new());
+        Self { kind, ..failure }
     }
 }
 
@@ -41,6 +106,10 @@ pub struct FileResult {
     pub passed: usize,
     /// The failed ones.
     pub failures: Vec<Failure>,
+    /// The reason for each record that is skipped.
+    pub skipped: Vec<String>,
+    /// The places of those that are skipped as slow.
+    pub slow: Vec<String>,
     /// Wall time in ms.
     pub elapsed_ms: u128,
     /// Why the file was abandoned, if it was: its remaining records were not run.
@@ -65,7 +134,21 @@ impl Tally {
         self.files.iter().map(|file| file.passed).sum()
     }
 
-    /// Passed in per cent of counted; 100 when nothing counts.
+    /// The failed records of all files.
+    pub fn failures(&self) -> impl Iterator<Item = &Failure> {
+        self.files.iter().flat_map(|file| &file.failures)
+    }
+
+    /// The number of skipped records by reason.
+    pub fn skipped(&self) -> BTreeMap<&str, usize> {
+        let mut counts = BTreeMap::new();
+        for reason in self.files.iter().flat_map(|file| &file.skipped) {
+            *counts.entry(reason.as_str()).or_default() += 1;
+        }
+        counts
+    }
+
+    /// Passed in per cent of counted; 0 when nothing counts.
     pub fn rate(&self) -> f64 {
         percent(self.passed(), self.counted())
     }
@@ -95,7 +178,7 @@ impl Tally {
     /// The most frequent causes with one example each.
     pub fn causes(&self, limit: usize) -> String {
         let mut groups: BTreeMap<&str, (usize, &Failure)> = BTreeMap::new();
-        for failure in self.files.iter().flat_map(|file| &file.failures) {
+        for failure in self.failures() {
             groups.entry(&failure.key).or_insert((0, failure)).0 += 1;
         }
         let mut ordered: Vec<_> = groups.into_iter().collect();
@@ -117,10 +200,10 @@ impl Tally {
     }
 }
 
-/// `part` in per cent of `whole`; 100 when the whole is empty.
+/// `part` in per cent of `whole`; 0 when the whole is empty.
 pub fn percent(part: usize, whole: usize) -> f64 {
     if whole == 0 {
-        100.0
+        0.0
     } else {
         part as f64 * 100.0 / whole as f64
     }

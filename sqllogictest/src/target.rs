@@ -1,7 +1,7 @@
 //! The database that a suite runs against: hands out sessions, and an empty database per file.
 //!
-//! On PostgreSQL every file gets a new database. On Pontoon the objects of the previous file are dropped; if
-//! that fails or the server died, a server that this runner started is replaced.
+//! Every file gets a new database, except for our own cases on Pontoon: there the objects of the previous file
+//! are dropped. If either fails or the server died, a server that this runner started is replaced.
 
 use std::time::Duration;
 
@@ -82,9 +82,9 @@ impl Target {
         self.engine
     }
 
-    /// How often the server had to be replaced because it died.
-    pub fn restarts(&self) -> u64 {
-        self.restarts
+    /// How often the server has died.
+    pub fn deaths(&mut self) -> u64 {
+        u64::from(!self.alive()) + self.restarts
     }
 
     /// Makes the sessions of our own cases replay their transactions wherever they may.
@@ -143,6 +143,29 @@ impl Target {
         }
     }
 
+    /// A session on a new database, so that the results of a file do not depend on the files before it.
+    pub(crate) fn connect_to_new(&mut self) -> Result<Client, TargetFailure> {
+        match self.fresh_database() {
+            Err(error) if self.server.is_some() => {
+                println!("  replacing the server: {error}");
+                self.replace()?;
+                self.fresh_database()
+            }
+            other => other,
+        }
+    }
+
+    /// The environment in which libpq finds the server.
+    pub fn libpq_variables(&self) -> [(&'static str, String); 4] {
+        let address = self.address();
+        [
+            ("PGHOST", address.host),
+            ("PGPORT", address.port.to_string()),
+            ("PGUSER", address.user),
+            ("PGDATABASE", address.database),
+        ]
+    }
+
     /// A further session on the same database, after one was lost; `None` if the server is unreachable.
     pub fn reconnect(&mut self) -> Option<Client> {
         if !self.alive() {
@@ -185,7 +208,7 @@ impl Target {
         Ok(())
     }
 
-    pub(crate) fn fresh_database(&mut self) -> Result<Client, TargetFailure> {
+    fn fresh_database(&mut self) -> Result<Client, TargetFailure> {
         self.files += 1;
         let admin = Address {
             database: "postgres".to_owned(),

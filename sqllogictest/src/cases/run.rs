@@ -68,6 +68,9 @@ fn run_file(path: &Path, target: &mut Target, result: &mut FileResult) {
             continue;
         };
         result.counted += 1;
+        if result.broken.is_some() {
+            continue;
+        }
         match runner.run(record) {
             Ok(_) => result.passed += 1,
             Err(error) => {
@@ -82,7 +85,6 @@ fn run_file(path: &Path, target: &mut Target, result: &mut FileResult) {
         }
         if !target.alive() {
             result.broken = Some(format!("the server died at line {line}"));
-            return;
         }
     }
 }

@@ -6,6 +6,7 @@
 //!
 //! * `Record`: a statement or query with its expected result.
 //! * `Exclusions`: the records that PostgreSQL itself fails. `sample`: selects the records of a short run.
+//! * `Unstable`: records whose result differs between runs.
 
 mod compare;
 mod exclude;
@@ -13,8 +14,10 @@ mod parse;
 mod record;
 mod run;
 mod sample;
+mod unstable;
 
 pub use exclude::Exclusions;
 pub use parse::{ParseFailure, parse_file, parse_text};
 pub use record::{Dialect, Expectation, Kind, Record, SortMode};
-pub use run::{Suite, list_files};
+pub use run::{SlowRecords, Suite, SuiteError, list_files};
+pub use unstable::Unstable;

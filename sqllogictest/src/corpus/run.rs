@@ -5,15 +5,17 @@
 //! session; after [`LOST_SESSIONS_MAX`] lost sessions, or when the server died, the rest of the file counts
 //! as failed.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::compare::{Mismatch, check};
 use super::exclude::{Exclusion, Exclusions};
-use super::parse::parse_file;
+use super::parse::{ParseFailure, parse_file};
 use super::record::{Dialect, Expectation, Kind, Record};
 use super::sample::{chosen, is_query, quotas};
-use crate::tally::{Failure, FileResult, Tally};
+use super::unstable::{Treatment, Unstable};
+use crate::tally::{Failure, FailureKind, FileResult, Tally};
 use crate::target::Target;
 use crate::wire::{Client, Outcome, WireError};
 
@@ -23,6 +25,31 @@ const LOST_SESSIONS_MAX: usize = 5;
 const RECORDING_DATABASE: &str = "cmp_f0ed1dac";
 /// Expected and received lines that a failure shows at most.
 const SHOWN_LINES_MAX: usize = 12;
+/// A query is slow if it takes more than the time limit divided by this.
+const SLOW_QUERY_DIVISOR: u32 = 15;
+/// The same for a statement, which gets more time because later records need its effects.
+const SLOW_STATEMENT_DIVISOR: u32 = 4;
+
+/// Which records are skipped because they come too close to the time limit.
+#[derive(Debug)]
+pub enum SlowRecords {
+    /// Those at these places.
+    Listed(BTreeSet<String>),
+    /// Those that exceed a fraction of the limit in this run. Their file then runs again without them, so that
+    /// its other records have the results that they have with `Listed`.
+    Measured,
+}
+
+/// Why a suite cannot run.
+#[derive(Debug, thiserror::Error)]
+pub enum SuiteError {
+    /// A file cannot be parsed.
+    #[error(transparent)]
+    Parse(#[from] ParseFailure),
+    /// The list of unstable records is out of date for this file and line.
+    #[error("the unstable entry {0}:{1} covers no record")]
+    Stale(String, usize),
+}
 
 /// A suite and how to run it.
 #[derive(Debug)]
@@ -39,6 +66,10 @@ pub struct Suite {
     pub exclusions: Exclusions,
     /// About how many queries to run in all; `None` runs everything.
     pub query_budget: Option<usize>,
+    /// Records whose result differs between runs.
+    pub unstable: Vec<Unstable>,
+    /// Records that take too long.
+    pub slow: SlowRecords,
 }
 
 /// All files below a folder with this extension, sorted, relative to the folder.
@@ -65,16 +96,22 @@ impl Suite {
     /// Runs every file; `progress` is called after each.
     ///
     /// # Errors
-    /// A file cannot be parsed. A crashed server only fails records.
+    /// See [`SuiteError`]. A crashed server only fails records.
     pub fn run(
         &self,
         target: &mut Target,
         progress: &mut dyn FnMut(&FileResult),
-    ) -> Result<Tally, super::ParseFailure> {
+    ) -> Result<Tally, SuiteError> {
         let mut parsed = Vec::new();
         for file in &self.files {
             let name = file.display().to_string();
             parsed.push((name.clone(), parse_file(&self.folder.join(file), &name)?));
+        }
+        for entry in &self.unstable {
+            let mut records = parsed.iter().flat_map(|(_, records)| records);
+            if !records.any(|record| entry.covers(record)) {
+                return Err(SuiteError::Stale(entry.file.clone(), *entry.lines.start()));
+            }
         }
         let counts: Vec<usize> = parsed
             .iter()
@@ -87,59 +124,144 @@ impl Suite {
         let mut tally = Tally::default();
         for ((name, records), quota) in parsed.into_iter().zip(quota) {
             let sampled = chosen(&records, quota);
-            let result = self.run_file(target, name, &records, &sampled);
+            let records: Vec<&Record> = records
+                .iter()
+                .zip(sampled)
+                .filter(|(record, is_sampled)| *is_sampled && record.applies_to(&self.label))
+                .map(|(record, _)| record)
+                .take_while(|record| record.kind != Kind::Halt)
+                .collect();
+            let result = match &self.slow {
+                SlowRecords::Listed(slow) => self.run_file(target, &name, &records, slow),
+                SlowRecords::Measured => self.measure_file(target, &name, &records),
+            };
             progress(&result);
             tally.files.push(result);
         }
         Ok(tally)
     }
 
+    /// Runs a file until no further record is slow.
+    fn measure_file(&self, target: &mut Target, name: &str, records: &[&Record]) -> FileResult {
+        let mut slow = BTreeSet::new();
+        loop {
+            let result = self.run_file(target, name, records, &slow);
+            let before = slow.len();
+            let late = result
+                .failures
+                .iter()
+                .filter(|failure| failure.kind == FailureKind::Timeout);
+            slow.extend(late.map(|failure| failure.place.clone()));
+            if slow.len() == before {
+                return result;
+            }
+        }
+    }
+
+    /// How long a counted record may take.
+    fn time_limit(&self, record: &Record, limit: Duration) -> Duration {
+        match self.slow {
+            SlowRecords::Listed(_) => limit,
+            SlowRecords::Measured if is_query(record) => limit / SLOW_QUERY_DIVISOR,
+            SlowRecords::Measured => limit / SLOW_STATEMENT_DIVISOR,
+        }
+    }
+
+    /// Whether a record must run, and if so whether it counts. Notes the reason of a skip in `result`.
+    fn admit(
+        &self,
+        record: &Record,
+        slow: &BTreeSet<String>,
+        result: &mut FileResult,
+    ) -> Option<bool> {
+        let (reason, is_run) = if record.is_from_include {
+            return Some(false);
+        } else if let Some(exclusion) = self.exclusions.of(&record.file, record.line) {
+            (
+                "PostgreSQL fails the record too",
+                exclusion != Exclusion::Skip,
+            )
+        } else if expects_database_name(record) {
+            (
+                "the expected rows name the database of their recording",
+                true,
+            )
+        } else if let Some(entry) = self.unstable_entry(record, Treatment::Skip) {
+            (entry.reason.as_str(), false)
+        } else if slow.contains(&place(record)) {
+            result.slow.push(place(record));
+            ("too slow in an unoptimised build", false)
+        } else {
+            return Some(true);
+        };
+        result.skipped.push(reason.to_owned());
+        is_run.then_some(false)
+    }
+
+    fn unstable_entry(&self, record: &Record, treatment: Treatment) -> Option<&Unstable> {
+        self.unstable
+            .iter()
+            .find(|entry| entry.treatment == treatment && entry.covers(record))
+    }
+
+    fn count(&self, record: &Record, failure: Option<Failure>, result: &mut FileResult) {
+        if let Some(entry) = self.unstable_entry(record, Treatment::AnyRows)
+            && failure
+                .as_ref()
+                .is_none_or(|failure| failure.kind == FailureKind::Wrong)
+        {
+            result.skipped.push(entry.reason.clone());
+            return;
+        }
+        result.counted += 1;
+        result.passed += usize::from(failure.is_none());
+        result.failures.extend(failure);
+    }
+
     fn run_file(
         &self,
         target: &mut Target,
-        name: String,
-        records: &[Record],
-        sampled: &[bool],
+        name: &str,
+        records: &[&Record],
+        slow: &BTreeSet<String>,
     ) -> FileResult {
+        let limit = target.address().wait_max;
         let started = Instant::now();
         let mut result = FileResult {
-            name,
+            name: name.to_owned(),
             ..FileResult::default()
         };
         let mut lost_sessions = 0;
-        let mut client = match target.connect_to_empty() {
+        let mut client = match target.connect_to_new() {
             Ok(client) => Some(client),
             Err(error) => {
                 result.broken = Some(format!("no empty database: {error}"));
                 None
             }
         };
-        for (record, is_sampled) in records.iter().zip(sampled) {
-            if !record.applies_to(&self.label) {
-                continue;
-            }
-            if record.kind == Kind::Halt {
-                break;
-            }
-            let exclusion = self.exclusions.of(&record.file, record.line);
-            if !is_sampled || exclusion == Some(Exclusion::Skip) {
-                continue;
-            }
-            let counts =
-                exclusion.is_none() && !record.is_from_include && !expects_database_name(record);
-            result.counted += usize::from(counts);
-            let Some(session) = client.as_mut() else {
+        for record in records {
+            let Some(counts) = self.admit(record, slow, &mut result) else {
                 continue;
             };
-            match self.run_record(session, record) {
-                Ok(()) => result.passed += usize::from(counts),
-                Err(failure) => {
-                    if counts {
-                        result.failures.push(failure);
-                    }
+            let failure = match client.as_mut() {
+                Some(session) => {
+                    session.set_wait_max(if counts {
+                        self.time_limit(record, limit)
+                    } else {
+                        limit
+                    });
+                    self.run_record(session, record).err()
                 }
+                None => Some(Failure::of_kind(
+                    place(record),
+                    &record.sql,
+                    FailureKind::Unreached,
+                )),
+            };
+            if counts {
+                self.count(record, failure, &mut result);
             }
-            if session.is_dead() {
+            if client.as_ref().is_some_and(Client::is_dead) {
                 lost_sessions += 1;
                 client = if lost_sessions < LOST_SESSIONS_MAX {
                     target.reconnect()
@@ -161,10 +283,6 @@ impl Suite {
     }
 
     fn run_record(&self, client: &mut Client, record: &Record) -> Result<(), Failure> {
-        let fail = |cause: &str, detail: String| {
-            let place = format!("{}:{}", record.file, record.line);
-            Failure::new(place, &record.sql, cause, detail)
-        };
         let data = match &record.kind {
             Kind::Copy(_, lines) => Some(
                 lines
@@ -179,6 +297,15 @@ impl Suite {
             // The session is dropped; without a cancel its statement would keep running.
             let _ = client.cancel();
         }
+        let kind = match &answer {
+            Err(error) => FailureKind::of_error(error),
+            Ok(_) if is_query(record) => FailureKind::Wrong,
+            Ok(_) => FailureKind::Accepted,
+        };
+        let fail = |cause: &str, detail: String| Failure {
+            kind: kind.clone(),
+            ..Failure::new(place(record), &record.sql, cause, detail)
+        };
         match &record.kind {
             Kind::Statement(expectation) | Kind::Copy(expectation, _) => {
                 judge(expectation, &answer).map_err(|cause| fail(&cause, cause.clone()))
@@ -203,6 +330,10 @@ impl Suite {
     }
 }
 
+fn place(record: &Record) -> String {
+    format!("{}:{}", record.file, record.line)
+}
+
 /// Whether the expected lines contain [`RECORDING_DATABASE`]. Such a record cannot pass in a database of
 /// another name, so it is not counted.
 fn expects_database_name(record: &Record) -> bool {
@@ -221,7 +352,11 @@ fn judge(
             "expected error {}, got none",
             code.as_deref().unwrap_or("of any kind")
         )),
-        (Expectation::Error(None), Err(WireError::Server(_))) => Ok(()),
+        (Expectation::Error(None), Err(WireError::Server(error)))
+            if FailureKind::of_sqlstate(&error.code) != FailureKind::Internal =>
+        {
+            Ok(())
+        }
         (Expectation::Error(Some(code)), Err(error)) if error.code() == Some(code) => Ok(()),
         (Expectation::Error(code), Err(error)) => Err(format!(
             "expected error {}, got {}",

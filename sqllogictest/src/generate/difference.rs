@@ -6,7 +6,7 @@ use crate::wire::{ServerError, WireError, data_row};
 /// The SQLSTATE for an unsupported feature.
 const NOT_SUPPORTED: &str = "0A000";
 /// SQLSTATE of a statement that ran out of its time.
-pub(super) const CANCELED: &str = "57014";
+const CANCELED: &str = "57014";
 
 /// How an answer of Pontoon differs from PostgreSQL's. When a failing statement is minimized, a smaller one
 /// is accepted only if it differs by an equal `Kind`.
@@ -35,6 +35,8 @@ pub(super) enum Kind {
     },
     /// Pontoon's session ended.
     SessionLost,
+    /// Pontoon ran out of time although PostgreSQL did not, or it ignored its `statement_timeout`.
+    Timeout,
 }
 
 /// The result of a comparison.
@@ -42,11 +44,10 @@ pub(super) enum Kind {
 pub(super) enum Verdict {
     /// Both answered alike; true where the answer is an error.
     Same(bool),
-    /// One of the two refuses the statement as not supported. Holds the [`error_template`] of Pontoon's
-    /// error, or of PostgreSQL's if Pontoon succeeded.
+    /// Only Pontoon refuses the statement as not supported. Holds the [`error_template`] of its error.
     Unsupported(String),
-    /// One of the two did not end in time.
-    Slow,
+    /// PostgreSQL refuses the statement as not supported or does not end in time, so there is no reference.
+    Unanswered,
     Different(Kind),
 }
 
@@ -58,19 +59,23 @@ pub(super) fn compare(
 ) -> Verdict {
     let pontoon = match pontoon {
         Ok(answer) => answer,
-        Err(WireError::Timeout(_)) => return Verdict::Slow,
+        Err(WireError::Timeout(_)) => return Verdict::Different(Kind::Timeout),
         Err(_) => return Verdict::Different(Kind::SessionLost),
     };
     let codes = [&postgres.error, &pontoon.error]
         .map(|error| error.as_ref().map(|error| error.code.clone()));
-    if codes.iter().flatten().any(|code| code == CANCELED) {
-        return Verdict::Slow;
-    }
-    if codes.iter().flatten().any(|code| code == NOT_SUPPORTED) {
-        let refusal = pontoon.error.as_ref().or(postgres.error.as_ref());
-        return Verdict::Unsupported(refusal.map(error_template).unwrap_or_default());
-    }
     let [expected, found] = codes;
+    match (expected.as_deref(), found.as_deref()) {
+        (_, Some(code)) if code.starts_with("XX") => {}
+        (Some(NOT_SUPPORTED), Some(NOT_SUPPORTED)) => {}
+        (Some(CANCELED | NOT_SUPPORTED), _) => return Verdict::Unanswered,
+        (_, Some(CANCELED)) => return Verdict::Different(Kind::Timeout),
+        (_, Some(NOT_SUPPORTED)) => {
+            let refusal = pontoon.error.as_ref().map(error_template);
+            return Verdict::Unsupported(refusal.unwrap_or_default());
+        }
+        _ => {}
+    }
     if expected != found {
         return Verdict::Different(Kind::Error {
             postgres: expected,
@@ -220,6 +225,20 @@ mod tests {
             verdict,
             Verdict::Unsupported("0A000 relation … has # faults".to_owned())
         );
+    }
+
+    #[test]
+    fn a_timeout_of_pontoon_is_a_difference() {
+        let (late, timeout) = (failed(CANCELED), Verdict::Different(Kind::Timeout));
+        assert_eq!(compare(&answer(&[]), Ok(&late), false), timeout);
+        assert_eq!(compare(&late, Err(&WireError::Timeout(1)), false), timeout);
+        assert_eq!(compare(&late, Ok(&late), false), Verdict::Unanswered);
+    }
+
+    #[test]
+    fn an_internal_error_is_a_difference_even_without_a_reference() {
+        let verdict = compare(&failed(NOT_SUPPORTED), Ok(&failed("XX000")), false);
+        assert!(matches!(verdict, Verdict::Different(_)));
     }
 
     #[test]

@@ -8,11 +8,11 @@ use super::types::{TYPES, Type, literal, quoted};
 use crate::server::{Engine, Server, ServerControlError};
 use crate::wire::{Address, WireError};
 
-/// How long either server may compute a statement.
-const STATEMENT_TIMEOUT: &str = "10s";
-/// Session settings; Pontoon gets only the first. JIT is off because PostgreSQL would compile statements over
-/// tables without statistics, which takes longer than running them.
-const SETTINGS: [(&str, &str); 2] = [("statement_timeout", STATEMENT_TIMEOUT), ("jit", "off")];
+/// JIT is off because PostgreSQL would compile statements over tables without statistics, which takes longer
+/// than running them.
+const POSTGRES_SETTINGS: [(&str, &str); 2] = [("statement_timeout", "10s"), ("jit", "off")];
+/// A timeout fails the run, so the limit allows for an unoptimised build on a busy machine.
+const PONTOON_SETTINGS: [(&str, &str); 1] = [("statement_timeout", "75s")];
 
 /// Why a comparison cannot continue.
 #[derive(Debug, thiserror::Error)]
@@ -40,7 +40,7 @@ impl Answers {
         Self {
             postgres: Answer::default(),
             pontoon: Ok(Answer::default()),
-            verdict: Verdict::Slow,
+            verdict: Verdict::Unanswered,
         }
     }
 }
@@ -72,11 +72,11 @@ impl Pair {
                 (Some(server), address)
             }
         };
-        let mut postgres = open(reference.address(), &SETTINGS)?;
+        let mut postgres = open(reference.address(), &POSTGRES_SETTINGS)?;
         Ok(Self {
             encodings: encodings(&mut postgres)?,
             postgres,
-            pontoon: open(address, &SETTINGS[..1])?,
+            pontoon: open(address, &PONTOON_SETTINGS)?,
             server,
             _reference: reference,
             restarts: 0,

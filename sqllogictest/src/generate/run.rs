@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Instant;
 
-use super::difference::{CANCELED, Kind, Verdict, shown};
+use super::difference::{Kind, Verdict, shown};
 use super::generator::Generator;
 use super::pair::{ComparisonFailure, Pair};
 use super::random::Random;
@@ -49,8 +49,8 @@ pub struct Findings {
     pub different: usize,
     /// Refusals as not supported, by message.
     pub refused: BTreeMap<String, usize>,
-    /// Statements that took too long on one of the servers.
-    pub slow: usize,
+    /// Statements that PostgreSQL refused or did not end in time.
+    pub unanswered: usize,
     /// How often Pontoon had to be started again.
     pub restarts: usize,
 }
@@ -74,22 +74,19 @@ pub fn generate(options: &GenerateOptions) -> Result<Findings, ComparisonFailure
         round += 1;
         done += run.round(seed, options)?;
         if round.is_multiple_of(PROGRESS_ROUNDS) {
-            let Findings {
-                different, slow, ..
-            } = run.findings;
+            let different = run.findings.different;
             let seconds = started.elapsed().as_secs();
-            eprintln!("{done} statements in {seconds} s: {different} different, {slow} slow");
+            eprintln!("{done} statements in {seconds} s: {different} different");
         }
     }
     run.findings.restarts = run.pair.restarts;
     let findings = run.findings;
     println!(
-        "generated statements: {} of {} records pass; {} of them errors, {} slow, {} refused, {} s",
+        "generated statements: {} of {} records pass; {} of them errors, seed {}, {} s",
         findings.compared - findings.different,
         findings.compared,
         findings.same_errors,
-        findings.slow,
-        findings.refused.values().sum::<usize>(),
+        options.seed,
         started.elapsed().as_secs()
     );
     Ok(findings)
@@ -117,10 +114,6 @@ impl Run {
         self.zone = zone;
         self.pair.set_zone(zone)?;
         if let Err(error) = self.pair.recreate_tables(&tables)? {
-            if error.code() == Some(CANCELED) {
-                self.findings.slow += 1;
-                return Ok(1);
-            }
             let tables: Vec<String> = tables.iter().flat_map(Table::definition).collect();
             let tables = tables.join(";\n");
             println!("-- Seed {seed}: could not create the tables: {error}\n{tables};\n");
@@ -160,8 +153,8 @@ impl Run {
                 *self.findings.refused.entry(message).or_default() += 1;
                 return Ok(is_script);
             }
-            Verdict::Slow => {
-                self.findings.slow += 1;
+            Verdict::Unanswered => {
+                self.findings.unanswered += 1;
                 return Ok(is_script);
             }
             Verdict::Different(kind) => kind,
@@ -178,6 +171,15 @@ impl Run {
             tables: tables.to_vec(),
             statement,
         };
+        // Each attempt to minimize the statement would wait for the time limit again.
+        if kind == Kind::Timeout {
+            println!(
+                "-- Seed {seed}: {kind:?}\nSET timezone = '{}';\n{}",
+                self.zone,
+                case.script()
+            );
+            return Ok(true);
+        }
         self.pair.recreate_tables(&case.tables)?.ok();
         let case = Shrinker::new(&mut self.pair, kind.clone()).shrink(case)?;
         self.pair.recreate_tables(&case.tables)?.ok();

@@ -166,6 +166,11 @@ impl Client {
         self.dead
     }
 
+    /// Sets how long each further answer may take.
+    pub fn set_wait_max(&mut self, wait_max: Duration) {
+        self.address.wait_max = wait_max;
+    }
+
     /// The server's process number for this session.
     pub fn pid(&self) -> i32 {
         self.pid
