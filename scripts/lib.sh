@@ -40,11 +40,14 @@ need_postgres() {
 }
 
 # The commands java, node, npm or a python with venv need not come from Debian packages.
+need_node() { { command -v node && command -v npm; } >/dev/null || need_packages nodejs npm; }
+need_python() { python3 -c 'import ensurepip, venv' 2>/dev/null || need_packages python3 python3-venv; }
+
 need_drivers() {
   [ -f /usr/share/java/postgresql.jar ] || need_packages libpostgresql-jdbc-java
   command -v javac >/dev/null || need_packages default-jdk-headless
-  { command -v node && command -v npm; } >/dev/null || need_packages nodejs npm
-  python3 -c 'import ensurepip, venv' 2>/dev/null || need_packages python3 python3-venv
+  need_node
+  need_python
   local home=$cache/drivers
   mkdir -p "$home"
   if [ ! -x "$home/py/bin/python" ] || ! "$home/py/bin/python" -c 'import psycopg' 2>/dev/null; then
@@ -60,6 +63,18 @@ need_drivers() {
 need_namespaces() {
   { command -v ip && command -v mkfs.ext4 && command -v fsfreeze; } >/dev/null ||
     need_packages iproute2 e2fsprogs mount util-linux
+}
+
+# cargo_deny ARGUMENT...: installs cargo-deny from conda-forge, or else from its source, and runs it.
+cargo_deny() {
+  local version=0.19.0
+  local home=$cache/cargo-deny-$version
+  if [ ! -x "$home/bin/cargo-deny" ]; then
+    echo "installing cargo-deny $version"
+    { command -v micromamba >/dev/null && micromamba create -q -y -p "$home" -c conda-forge "cargo-deny=$version"; } ||
+      env -u CARGO_TARGET_DIR cargo install --locked --quiet --root "$home" "cargo-deny@$version" || return
+  fi
+  "$home/bin/cargo-deny" "$@"
 }
 
 need_nextest() {
