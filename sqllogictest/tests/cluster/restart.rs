@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use pontoon_sqllogictest::server::PontoonNode;
+use pontoon_sqllogictest::server::{PontoonNode, skips_without_postgres};
 use pontoon_sqllogictest::wire::{Address, Client};
 
 use super::growth::copy;
@@ -69,6 +69,9 @@ fn start_all(cluster: &mut Cluster) -> Vec<(Duration, Duration)> {
 
 #[test]
 fn killing_all_nodes_at_once_loses_no_acknowledged_write() {
+    if skips_without_postgres() {
+        return;
+    }
     let megabytes = std::env::var("PONTOON_RESTART_MB").ok();
     let megabytes: u64 = megabytes.and_then(|n| n.parse().ok()).unwrap_or(20);
     let rows = megabytes * 1_000_000 / WIDTH;
