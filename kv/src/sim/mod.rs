@@ -20,6 +20,7 @@
 //!
 //! All clients pause together periodically, so that ranges become quiescent and are woken again.
 //!
+//! The seeds begin at `PONTOON_SIM_FIRST_SEED`, or at 0.
 //! `PONTOON_SIM_SEED=n` replays one seed. `PONTOON_SIM_SEEDS=n` sets how many seeds run with three nodes;
 //! every second one starts with six ranges, which are split and merged during the workload. A quarter as many
 //! run likewise with one node, a quarter with four nodes and moving replicas, an eighth with frequent leader
@@ -72,9 +73,10 @@ const SHARDS: u64 = 8;
 /// The seeds of one shard. A replayed seed runs in every shard.
 fn seeds_of_shard(shard: u64) -> impl Iterator<Item = u64> {
     let replayed = number("PONTOON_SIM_SEED");
+    let first = number("PONTOON_SIM_FIRST_SEED").unwrap_or(0);
     let seeds = match replayed {
         Some(seed) => seed..seed + 1,
-        None => 0..number("PONTOON_SIM_SEEDS").unwrap_or(SEEDS_DEFAULT),
+        None => first..first + number("PONTOON_SIM_SEEDS").unwrap_or(SEEDS_DEFAULT),
     };
     seeds.filter(move |seed| replayed.is_some() || seed % SHARDS == shard)
 }
