@@ -33,7 +33,7 @@ pub(super) fn open(engine: &Arc<MemoryEngine>) -> (Arc<RangeState>, RangeMachine
         generation: 1,
         span: span(),
     };
-    let (replica_events, _) = tokio::sync::mpsc::channel(crate::range::REPLICA_EVENTS_MAX);
+    let (replica_events, _) = tokio::sync::mpsc::channel(REPLICA_EVENTS_MAX);
     let state = RangeState::open(engine, InitialState::Empty(descriptor), replica_events).unwrap();
     let machine = RangeMachine::new(Arc::clone(&state)).unwrap();
     (state, machine)
