@@ -209,7 +209,7 @@ impl<S: Stream> Connection<S> {
                     .send_portal_rows(name, running, encoder, rows_max)
                     .await;
             }
-            Outcome::Done(tag) => tag,
+            Outcome::Done(tag) => tag.to_string(),
             Outcome::Empty => {
                 self.put_portal(name, Portal::Finished(None));
                 out::send(&mut self.io.out, &EmptyQueryResponse::new());

@@ -113,7 +113,7 @@ impl<S: Stream> Connection<S> {
                     .await?;
                 Completion::Tag(rows_tag(&result_stream.tag, sent))
             }
-            Outcome::Done(tag) => Completion::Tag(tag),
+            Outcome::Done(tag) => Completion::Tag(tag.to_string()),
             Outcome::Empty => Completion::Empty,
             Outcome::CopyIn(sink) => Completion::Tag(self.copy_in(sink).await?),
             Outcome::CopyOut(source) => Completion::Tag(self.copy_out(source).await?),

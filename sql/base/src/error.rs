@@ -237,6 +237,8 @@ pub struct Fields {
     pub data_type: Option<String>,
     /// Constraint concerned.
     pub constraint: Option<String>,
+    /// Whether `detail` shows values of the table that the foreign key `constraint` references, not of `table`.
+    pub shows_referenced_key: bool,
     /// Where it happened ("COPY t, line 3, column a: ...").
     pub context: Option<String>,
     /// The name of PostgreSQL's source function, where clients depend on it.
@@ -294,6 +296,7 @@ impl SqlError {
             column: None,
             data_type: None,
             constraint: None,
+            shows_referenced_key: false,
             context: None,
             routine: None,
             source: Location::caller(),

@@ -137,13 +137,7 @@ async fn count_rows(outcome: Outcome) -> Result<usize, SqlError> {
                 rows += batch.len();
             }
         }
-        Outcome::Done(tag) => {
-            rows = tag
-                .rsplit(' ')
-                .next()
-                .and_then(|n| n.parse().ok())
-                .unwrap_or(0)
-        }
+        Outcome::Done(tag) => rows = tag.row_count(),
         _ => {}
     }
     Ok(rows)

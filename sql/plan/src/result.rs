@@ -1,5 +1,6 @@
 //! Types exchanged between the server and a session. No logic.
 
+use std::fmt;
 use std::sync::Arc;
 
 use arrow::array::ArrayRef;
@@ -75,7 +76,7 @@ pub enum Outcome {
         tag: RowsTag,
     },
     /// No rows; the tag is complete ("INSERT 0 1").
-    Done(String),
+    Done(CommandTag),
     /// An empty statement.
     Empty,
     /// COPY ... FROM STDIN: the server hands the data to the sink, then ends it.
@@ -108,6 +109,46 @@ impl ResultStream {
             tag,
             fingerprint,
         }
+    }
+}
+
+/// The tag of a statement that returns no rows. It displays as the text of CommandComplete.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct CommandTag {
+    /// The text before the count: "CREATE TABLE", "INSERT 0".
+    pub command: &'static str,
+    /// The number of rows processed, if the command reports one.
+    pub rows: Option<u64>,
+}
+
+impl CommandTag {
+    /// The tag of a command that reports a number of rows.
+    pub fn counted(command: &'static str, rows: u64) -> Self {
+        Self {
+            command,
+            rows: Some(rows),
+        }
+    }
+
+    /// The number of rows processed; 0 if the command reports none.
+    pub fn row_count(self) -> usize {
+        usize::try_from(self.rows.unwrap_or(0)).unwrap_or(usize::MAX)
+    }
+}
+
+impl From<&'static str> for CommandTag {
+    fn from(command: &'static str) -> Self {
+        Self {
+            command,
+            rows: None,
+        }
+    }
+}
+
+impl fmt::Display for CommandTag {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.command)?;
+        self.rows.map_or(Ok(()), |rows| write!(f, " {rows}"))
     }
 }
 

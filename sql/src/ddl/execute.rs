@@ -10,6 +10,7 @@ use pontoon_catalog::desc::{CatalogSnapshot, Relation, TableDesc};
 use pontoon_catalog::names;
 use pontoon_catalog::types::type_scope::TypeScope;
 use pontoon_parse::statement::{Name, SchemaChange};
+use pontoon_plan::result::CommandTag;
 use pontoon_types::Oid;
 
 use super::alteration::alter_passes::ColumnChanges;
@@ -21,7 +22,7 @@ use crate::engine::run::Runner;
 /// The result of a schema change.
 pub(crate) struct DdlResult {
     /// The command tag.
-    pub(crate) tag: String,
+    pub(crate) tag: CommandTag,
     /// The catalog as the transaction sees it from now on, if a permanent object changed.
     pub(crate) catalog: Option<Arc<CatalogSnapshot>>,
     pub(crate) notices: Vec<SqlError>,
@@ -63,24 +64,24 @@ pub(crate) async fn execute(
     };
     ddl.authorize(statement)?;
     ddl.lock_named(statement).boxed().await?;
-    let own_name = |()| statement.name().to_owned();
-    let tag = match statement {
-        SchemaChange::CreateTable(s) => ddl.create_table(s).await?.to_owned(),
+    let own_name = |()| CommandTag::from(statement.name());
+    let tag: CommandTag = match statement {
+        SchemaChange::CreateTable(s) => ddl.create_table(s).await?.into(),
         SchemaChange::CreateTableAs(s) => ddl.create_table_as(s).await?,
-        SchemaChange::Drop(s) => ddl.drop(s).await?.to_owned(),
-        SchemaChange::AlterTable(s) => ddl.alter_table(s).await?.to_owned(),
-        SchemaChange::CreateIndex(s) => ddl.create_index(s).await?.to_owned(),
+        SchemaChange::Drop(s) => ddl.drop(s).await?.into(),
+        SchemaChange::AlterTable(s) => ddl.alter_table(s).await?.into(),
+        SchemaChange::CreateIndex(s) => ddl.create_index(s).await?.into(),
         SchemaChange::Reindex(s) => ddl.reindex(s).await.map(own_name)?,
-        SchemaChange::CreateSequence(s) => ddl.create_sequence(s).await?.to_owned(),
-        SchemaChange::AlterSequence(s) => ddl.alter_sequence(s).await?.to_owned(),
-        SchemaChange::CreateView(s) => ddl.create_view(s).await?.to_owned(),
-        SchemaChange::CreateEnum(name, labels) => ddl.create_enum(name, labels).await?.to_owned(),
+        SchemaChange::CreateSequence(s) => ddl.create_sequence(s).await?.into(),
+        SchemaChange::AlterSequence(s) => ddl.alter_sequence(s).await?.into(),
+        SchemaChange::CreateView(s) => ddl.create_view(s).await?.into(),
+        SchemaChange::CreateEnum(name, labels) => ddl.create_enum(name, labels).await?.into(),
         SchemaChange::CreateComposite(name, defs) => {
             ddl.create_composite(name, defs).await.map(own_name)?
         }
-        SchemaChange::CreateDomain(name, def) => ddl.create_domain(name, def).await?.to_owned(),
-        SchemaChange::AlterDomain(name, action) => ddl.alter_domain(name, action).await?.to_owned(),
-        SchemaChange::AlterType(name, action) => ddl.alter_type(name, action).await?.to_owned(),
+        SchemaChange::CreateDomain(name, def) => ddl.create_domain(name, def).await?.into(),
+        SchemaChange::AlterDomain(name, action) => ddl.alter_domain(name, action).await?.into(),
+        SchemaChange::AlterType(name, action) => ddl.alter_type(name, action).await?.into(),
         SchemaChange::CreateExtension(s) => ddl.create_extension(s).map(own_name)?,
         SchemaChange::AlterExtension(name, action) => {
             ddl.alter_extension(name, action).map(own_name)?
@@ -89,22 +90,21 @@ pub(crate) async fn execute(
         SchemaChange::AlterCollation(name, action) => {
             ddl.alter_collation(name, action.as_ref()).map(own_name)?
         }
-        SchemaChange::CreateSchema(s) => ddl.create_schema(s).await?.to_owned(),
-        SchemaChange::RenameSchema { name, to } => ddl.rename_schema(name, to)?.to_owned(),
+        SchemaChange::CreateSchema(s) => ddl.create_schema(s).await?.into(),
+        SchemaChange::RenameSchema { name, to } => ddl.rename_schema(name, to)?.into(),
         SchemaChange::SchemaOwner(name, role) => ddl
             .change_owner(Securable::Schema(ddl.schema(&name.value)?), role)
             .map(own_name)?,
-        SchemaChange::Database(name, command) => ddl
-            .execute_database_command(name, command)
-            .await?
-            .to_owned(),
+        SchemaChange::Database(name, command) => {
+            ddl.execute_database_command(name, command).await?.into()
+        }
         SchemaChange::Cluster(table, index) => {
             ddl.cluster(table.as_ref(), index.as_ref()).map(own_name)?
         }
-        SchemaChange::Refresh(s) => ddl.refresh(s).await?.to_owned(),
-        SchemaChange::Truncate(s) => ddl.truncate(s).await?.to_owned(),
-        SchemaChange::Undrop(name) => ddl.undrop(name).await?.to_owned(),
-        SchemaChange::Comment(s) => ddl.comment(s)?.to_owned(),
+        SchemaChange::Refresh(s) => ddl.refresh(s).await?.into(),
+        SchemaChange::Truncate(s) => ddl.truncate(s).await?.into(),
+        SchemaChange::Undrop(name) => ddl.undrop(name).await?.into(),
+        SchemaChange::Comment(s) => ddl.comment(s)?.into(),
         SchemaChange::Access(s) => Box::pin(ddl.change_access(s)).await.map(own_name)?,
         SchemaChange::Function(s) => Box::pin(ddl.change_function(s)).await.map(own_name)?,
         SchemaChange::Policy(s) => Box::pin(ddl.change_policy(s)).await.map(own_name)?,

@@ -11,7 +11,7 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::tree::OutputColumn;
 use pontoon_parse::statement::{DeclareCursor, Fetch, FetchDirection};
 use pontoon_parse::{Parsed, Statement};
-use pontoon_plan::result::{Format, Outcome, ResultStream, RowSource, RowsTag};
+use pontoon_plan::result::{CommandTag, Format, Outcome, ResultStream, RowSource, RowsTag};
 use pontoon_types::Datum;
 use pontoon_types::context::backend::ListedCursor;
 
@@ -245,7 +245,7 @@ impl Session {
             cursor.commit();
         }
         self.cursors.insert(declare.name.clone(), cursor);
-        Ok(Outcome::Done("DECLARE CURSOR".to_owned()))
+        Ok(Outcome::Done("DECLARE CURSOR".into()))
     }
 
     /// Materializes WITH HOLD cursors before the transaction commits.
@@ -360,7 +360,10 @@ impl Session {
         let moving = with_cursor_calls(self.transaction.as_mut(), cursor.move_by(fetch.direction));
         let rows = interrupts.run(moving).await?;
         if fetch.is_move {
-            return Ok(Outcome::Done(format!("MOVE {}", rows.len())));
+            return Ok(Outcome::Done(CommandTag::counted(
+                "MOVE",
+                rows.len() as u64,
+            )));
         }
         Ok(Outcome::Rows {
             columns: Arc::clone(&cursor.columns),
@@ -374,11 +377,11 @@ impl Session {
         match name {
             None => {
                 self.cursors.clear();
-                Ok(Outcome::Done("CLOSE CURSOR ALL".to_owned()))
+                Ok(Outcome::Done("CLOSE CURSOR ALL".into()))
             }
             Some(name) if self.cursors.contains_key(name) || self.portals.contains_key(name) => {
                 self.close_portal(name);
-                Ok(Outcome::Done("CLOSE CURSOR".to_owned()))
+                Ok(Outcome::Done("CLOSE CURSOR".into()))
             }
             Some(name) => Err(no_cursor(name)),
         }

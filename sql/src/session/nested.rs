@@ -60,13 +60,7 @@ pub(super) async fn collected(
             }
             result.columns = Some(columns);
         }
-        Outcome::Done(tag) => {
-            result.count = tag
-                .rsplit(' ')
-                .next()
-                .and_then(|count| count.parse().ok())
-                .unwrap_or(0)
-        }
+        Outcome::Done(tag) => result.count = tag.row_count(),
         Outcome::Empty | Outcome::CopyIn(_) | Outcome::CopyOut(_) => {}
     }
     Ok(result)

@@ -35,10 +35,8 @@ fn shown_table<'a>(error: &SqlError, catalog: &'a CatalogSnapshot) -> Option<&'a
         .foreign_keys
         .iter()
         .find(|key| error.constraint.as_ref() == Some(&key.name));
-    // A delete or update of the parent shows the parent's key; any other write shows the table's own.
-    let is_of_parent = error.message.starts_with("update or delete");
     let parent = key
-        .filter(|_| is_of_parent)
+        .filter(|_| error.shows_referenced_key)
         .and_then(|key| catalog.tables.get(&key.parent));
     Some(parent.unwrap_or(table))
 }

@@ -24,7 +24,7 @@ use parking_lot::Mutex;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::tree::OutputColumn;
 use pontoon_parse as parse;
-use pontoon_plan::result::{Outcome, RowBatch, RowSource};
+use pontoon_plan::result::{CommandTag, Outcome, RowBatch, RowSource};
 use pontoon_types::{Datum, arrow};
 use sqlparser::ast::{Query, SetExpr};
 
@@ -83,7 +83,7 @@ struct ResultDigest(Mutex<Digest>);
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Digest {
     /// The tag, of a statement without rows.
-    tag: Option<String>,
+    tag: Option<CommandTag>,
     /// Number of rows; `u64::MAX` once it exceeds [`ROWS_MAX`].
     rows: u64,
     /// Sum of the row hashes.
@@ -105,9 +105,9 @@ impl fmt::Write for Hashing {
 }
 
 impl Digest {
-    fn of_tag(tag: &str) -> Self {
+    fn of_tag(tag: CommandTag) -> Self {
         Self {
-            tag: Some(tag.to_owned()),
+            tag: Some(tag),
             ended: true,
             ..Self::default()
         }
@@ -285,7 +285,7 @@ impl Session {
         result_digest.0.lock().is_ordered = has_order_by(work);
         match outcome {
             Outcome::Done(tag) => {
-                *result_digest.0.lock() = Digest::of_tag(&tag);
+                *result_digest.0.lock() = Digest::of_tag(tag);
                 Outcome::Done(tag)
             }
             Outcome::Rows {
@@ -306,7 +306,7 @@ impl Session {
     }
 
     /// Logs a schema change for which [`crate::ddl::is_repeatable`] holds.
-    pub(super) fn record_change_for_replay(&mut self, before: &SessionState, tag: &str) {
+    pub(super) fn record_change_for_replay(&mut self, before: &SessionState, tag: CommandTag) {
         if let Some(result_digest) = self.log_statement(None, Arc::from([]), before) {
             *result_digest.0.lock() = Digest::of_tag(tag);
         }

@@ -10,7 +10,7 @@ use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_catalog::store::uncommitted::schema_conflict;
 use pontoon_exec::{is_rerun, rerun};
 use pontoon_parse::statement::SchemaChange;
-use pontoon_plan::result::Outcome;
+use pontoon_plan::result::{CommandTag, Outcome};
 
 use super::catalog_choice::is_validated;
 use super::state::Session;
@@ -53,7 +53,7 @@ impl Session {
         &mut self,
         statement: &SchemaChange,
         is_whole_txn: bool,
-    ) -> Result<String, SqlError> {
+    ) -> Result<CommandTag, SqlError> {
         let point = Box::new(self.shared.retry_point());
         for run in 0..RUNS_MAX {
             let result =
@@ -102,7 +102,7 @@ impl Session {
         (statement, before): (&SchemaChange, &SessionState),
         is_whole_txn: bool,
         is_repeated: bool,
-    ) -> Result<String, SqlError> {
+    ) -> Result<CommandTag, SqlError> {
         let interrupts = self.interrupts();
         let (runner, catalog) = interrupts
             .run(self.begin_ddl(statement, is_repeated).boxed())
@@ -131,7 +131,7 @@ impl Session {
         if is_whole_txn {
             self.commit_sole_statement().await?;
         } else if is_repeatable {
-            self.record_change_for_replay(before, &done.tag);
+            self.record_change_for_replay(before, done.tag);
         }
         for notice in done.notices {
             self.shared.notice(notice);

@@ -666,7 +666,7 @@ impl Session {
                 .extend(bound.dependencies.tables());
         }
         if let Statement::Do(_) = work.statement() {
-            outcome = Outcome::Done("DO".to_owned());
+            outcome = Outcome::Done("DO".into());
         }
         let may_write =
             bound.statement.target_table().is_some() || bound.calls == FunctionCalls::Volatile;

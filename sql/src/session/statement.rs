@@ -36,7 +36,7 @@ pub(crate) fn text_column(name: &str) -> OutputColumn {
 }
 
 /// The result of a statement that returns only its command tag.
-pub(crate) fn done(tag: impl Into<String>) -> Result<Outcome, SqlError> {
+pub(crate) fn done(tag: &'static str) -> Result<Outcome, SqlError> {
     Ok(Outcome::Done(tag.into()))
 }
 
@@ -71,7 +71,7 @@ impl Session {
             Statement::Empty => Ok(Outcome::Empty),
             Statement::Begin(modes, tag) => {
                 self.begin_block(modes)?;
-                done(*tag)
+                done(tag)
             }
             Statement::Commit { chain } => done(self.commit_block(*chain).await?),
             Statement::Rollback { chain } => done(self.rollback_block(*chain).await?),

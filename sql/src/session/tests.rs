@@ -102,7 +102,7 @@ impl Client {
                     RowsTag::Fixed(word) => word.to_owned(),
                 });
             }
-            Outcome::Done(tag) => out.push(tag),
+            Outcome::Done(tag) => out.push(tag.to_string()),
             Outcome::Empty => {}
             Outcome::CopyIn(mut sink) => {
                 for piece in copy_data.as_bytes().chunks(7) {

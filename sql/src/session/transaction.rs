@@ -519,7 +519,7 @@ impl Session {
     }
 
     /// COMMIT; returns the command tag.
-    pub(crate) async fn commit_block(&mut self, chain: bool) -> Result<String, SqlError> {
+    pub(crate) async fn commit_block(&mut self, chain: bool) -> Result<&'static str, SqlError> {
         let (next, failed) = self.end_of_block("COMMIT", chain)?;
         if failed {
             self.rollback_work().await;
@@ -536,16 +536,16 @@ impl Session {
         }
         self.drop_portals();
         self.chain(next)?;
-        Ok(if failed { "ROLLBACK" } else { "COMMIT" }.to_owned())
+        Ok(if failed { "ROLLBACK" } else { "COMMIT" })
     }
 
     /// ROLLBACK; returns the command tag.
-    pub(crate) async fn rollback_block(&mut self, chain: bool) -> Result<String, SqlError> {
+    pub(crate) async fn rollback_block(&mut self, chain: bool) -> Result<&'static str, SqlError> {
         let (next, _) = self.end_of_block("ROLLBACK", chain)?;
         self.rollback_work().await;
         self.drop_portals();
         self.chain(next)?;
-        Ok("ROLLBACK".to_owned())
+        Ok("ROLLBACK")
     }
 
     /// Validates COMMIT or ROLLBACK. Returns the modes for AND CHAIN, and whether the block has failed.

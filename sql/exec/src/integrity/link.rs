@@ -333,7 +333,9 @@ impl<'a> Link<'a> {
              table \"{child}\""
         );
         let detail = format!("{key} is still referenced from table \"{child}\".");
-        self.violation(message, detail)
+        let mut error = self.violation(message, detail);
+        error.0.shows_referenced_key = true;
+        error
     }
 
     fn violation(&self, message: String, detail: String) -> SqlError {

@@ -71,10 +71,13 @@ pub(super) struct Page {
 }
 
 /// The end of the error message for a fragment that its node refuses or stops serving. The text is part of
-/// the wire format: [`Failure`] has no field for [`Recovery`], so the receiver recognises the error by it.
+/// the wire format, because nodes of earlier versions recognise the error by it.
 pub(super) const UNFINISHED: &str = "did not finish its part of the query";
 
 /// A serializable SQL error.
+///
+/// Invariant: with the state `57P03`, `hint` is present exactly for [`Recovery::LostFragment`]. Nodes of all
+/// versions send it so, and the format has no other place for the recovery.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Failure {
     /// The SQLSTATE.
@@ -91,8 +94,14 @@ impl From<SqlError> for Failure {
             message,
             detail,
             hint,
+            recovery,
             ..
         } = *error.0;
+        let hint = match (state, recovery) {
+            (_, Some(Recovery::LostFragment)) => Some(hint.unwrap_or_default()),
+            (SqlState::CANNOT_CONNECT_NOW, _) => None,
+            _ => hint,
+        };
         Self {
             state: state.0,
             message: message.into_owned(),
@@ -108,8 +117,7 @@ impl From<Failure> for SqlError {
         error.0.severity = Severity::Error;
         error.0.detail = failure.detail;
         error.0.hint = failure.hint;
-        let is_lost =
-            error.state == SqlState::CANNOT_CONNECT_NOW && error.message.ends_with(UNFINISHED);
+        let is_lost = error.state == SqlState::CANNOT_CONNECT_NOW && error.hint.is_some();
         error.0.recovery = is_lost.then_some(Recovery::LostFragment);
         error
     }
@@ -162,4 +170,25 @@ pub(super) fn decode_batches(
             .map_err(from_arrow)
     });
     batches.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn received(error: SqlError) -> SqlError {
+        let bytes = encode(&Failure::from(error)).unwrap();
+        decode::<Failure>(&bytes).unwrap().into()
+    }
+
+    #[test]
+    fn recovery_does_not_depend_on_the_message() {
+        let error = |message: &'static str| SqlError::new(SqlState::CANNOT_CONNECT_NOW, message);
+        let lost = error("any text").with_recovery(Recovery::LostFragment);
+        assert_eq!(received(lost).recovery, Some(Recovery::LostFragment));
+        assert_eq!(
+            received(error(UNFINISHED).with_hint("Wait.")).recovery,
+            None
+        );
+    }
 }

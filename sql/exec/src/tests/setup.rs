@@ -235,7 +235,7 @@ async fn show(outcome: Outcome) -> Result<Shown, SqlError> {
                 shown.rows.extend(rows.iter().map(|r| row_text(r)));
             }
         }
-        Outcome::Done(tag) => shown.tag = tag,
+        Outcome::Done(tag) => shown.tag = tag.to_string(),
         _ => shown.tag = "?".to_owned(),
     }
     Ok(shown)

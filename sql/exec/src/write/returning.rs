@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use pontoon_base::error::SqlError;
 use pontoon_bind::tree::{OutputColumn, Returning};
-use pontoon_plan::result::{Outcome, RowsTag};
+use pontoon_plan::result::{CommandTag, Outcome, RowsTag};
 use pontoon_types::Datum;
 
 use crate::query::Materialised;
@@ -28,7 +28,7 @@ impl Returned {
                 source: Box::new(Materialised::new(self.rows)),
                 tag: RowsTag::Counted(tag),
             },
-            None => Outcome::Done(format!("{tag} {}", self.count)),
+            None => Outcome::Done(CommandTag::counted(tag, self.count as u64)),
         }
     }
 }

@@ -13,6 +13,7 @@ use pontoon_catalog::stored_sql::defined_names::StoredQuery;
 use pontoon_exec as exec;
 use pontoon_parse::Statement;
 use pontoon_parse::statement::{CreateTableAs, Refresh};
+use pontoon_plan::result::CommandTag;
 use pontoon_types::defined::composite::has_domain;
 use pontoon_types::format_type;
 use sqlparser::ast::Query;
@@ -37,7 +38,7 @@ impl Ddl {
     pub(crate) async fn create_table_as(
         &mut self,
         create: &CreateTableAs,
-    ) -> Result<String, SqlError> {
+    ) -> Result<CommandTag, SqlError> {
         let tag = match create.view_text {
             Some(_) => "CREATE MATERIALIZED VIEW",
             None => "CREATE TABLE AS",
@@ -47,7 +48,7 @@ impl Ddl {
         if create.if_not_exists && self.change.relation_in(schema, &name).is_some() {
             let message = format!("relation \"{name}\" already exists, skipping");
             self.notice(SqlState::DUPLICATE_TABLE, message);
-            return Ok(tag.to_owned());
+            return Ok(tag.into());
         }
         self.change.check_free(schema, &name)?;
         let source = self.query_source().await?;
@@ -95,12 +96,12 @@ impl Ddl {
         let table = self.change.put_table(table)?;
         self.warn_if_unplaceable(&table);
         if !create.with_data {
-            return Ok(tag.to_owned());
+            return Ok(tag.into());
         }
         let count = self
             .fill(&table, FillQuery::Written(create.query.clone()), &source)
             .await?;
-        Ok(format!("SELECT {count}"))
+        Ok(CommandTag::counted("SELECT", count))
     }
 
     /// Fails unless the types and collations of a query of the `past` still describe its values.
