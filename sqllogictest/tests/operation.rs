@@ -305,7 +305,8 @@ fn connections_beyond_max_connections_are_refused() {
     let refused = Client::connect(&node.address()).err().unwrap();
     assert_eq!(refused.code(), Some("53300"), "{refused}");
     for client in &mut clients {
-        client.query("SELECT 1").unwrap();
+        let sql = "SELECT current_setting('max_connections') || ' ' || current_setting('superuser_reserved_connections')";
+        assert_eq!(client.scalar(sql).unwrap().as_deref(), Some("3 0"));
     }
     clients.pop();
     while Client::connect(&node.address()).is_err() {

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pontoon_sql::engine::Engine;
+use pontoon_sql::engine::{Engine, ListenerSettings};
 use pontoon_sql::session::LoginFlags;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
@@ -45,15 +45,19 @@ impl Clients {
         let session_threads = SessionThreads::start(engine.long_threads())
             .map(Arc::new)
             .map_err(|e| Failure::Message(format!("cannot start threads: {e}")))?;
+        let sessions_max = config.sessions_max().min(PIDS_PER_NODE as usize / 2);
+        engine.set_listener(ListenerSettings {
+            address,
+            sessions_max,
+            reserved_sessions: Admission::reserved_among(sessions_max),
+            offers_tls: tls.is_some(),
+        });
         let sql_listener = Arc::new(SqlListener {
             engine: Arc::clone(engine),
             cancels: CancelRegistry::of(engine.node()),
             session_threads,
             metrics: Arc::clone(metrics),
-            admission: Arc::new(Admission::new(
-                config.sessions_max().min(PIDS_PER_NODE as usize / 2),
-                config.files.connecting,
-            )),
+            admission: Arc::new(Admission::new(sessions_max, config.files.connecting)),
             login_flags: LoginFlags {
                 is_insecure: config.insecure,
                 trusts_loopback: config.trusts_loopback,

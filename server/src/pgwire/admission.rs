@@ -69,10 +69,15 @@ pub(crate) struct SessionSlot {
 }
 
 impl Admission {
+    /// How many of `sessions_max` slots are for superusers.
+    pub(crate) fn reserved_among(sessions_max: usize) -> usize {
+        RESERVED_SESSIONS.min(sessions_max / RESERVED_DIVISOR)
+    }
+
     /// Creates `sessions_max` session slots and `starting_max` startup slots.
     pub(crate) fn new(sessions_max: usize, starting_max: usize) -> Self {
         let slots = |n: usize| Arc::new(Semaphore::new(n.min(Semaphore::MAX_PERMITS)));
-        let reserved = RESERVED_SESSIONS.min(sessions_max / RESERVED_DIVISOR);
+        let reserved = Self::reserved_among(sessions_max);
         Self {
             starting: slots(starting_max.max(1)),
             startup_queue: Mutex::default(),

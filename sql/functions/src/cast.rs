@@ -276,7 +276,7 @@ fn interval_time(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 fn time_timetz(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::TimeTz(
         a.temporal(0)?,
-        cx.time_zone().offset_at(cx.transaction_time()),
+        cx.time_zone().offset_at(cx.clock().transaction_time()),
     ))
 }
 fn timetz_time(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {

@@ -11,6 +11,7 @@ use pontoon_catalog::names;
 use pontoon_catalog::stored_sql::named_relations::{name_parts, visible_name};
 use pontoon_catalog::stored_sql::pretty::pretty;
 use pontoon_catalog::types::type_scope::shown_sql;
+use pontoon_types::context::catalog::{CatalogFunction, PartitionProperty, RelationProperty};
 use pontoon_types::regclass::check_name;
 use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, Oid};
@@ -22,6 +23,7 @@ use crate::definitions::{
     view_definition, writable_columns,
 };
 use crate::live::sizes::{SizeParts, database_size, relation_size, tablespace_size};
+use crate::rights::inquiry::{has_privilege, has_role};
 use crate::row::*;
 use crate::system::system_tables::system_indexes;
 use crate::{comments, index_property, object_names, partitions};
@@ -30,28 +32,28 @@ use crate::{comments, index_property, object_names, partitions};
 fn of_partitions(
     s: &CatalogSnapshot,
     cx: &dyn EvalContext,
-    function: &str,
+    function: PartitionProperty,
     relation: Oid,
 ) -> Datum {
     match function {
-        "pg_get_partkeydef" => {
+        PartitionProperty::Key => {
             text_or_null(table(s, relation).and_then(|t| partitions::key_definition(t, cx)))
         }
-        "pg_get_partition_constraintdef" => text_or_null(
+        PartitionProperty::Constraint => text_or_null(
             table(s, relation).and_then(|t| partitions::constraint_definition(s, t, cx)),
         ),
-        "pg_partition_root" => partitions::ancestors(s, relation)
+        PartitionProperty::Root => partitions::ancestors(s, relation)
             .pop()
             .map_or(NULL, Datum::Oid),
-        "pg_partition_ancestors" => array(
+        PartitionProperty::Ancestors => array(
             Oid::OID,
             partitions::ancestors(s, relation)
                 .into_iter()
                 .map(Datum::Oid)
                 .collect(),
         ),
-        // pg_partition_tree: the values of all rows, in turn.
-        _ => array(Oid::ANYELEMENT, partitions::tree(s, relation).concat()),
+        // The values of all rows, in turn.
+        PartitionProperty::Tree => array(Oid::ANYELEMENT, partitions::tree(s, relation).concat()),
     }
 }
 
@@ -75,108 +77,119 @@ fn is_column_updatable(
         .is_some_and(|(columns, at)| table(s, relation).is_some() || columns.get(at) == Some(&true))
 }
 
-/// Evaluates the catalog information function named `function`. A missing object yields NULL wherever it does
+/// Evaluates a catalog information function. A missing object yields NULL wherever it does
 /// in PostgreSQL.
 pub fn describe(
     s: &CatalogSnapshot,
     cx: &dyn EvalContext,
     search_path: &[String],
-    function: &str,
+    function: CatalogFunction,
     args: &[Datum],
 ) -> Result<Datum, SqlError> {
-    let oid = |i: usize| match args.get(i) {
-        Some(Datum::Oid(oid)) => *oid,
-        Some(other) => Oid(other
-            .as_i64()
-            .and_then(|v| u32::try_from(v).ok())
-            .unwrap_or_default()),
-        None => Oid::INVALID,
-    };
+    let oid = |i: usize| as_oid(args.get(i));
     let text = |i: usize| args.get(i).and_then(Datum::as_str);
     let flag = |i: usize| matches!(args.get(i), Some(Datum::Bool(true)));
     let number = |i: usize| args.get(i).and_then(Datum::as_i64).unwrap_or(0);
     Ok(match function {
-        "pg_get_userbyid" => Datum::text(s.roles.name_of(oid(0))),
-        "to_regrole" => text(0)
+        CatalogFunction::RoleName => Datum::text(s.roles.name_of(oid(0))),
+        CatalogFunction::RoleOid => text(0)
             .and_then(|name| s.roles.named(name).ok())
             .map_or(NULL, |role| Datum::Oid(role.oid)),
-        name if name.starts_with("has_") || name == "pg_has_role" => {
-            crate::rights::inquiry::has_privilege(s, cx, search_path, name, args)?
-        }
-        "row_security_active" => {
+        CatalogFunction::HasRole => has_role(s, cx, search_path, args)?,
+        CatalogFunction::HasPrivilege(kind) => has_privilege(s, cx, search_path, kind, args)?,
+        CatalogFunction::RowSecurityActive => {
             let found =
                 text(0).map_or(Ok(oid(0)), |name| relation_named(s, cx, search_path, name))?;
             let rights = s.rights(cx.current_role());
             Datum::Bool(table(s, found).is_some_and(|table| rights.is_subject_to_policies(table)))
         }
         // A partition bound is no expression.
-        "pg_get_expr" if text(0).is_some_and(|text| text.starts_with("FOR VALUES ")) => {
+        CatalogFunction::Expression
+            if text(0).is_some_and(|text| text.starts_with("FOR VALUES ")) =>
+        {
             text_or_null(text(0))
         }
-        name if name.starts_with("pg_get_part") || name.starts_with("pg_partition_") => {
-            of_partitions(s, cx, name, oid(0))
-        }
-        "pg_get_expr" => {
+        CatalogFunction::Partition(property) => of_partitions(s, cx, property, oid(0)),
+        CatalogFunction::Expression => {
             let shown = text(0).map(|expr| shown_sql(expr, cx));
             text_or_null(shown.map(|expr| if flag(2) { pretty(&expr) } else { expr }))
         }
-        "pg_get_indexdef" => {
+        CatalogFunction::IndexDefinition => {
             text_or_null(indexdef(s, cx, search_path, (oid(0), number(1)), flag(2)))
         }
-        "pg_get_constraintdef" => text_or_null(constraintdef(s, cx, search_path, oid(0), flag(1))),
-        "pg_get_viewdef" => {
+        CatalogFunction::ConstraintDefinition => {
+            text_or_null(constraintdef(s, cx, search_path, oid(0), flag(1)))
+        }
+        CatalogFunction::ViewDefinition => {
             let found =
                 text(0).map_or(Ok(oid(0)), |name| relation_named(s, cx, search_path, name))?;
             // A width to wrap at implies the pretty form.
             let is_pretty = flag(1) || matches!(args.get(1), Some(Datum::Int4(_)));
             text_or_null(view(s, found).map(|view| view_definition(view, is_pretty, s, cx)))
         }
-        "pg_get_ruledef" => text_or_null(ruledef(s, cx, search_path, oid(0), flag(1))),
-        "pg_get_serial_sequence" => {
+        CatalogFunction::RuleDefinition => {
+            text_or_null(ruledef(s, cx, search_path, oid(0), flag(1)))
+        }
+        CatalogFunction::SerialSequence => {
             let table = relation_named(s, cx, search_path, text(0).unwrap_or(""))?;
             serial_sequence(s, table, text(1).unwrap_or(""))?
         }
-        "obj_description" => text_or_null(comments::of_object(s, oid(0), text(1))),
-        "col_description" => text_or_null(comments::of_column(s, oid(0), number(1))),
-        "shobj_description" => text_or_null(comments::of_shared(s, oid(0), text(1))),
-        "pg_get_function_arg_default" => {
+        CatalogFunction::ObjectComment => text_or_null(comments::of_object(s, oid(0), text(1))),
+        CatalogFunction::ColumnComment => text_or_null(comments::of_column(s, oid(0), number(1))),
+        CatalogFunction::SharedObjectComment => {
+            text_or_null(comments::of_shared(s, oid(0), text(1)))
+        }
+        CatalogFunction::ArgumentDefault => {
             text_or_null(crate::functions::default_text(s, cx, oid(0), args.get(1)))
         }
-        name if name.starts_with("pg_get_function") => {
-            text_or_null(crate::functions::describe(s, cx, name, oid(0)))
+        CatalogFunction::Function(part) => {
+            text_or_null(crate::functions::describe(s, cx, part, oid(0)))
         }
-        "pg_describe_object" => object_names::description(s, cx, (oid(0), oid(1), number(2)))?,
-        "pg_identify_object" => object_names::identification(s, cx, (oid(0), oid(1), number(2)))?,
-        "pg_sequence_parameters" => sequence_parameters(s, cx, oid(0))?,
-        "pg_tablespace_location" => Datum::text(""),
-        "pg_database_size" => database_size(s, cx, (text(0), oid(0)))?,
-        "pg_tablespace_size" => tablespace_size(cx, (text(0), oid(0)))?,
-        "to_regcollation" => {
-            let name = Vec::from_iter(
-                name_parts(text(0).unwrap_or_default())
-                    .into_iter()
-                    .map(Ident::new),
-            );
-            s.collation_named(search_path, &name.into())
-                .map_or(NULL, |found| Datum::Oid(found.oid))
+        CatalogFunction::DescribeObject => {
+            object_names::description(s, cx, (oid(0), oid(1), number(2)))?
         }
-        name if name.starts_with("_pg_") && name != "_pg_index_position" => {
-            crate::type_shape::type_property(name, args).unwrap_or_default()
+        CatalogFunction::IdentifyObject => {
+            object_names::identification(s, cx, (oid(0), oid(1), number(2)))?
+        }
+        CatalogFunction::SequenceParameters => sequence_parameters(s, cx, oid(0))?,
+        CatalogFunction::TablespaceLocation => Datum::text(""),
+        CatalogFunction::DatabaseSize => database_size(s, cx, (text(0), oid(0)))?,
+        CatalogFunction::TablespaceSize => tablespace_size(cx, (text(0), oid(0)))?,
+        CatalogFunction::CollationOid => collation_oid(s, search_path, text(0).unwrap_or_default()),
+        CatalogFunction::Type(property) => {
+            crate::type_shape::type_property(property, args).unwrap_or_default()
         }
         // Kinds of objects that do not exist here.
-        "pg_get_triggerdef"
-        | "pg_get_statisticsobjdef"
-        | "pg_get_statisticsobjdef_columns"
-        | "pg_get_statisticsobjdef_expressions" => NULL,
-        other => of_relation(s, cx, other, oid(0), args)?,
+        CatalogFunction::TriggerDefinition
+        | CatalogFunction::StatisticsDefinition
+        | CatalogFunction::StatisticsColumns
+        | CatalogFunction::StatisticsExpressions => NULL,
+        CatalogFunction::Relation(property) => of_relation(s, cx, property, oid(0), args)?,
     })
+}
+
+fn as_oid(argument: Option<&Datum>) -> Oid {
+    match argument {
+        Some(Datum::Oid(oid)) => *oid,
+        Some(other) => Oid(other
+            .as_i64()
+            .and_then(|v| u32::try_from(v).ok())
+            .unwrap_or_default()),
+        None => Oid::INVALID,
+    }
+}
+
+fn collation_oid(s: &CatalogSnapshot, search_path: &[String], name: &str) -> Datum {
+    let name = Vec::from_iter(name_parts(name).into_iter().map(Ident::new));
+    s.collation_named(search_path, &name.into())
+        .map_or(NULL, |found| Datum::Oid(found.oid))
 }
 
 /// Evaluates a function whose first argument, `oid`, is a relation or an access method.
 fn of_relation(
     s: &CatalogSnapshot,
     cx: &dyn EvalContext,
-    function: &str,
+    function: RelationProperty,
     oid: Oid,
     args: &[Datum],
 ) -> Result<Datum, SqlError> {
@@ -187,33 +200,33 @@ fn of_relation(
     let property = &text.unwrap_or_default().to_ascii_lowercase();
     let truth = |found: Option<bool>| found.map_or(NULL, Datum::Bool);
     Ok(match function {
-        "pg_relation_is_publishable" => truth(
+        RelationProperty::IsPublishable => truth(
             cx.catalog()
                 .relation_name(oid)
                 .map(|_| table(s, oid).is_some()),
         ),
-        "pg_relation_is_updatable" => Datum::Int4(write_events(s, cx, oid)),
-        "pg_column_is_updatable" => Datum::Bool(is_column_updatable(s, cx, oid, number)),
-        "pg_relation_size" => relation_size(s, cx, oid, SizeParts::of_fork(text)?)?,
-        "pg_table_size" => relation_size(s, cx, oid, SizeParts::Own)?,
-        "pg_indexes_size" => relation_size(s, cx, oid, SizeParts::Indexes)?,
-        "pg_total_relation_size" => relation_size(s, cx, oid, SizeParts::Both)?,
+        RelationProperty::IsUpdatable => Datum::Int4(write_events(s, cx, oid)),
+        RelationProperty::IsColumnUpdatable => Datum::Bool(is_column_updatable(s, cx, oid, number)),
+        RelationProperty::Size => relation_size(s, cx, oid, SizeParts::of_fork(text)?)?,
+        RelationProperty::TableSize => relation_size(s, cx, oid, SizeParts::Own)?,
+        RelationProperty::IndexesSize => relation_size(s, cx, oid, SizeParts::Indexes)?,
+        RelationProperty::TotalSize => relation_size(s, cx, oid, SizeParts::Both)?,
         // No relation has a file of its own.
-        "pg_relation_filepath" | "pg_relation_filenode" => NULL,
-        "pg_get_replica_identity_index" => table(s, oid)
+        RelationProperty::FilePath | RelationProperty::FileNode => NULL,
+        RelationProperty::ReplicaIdentityIndex => table(s, oid)
             .and_then(|table| match table.tuning.replica_identity {
                 None | Some('d') => table.primary_key().map(|key| key.oid),
                 Some(_) => table.tuning.replica_identity_index,
             })
             .map_or(NULL, Datum::Oid),
-        "pg_indexam_has_property" => truth(index_property::of_method(oid, property)),
-        "pg_index_has_property" => {
+        RelationProperty::OfMethod => truth(index_property::of_method(oid, property)),
+        RelationProperty::OfIndex => {
             truth(index(s, oid).and_then(|(_, index)| index_property::of_index(index, property)))
         }
-        "pg_index_column_has_property" => truth(
+        RelationProperty::OfIndexColumn => truth(
             index(s, oid).and_then(|(_, index)| index_property::of_column(index, number, property)),
         ),
-        "_pg_index_position" => index(s, oid)
+        RelationProperty::IndexPosition => index(s, oid)
             .and_then(|(table, index)| {
                 let mut all = index
                     .positions()
@@ -227,7 +240,6 @@ fn of_relation(
                 })
             })
             .map_or(NULL, |at| count_int4(at + 1)),
-        other => return Err(SqlError::unsupported(format!("function {other}"))),
     })
 }
 

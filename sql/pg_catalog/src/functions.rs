@@ -12,6 +12,7 @@ use pontoon_catalog::access::securable::Securable;
 use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_catalog::settings::variables::split_names;
 use pontoon_catalog::types::type_scope::shown_sql;
+use pontoon_types::context::catalog::FunctionPart;
 use pontoon_types::defined::user_function::{DEFAULT_COST, DEFAULT_ROWS, Language, Parameter};
 use pontoon_types::load::cataloged_function;
 use pontoon_types::registry::{EvalContext, Function, FunctionBody};
@@ -264,21 +265,21 @@ fn heading(f: &FunctionDesc, with_defaults: bool, cx: &dyn EvalContext) -> (Stri
 pub(crate) fn describe(
     s: &CatalogSnapshot,
     cx: &dyn EvalContext,
-    inquiry: &str,
+    inquiry: FunctionPart,
     oid: Oid,
 ) -> Option<String> {
     let (arguments, result) = match s.functions.get(&oid) {
-        Some(f) => heading(f, inquiry != "pg_get_function_identity_arguments", cx),
+        Some(f) => heading(f, inquiry != FunctionPart::IdentityArguments, cx),
         None => cataloged_function(oid).map(|f| (function_arguments(f), function_result(f)))?,
     };
     match inquiry {
-        "pg_get_function_arguments" | "pg_get_function_identity_arguments" => Some(arguments),
-        "pg_get_function_result" => Some(result),
-        "pg_get_functiondef" => s.functions.get(&oid).map(|f| {
+        FunctionPart::Arguments | FunctionPart::IdentityArguments => Some(arguments),
+        FunctionPart::Result => Some(result),
+        FunctionPart::Whole => s.functions.get(&oid).map(|f| {
             let (name, rest) = (qualified(schema_name(s, f), &f.name), options_and_body(f));
             format!("CREATE OR REPLACE FUNCTION {name}({arguments})\n RETURNS {result}\n{rest}")
         }),
-        _ => None,
+        FunctionPart::SqlBody => None,
     }
 }
 

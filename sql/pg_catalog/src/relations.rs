@@ -124,9 +124,9 @@ fn class_row(c: &Class<'_>) -> Row {
             INVALID_OID
         },
         INVALID_OID,
-        // relpages and reltuples: those of a new index, or unknown for a table.
-        Datum::Int4(i32::from(c.kind == "i")),
-        Datum::Float4(if c.kind == "i" { 0.0 } else { -1.0 }),
+        // relpages and reltuples: "never analysed", because no statistics are kept. A sequence has one row.
+        Datum::Int4(i32::from(c.kind == "S")),
+        Datum::Float4(if c.kind == "S" { 1.0 } else { -1.0 }),
         Datum::Int4(0),
         INVALID_OID,
         Datum::Bool(c.has_index),
@@ -744,7 +744,7 @@ pub(crate) fn pg_indexes(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
 
 pub(crate) fn pg_sequences(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let row = |q: &SequenceDesc| {
-        let (last, called) = match cx.sequence_position(q.oid) {
+        let (last, called) = match cx.sequences()?.sequence_position(q.oid) {
             Err(error) if error.state == pontoon_base::error::SqlState::INSUFFICIENT_PRIVILEGE => {
                 (0, false)
             }

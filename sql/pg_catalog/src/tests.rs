@@ -2,18 +2,89 @@
 
 use std::sync::Arc;
 
+use pontoon_base::error::SqlError;
 use pontoon_catalog::desc::*;
 use pontoon_catalog::virtual_tables::{VirtualRowSource, VirtualTable};
+use pontoon_kv::StoredBytes;
+use pontoon_types::context::backend::{Backend, Signal};
+use pontoon_types::context::catalog::CatalogFunction;
+use pontoon_types::context::services::{ClusterAccess, SequenceAccess, Services};
+use pontoon_types::context::statistics::{StatementFilter, StatementStatistics};
+use pontoon_types::context::stored::StoredObject;
 use pontoon_types::testing::FixedContext;
 use pontoon_types::{Datum, Oid, PgType};
 
 use crate::{TABLES, describe, find};
 
-/// An evaluation context with one setting.
+/// An evaluation context with one setting, on an idle cluster.
 const CONTEXT: FixedContext = FixedContext {
     setting: Some(("statement_timeout", "2min")),
+    services: Services {
+        sequences: Some(&IdleCluster),
+        cluster: Some(&IdleCluster),
+        ..Services::NONE
+    },
     ..FixedContext::UTC
 };
+
+/// A cluster without sessions or data, which no view may change.
+struct IdleCluster;
+
+impl SequenceAccess for IdleCluster {
+    fn sequence_next(&self, _: Oid) -> Result<i64, SqlError> {
+        unreachable!()
+    }
+    fn sequence_current(&self, _: Option<Oid>) -> Result<i64, SqlError> {
+        unreachable!()
+    }
+    fn sequence_set(&self, _: Oid, _: i64, _: bool) -> Result<i64, SqlError> {
+        unreachable!()
+    }
+    fn sequence_position(&self, _: Oid) -> Result<(i64, bool), SqlError> {
+        Ok((1, true))
+    }
+}
+
+impl ClusterAccess for IdleCluster {
+    fn node_start_time(&self) -> i64 {
+        0
+    }
+    fn blocking_pids(&self, _: i32) -> Result<Vec<i32>, SqlError> {
+        Ok(Vec::new())
+    }
+    fn backends(&self) -> Result<Vec<Backend>, SqlError> {
+        Ok(Vec::new())
+    }
+    fn backends_with_progress(&self) -> Result<Vec<Backend>, SqlError> {
+        Ok(Vec::new())
+    }
+    fn statement_statistics(&self) -> Result<Vec<StatementStatistics>, SqlError> {
+        Ok(Vec::new())
+    }
+    fn reset_statistics(&self, _: StatementFilter) -> Result<(), SqlError> {
+        unreachable!()
+    }
+    fn stored_bytes(&self, _: StoredObject) -> Result<StoredBytes, SqlError> {
+        Ok(StoredBytes::default())
+    }
+    fn signal(&self, _: i32, _: Signal, _: std::time::Duration) -> Result<bool, SqlError> {
+        unreachable!()
+    }
+}
+
+/// The views that list the objects of a session.
+const OF_SESSION: [&str; 2] = ["pg_cursors", "pg_prepared_statements"];
+
+#[test]
+fn views_of_a_session_fail_without_one() {
+    for name in OF_SESSION {
+        let VirtualRowSource::Catalog(rows) = find("pg_catalog", name).unwrap().rows else {
+            panic!("{name}");
+        };
+        let error = rows(&sample(), &CONTEXT).unwrap_err();
+        assert_eq!(error.state.code(), "0A000");
+    }
+}
 
 fn column(attnum: i16, name: &str, ty: PgType) -> ColumnDesc {
     ColumnDesc {
@@ -201,7 +272,7 @@ fn fits(value: &Datum, ty: Oid) -> bool {
 fn rows_fit_their_columns() {
     let s = sample();
     let mut filled = 0;
-    for table in TABLES.iter() {
+    for table in TABLES.iter().filter(|t| !OF_SESSION.contains(&t.name)) {
         let rows = rows_of(table, &s);
         filled += usize::from(!rows.is_empty());
         for row in &rows {
@@ -280,7 +351,7 @@ fn indexes_and_checks_list_their_columns() {
 #[test]
 fn definitions() {
     let s = sample();
-    let text_of_call = |function: &str, args: &[Datum]| match describe(
+    let text_of_call = |function: CatalogFunction, args: &[Datum]| match describe(
         &s,
         &CONTEXT,
         &["public".to_owned()],
@@ -294,48 +365,53 @@ fn definitions() {
     };
     let oid_args = |oid: u32| [Datum::Oid(Oid(oid))];
     assert_eq!(
-        text_of_call("pg_get_indexdef", &oid_args(20_004)),
+        text_of_call(CatalogFunction::IndexDefinition, &oid_args(20_004)),
         "CREATE INDEX thing_i ON public.thing USING btree (price DESC, \"Label\")"
     );
     let second = [Datum::Oid(Oid(20_004)), Datum::Int4(2), Datum::Bool(true)];
-    assert_eq!(text_of_call("pg_get_indexdef", &second), "\"Label\"");
     assert_eq!(
-        text_of_call("pg_get_constraintdef", &oid_args(20_003)),
+        text_of_call(CatalogFunction::IndexDefinition, &second),
+        "\"Label\""
+    );
+    assert_eq!(
+        text_of_call(CatalogFunction::ConstraintDefinition, &oid_args(20_003)),
         "PRIMARY KEY (id)"
     );
     assert_eq!(
-        text_of_call("pg_get_constraintdef", &oid_args(20_005)),
+        text_of_call(CatalogFunction::ConstraintDefinition, &oid_args(20_005)),
         "CHECK ((price > 0.5) AND (\"Label\" <> 'id'))"
     );
     assert_eq!(
-        text_of_call("pg_get_viewdef", &oid_args(20_010)),
+        text_of_call(CatalogFunction::ViewDefinition, &oid_args(20_010)),
         " SELECT thing.id\n   FROM thing;"
     );
     let args = [Datum::text("public.thing"), Datum::text("id")];
     assert_eq!(
-        text_of_call("pg_get_serial_sequence", &args),
+        text_of_call(CatalogFunction::SerialSequence, &args),
         "public.thing_id_seq"
     );
     assert_eq!(
         text_of_call(
-            "obj_description",
+            CatalogFunction::ObjectComment,
             &[Datum::Oid(Oid(20_000)), Datum::text("pg_class")]
         ),
         "things"
     );
     assert_eq!(
         text_of_call(
-            "col_description",
+            CatalogFunction::ColumnComment,
             &[Datum::Oid(Oid(20_000)), Datum::Int4(2)]
         ),
         "a label"
     );
-    assert_eq!(text_of_call("pg_get_userbyid", &oid_args(10)), "postgres");
     assert_eq!(
-        text_of_call("pg_get_userbyid", &oid_args(99)),
+        text_of_call(CatalogFunction::RoleName, &oid_args(10)),
+        "postgres"
+    );
+    assert_eq!(
+        text_of_call(CatalogFunction::RoleName, &oid_args(99)),
         "unknown (OID=99)"
     );
-    assert!(describe(&s, &CONTEXT, &["public".to_owned()], "no_such_thing", &[]).is_err());
 }
 
 #[test]

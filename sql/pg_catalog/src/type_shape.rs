@@ -1,5 +1,6 @@
 //! How information_schema describes a type: its name, length and precision.
 
+use pontoon_types::context::catalog::TypeProperty;
 use pontoon_types::registry::registry;
 use pontoon_types::{Datum, NoUserTypes, Oid, PgType, format_type};
 
@@ -81,7 +82,7 @@ pub(crate) fn shape(ty: PgType) -> Shape {
 
 /// Evaluates one of the functions `_pg_*`, which take a type and its modifier, or a column's rows of pg_attribute
 /// and pg_type.
-pub(crate) fn type_property(function: &str, args: &[Datum]) -> Option<Datum> {
+pub(crate) fn type_property(function: TypeProperty, args: &[Datum]) -> Option<Datum> {
     let field = |at: usize, table, name| {
         let position = crate::find("pg_catalog", table)?
             .columns
@@ -97,11 +98,11 @@ pub(crate) fn type_property(function: &str, args: &[Datum]) -> Option<Datum> {
         _ => field(0, "pg_attribute", own),
     };
     let ty = match (function, args) {
-        ("_pg_truetypid", _) => {
+        (TypeProperty::BaseType, _) => {
             return of_base("atttypid", "typbasetype")
                 .filter(|found| matches!(found, Datum::Oid(_)));
         }
-        ("_pg_truetypmod", _) => {
+        (TypeProperty::BaseTypmod, _) => {
             return of_base("atttypmod", "typtypmod")
                 .filter(|found| matches!(found, Datum::Int4(_)));
         }
@@ -109,13 +110,14 @@ pub(crate) fn type_property(function: &str, args: &[Datum]) -> Option<Datum> {
         _ => return None,
     };
     Some(match function {
-        "_pg_char_max_length" => shape(ty).length,
-        "_pg_char_octet_length" => shape(ty).octets,
-        "_pg_numeric_precision" => shape(ty).precision,
-        "_pg_numeric_precision_radix" => shape(ty).radix,
-        "_pg_numeric_scale" => shape(ty).scale,
-        "_pg_datetime_precision" => shape(ty).datetime,
-        _ => Datum::text(
+        TypeProperty::CharMaxLength => shape(ty).length,
+        TypeProperty::CharOctetLength => shape(ty).octets,
+        TypeProperty::NumericPrecision => shape(ty).precision,
+        TypeProperty::NumericPrecisionRadix => shape(ty).radix,
+        TypeProperty::NumericScale => shape(ty).scale,
+        TypeProperty::DatetimePrecision => shape(ty).datetime,
+        TypeProperty::BaseType | TypeProperty::BaseTypmod => return None,
+        TypeProperty::IntervalType => Datum::text(
             format_type(ty, &NoUserTypes)
                 .strip_prefix("interval ")?
                 .to_uppercase(),

@@ -142,12 +142,15 @@ impl CopyIn {
         self.insert_full_batches(keeps_unread).await?;
         let (held, excluded) = self.reader.lock().held_and_excluded();
         let ready = self.ready.as_ref().map_or(0, |batch| batch.rows.len());
-        self.context.eval.report_progress(Some(Progress::Copy {
-            table: self.table.oid,
-            bytes: self.bytes as u64,
-            rows: self.count + ready as u64 + held,
-            excluded,
-        }));
+        self.context
+            .eval
+            .writes()?
+            .report_progress(Some(Progress::Copy {
+                table: self.table.oid,
+                bytes: self.bytes as u64,
+                rows: self.count + ready as u64 + held,
+                excluded,
+            }));
         Ok(())
     }
 
@@ -157,7 +160,7 @@ impl CopyIn {
         self.insert_full_batches(0).await?;
         let last = self.reader.lock().take_batch();
         Box::pin(self.insert(last)).await?;
-        self.context.eval.report_progress(None);
+        self.context.eval.writes()?.report_progress(None);
         Ok(())
     }
 }

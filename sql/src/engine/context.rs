@@ -3,57 +3,42 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
-use futures::FutureExt;
 use parking_lot::Mutex;
-use pontoon_base::error::{Severity, SqlError, SqlState};
+use pontoon_base::error::{Severity, SqlError};
 use pontoon_base::interrupt::{CancelHandle, Interrupts};
-use pontoon_base::privileges::Privileges;
-use pontoon_bind::BindContext;
-use pontoon_bind::tree::Expr;
 use pontoon_catalog::CatalogCache;
-use pontoon_catalog::access::rights::{Rights, denied, denied_for};
-use pontoon_catalog::access::securable::Securable;
-use pontoon_catalog::desc::{CatalogSnapshot, Relation, SequenceDesc};
+use pontoon_catalog::desc::{CatalogSnapshot, SequenceDesc};
 use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_catalog::settings::modes::DeclaredModes;
 use pontoon_catalog::settings::values::{SavedSettings, SettingValues, Settings};
 use pontoon_catalog::settings::variables::check_settable;
-use pontoon_catalog::table::key;
 use pontoon_catalog::types::type_scope::TypeScope;
 use pontoon_exec::integrity::Deferred;
-use pontoon_exec::remote::{BackendsRequest, ForgetSequenceRequest, StatisticsRequest};
 use pontoon_exec::write::table_lock::TransactionLocks;
-use pontoon_kv::concurrency::blocking_sessions;
-use pontoon_kv::{Key, StoredBytes, Timestamp, Txn};
+use pontoon_kv::{Timestamp, Txn};
 use pontoon_parse::TEMPORARY_SCHEMA_NAME;
 use pontoon_pg_catalog::{system_relation_name, system_relation_oid};
-use pontoon_plan::eval::{NoRow, eval};
 use pontoon_plan::result::SideMessage;
-use pontoon_types::context::advisory::AdvisoryCall;
-use pontoon_types::context::backend::{
-    Activity, Backend, BackendState, Encryption, Endpoints, ListedCursor, ListedStatement,
-    Progress, Signal,
-};
-use pontoon_types::context::statistics::{StatementFilter, StatementStatistics};
-use pontoon_types::context::stored::StoredObject;
+use pontoon_types::context::backend::{Activity, Encryption, Endpoints, ListedStatement};
+use pontoon_types::context::catalog::{CatalogFunction, CatalogLookup};
+use pontoon_types::context::eval::{Clock, EvalContext, SettingSource};
+use pontoon_types::context::services::Services;
 use pontoon_types::datetime::{DateStyle, IntervalStyle, Zone};
 use pontoon_types::encoding::Encoding;
-use pontoon_types::registry::{CatalogLookup, EvalContext};
-use pontoon_types::{Datum, Oid, PgType, UserTypes};
+use pontoon_types::{Datum, Oid, UserTypes};
+use rand::SeedableRng;
 use rand::rngs::SmallRng;
-use rand::{RngCore, SeedableRng};
 
-use super::advisory::{self, AdvisoryLocks};
-use super::cancel::wait_blocking;
+use super::advisory::AdvisoryLocks;
 use super::catalog_view::SnapshotCatalog;
 use super::channels::Channels;
 use super::cursor_keys::CursorKeys;
-use super::identity::{acting_as, is_role_variable};
+use super::identity::is_role_variable;
 use super::lock_log::STATEMENT_LOG;
-use super::sequence_calls::{SequenceCall, SequenceCalls};
-use super::sequences::{Position, Sequences};
+use super::sequence_calls::SequenceCalls;
+use super::sequences::Sequences;
 use super::set_config::SettingsChanged;
 use super::state::{RetryFlags, SessionState};
 use super::table_lock::MarkedTables;
@@ -97,10 +82,6 @@ pub(crate) struct SharedSession {
     pub(super) retry: RetryFlags,
 }
 
-/// The privileges of which one is needed for `nextval`, and for reading the state of a sequence.
-const DRAWING: Privileges = Privileges::USAGE.with(Privileges::UPDATE);
-const READING: Privileges = Privileges::USAGE.with(Privileges::SELECT);
-
 impl SharedSession {
     pub(crate) fn new(engine: Arc<Engine>, database: Oid, pid: i32, settings: Settings) -> Self {
         let (login_role, user) = settings.current().identity.session.clone();
@@ -142,6 +123,12 @@ impl SharedSession {
     /// The current values of the session's settings.
     pub(crate) fn values(&self) -> Arc<SettingValues> {
         Arc::clone(self.settings().current())
+    }
+
+    /// A variable of the node or of the session, as SHOW prints it.
+    pub(crate) fn show(&self, name: &str) -> Option<String> {
+        let of_node = self.engine.listener.get().and_then(|own| own.show(name));
+        of_node.or_else(|| self.settings().show(name))
     }
 
     /// SET, or SET LOCAL if `local`; a `value` of `None` is RESET. `catalog` decides whether the session
@@ -251,7 +238,7 @@ pub(crate) fn now_micros() -> i64 {
         .unwrap_or(0)
 }
 
-/// Implements the methods of [`EvalContext`] for user-defined functions, whose statements need a session.
+/// Runs user-defined functions, whose statements need a session.
 pub(crate) trait FunctionRunner: Send + Sync {
     fn call(&self, cx: &StatementContext, args: &[Datum]) -> Result<Vec<Datum>, SqlError>;
 
@@ -277,66 +264,57 @@ pub(crate) struct StatementContext {
     pub(crate) settings_changed: SettingsChanged,
 }
 
-/// The id of the transaction that started at a timestamp. Ids ascend with timestamps.
-///
-/// `xmin` has only the low 32 bits, in which a timestamp repeats every 16 seconds. Adding the milliseconds makes
-/// them repeat no more often than random bits.
-fn transaction_id(start: Timestamp) -> Result<i64, SqlError> {
-    i64::try_from(start.0 + start.millis()).map_err(SqlError::internal)
-}
-
 impl StatementContext {
     pub(crate) fn txn(&self) -> Result<&Txn, SqlError> {
         let txn = self.txn.as_ref();
         txn.ok_or_else(|| SqlError::unsupported("a function of the transaction here"))
     }
 
-    fn rights(&self) -> Rights<'_> {
-        self.catalog.rights(self.current_role())
-    }
-
-    /// A sequence on which the current role has one of the privileges.
-    fn sequence(&self, oid: Oid, any_of: Privileges) -> Result<Arc<SequenceDesc>, SqlError> {
-        let rights = self.rights();
-        match self.catalog.relation(oid) {
-            Some(Relation::Sequence(sequence)) => {
-                let now = rights.catalog.sequences.get(&oid).unwrap_or(&sequence);
-                let object = Securable::Sequence(Arc::clone(now));
-                let is_allowed = rights.has(&object, any_of)
-                    || (any_of == DRAWING && rights.may_fill_identity(&sequence));
-                is_allowed
-                    .then_some(sequence)
-                    .ok_or_else(|| denied_for(&object))
-            }
-            Some(other) => Err(SqlError::new(
-                SqlState::WRONG_OBJECT_TYPE,
-                format!("\"{}\" is not a sequence", other.name()),
-            )),
-            None => Err(SqlError::new(
-                SqlState::UNDEFINED_TABLE,
-                format!("could not open relation with OID {}", oid.0),
-            )),
-        }
-    }
-
-    fn check_writable(&self, function: &str) -> Result<(), SqlError> {
-        if self.is_read_only() {
-            return Err(SqlError::new(
-                SqlState::READ_ONLY_SQL_TRANSACTION,
-                format!("cannot execute {function}() in a read-only transaction"),
-            ));
-        }
-        Ok(())
-    }
-
     /// Value of a variable as SHOW prints it.
     pub(crate) fn show(&self, name: &str) -> Option<String> {
         let mode = self.modes.show(name, self.is_read_only());
-        mode.or_else(|| self.shared.settings().show(name))
+        mode.or_else(|| self.shared.show(name))
     }
 }
 
 impl EvalContext for StatementContext {
+    fn catalog(&self) -> &dyn CatalogLookup {
+        self
+    }
+
+    fn types(&self) -> &dyn UserTypes {
+        self
+    }
+
+    fn current_role(&self) -> Oid {
+        match self.values.identity.definer {
+            Some((owner, _)) => owner,
+            None => self.read_values(|values| values.identity.current()),
+        }
+    }
+
+    fn check_cancelled(&self) -> Result<(), SqlError> {
+        self.interrupts.check()
+    }
+
+    fn clock(&self) -> &dyn Clock {
+        self
+    }
+
+    fn services(&self) -> Services<'_> {
+        Services {
+            session: Some(self),
+            transaction: Some(self),
+            sequences: Some(self),
+            notifications: Some(self),
+            cluster: Some(self),
+            user_code: Some(self),
+            writes: Some(self),
+        }
+    }
+}
+
+impl Clock for StatementContext {
     fn transaction_time(&self) -> i64 {
         self.transaction_time
     }
@@ -348,9 +326,19 @@ impl EvalContext for StatementContext {
     fn clock_time(&self) -> i64 {
         now_micros()
     }
+}
 
+impl SettingSource for StatementContext {
     fn time_zone(&self) -> Zone {
         self.read_values(|values| values.time_zone)
+    }
+
+    fn extra_float_digits(&self) -> pontoon_types::io::ExtraDigits {
+        pontoon_types::io::ExtraDigits(self.read_values(|values| values.extra_float_digits))
+    }
+
+    fn setting(&self, name: &str) -> Option<String> {
+        self.show(name)
     }
 
     fn date_style(&self) -> DateStyle {
@@ -372,52 +360,8 @@ impl EvalContext for StatementContext {
         Some(Box::new(own))
     }
 
-    fn acting_as(&self, role: Oid) -> Option<Arc<dyn EvalContext>> {
-        if role == self.current_role() {
-            return None;
-        }
-        let values = acting_as(&self.values, role, &self.catalog);
-        Some(Arc::new(Self {
-            values,
-            ..self.clone()
-        }))
-    }
-
-    fn check_domains(&self, values: &[Datum], ty: Oid) -> Result<(), SqlError> {
-        let cx = BindContext {
-            catalog: &self.catalog,
-            search_path: &[],
-            params: &[],
-            eval: self,
-            virtual_table: |_, _| None,
-        };
-        let test = cx.bind(|binder| binder.cast_to_domain(Expr::Param(0, PgType::new(ty)), ty))?;
-        values
-            .chunks(1)
-            .try_for_each(|value| eval(&test, &NoRow, self, value).map(drop))
-    }
-
-    fn prepared_statements(&self) -> Vec<ListedStatement> {
-        self.shared.prevent_replay();
-        self.shared
-            .listed_statements
-            .lock()
-            .values()
-            .cloned()
-            .collect()
-    }
-
-    fn cursors(&self) -> Vec<ListedCursor> {
-        self.shared.prevent_replay();
-        self.shared.cursor_keys.listed()
-    }
-
-    fn extra_float_digits(&self) -> pontoon_types::io::ExtraDigits {
-        pontoon_types::io::ExtraDigits(self.read_values(|values| values.extra_float_digits))
-    }
-
-    fn setting(&self, name: &str) -> Option<String> {
-        self.show(name)
+    fn client_encoding(&self) -> Option<Encoding> {
+        self.values.client_encoding
     }
 
     fn lock_timeout_ms(&self) -> u64 {
@@ -426,278 +370,6 @@ impl EvalContext for StatementContext {
 
     fn is_replica(&self) -> bool {
         self.values.is_replica
-    }
-
-    fn set_setting(
-        &self,
-        name: &str,
-        value: Option<&str>,
-        local: bool,
-    ) -> Result<String, SqlError> {
-        self.set_config(name, value, local)?;
-        Ok(self.show(name).unwrap_or_default())
-    }
-
-    fn sequence_next(&self, sequence: Oid) -> Result<i64, SqlError> {
-        self.check_writable("nextval")?;
-        let desc = self.lock_sequence(self.sequence(sequence, DRAWING)?)?;
-        let engine = &self.shared.engine;
-        let position = self.shared.call_sequence(&desc, SequenceCall::Next, || {
-            let last =
-                self.shared
-                    .sequences_of(&desc)
-                    .next(&engine.db, self.catalog.database, &desc)?;
-            Ok(Position { last, called: true })
-        })?;
-        Ok(position.last)
-    }
-
-    fn sequence_current(&self, sequence: Option<Oid>) -> Result<i64, SqlError> {
-        let not_yet = |what: String| {
-            SqlError::new(
-                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-                format!("{what} is not yet defined in this session"),
-            )
-        };
-        let value_of = |oid: Oid| self.shared.state().sequences().current.get(&oid).copied();
-        let Some(oid) = sequence else {
-            let last = self.shared.state().sequences().last;
-            let last = last.filter(|oid| self.catalog.sequences.contains_key(oid));
-            last.map(|oid| self.sequence(oid, READING)).transpose()?;
-            return last
-                .and_then(value_of)
-                .ok_or_else(|| not_yet("lastval".to_owned()));
-        };
-        let desc = self.sequence(oid, READING)?;
-        value_of(oid).ok_or_else(|| not_yet(format!("currval of sequence \"{}\"", desc.name)))
-    }
-
-    fn sequence_set(&self, sequence: Oid, last: i64, called: bool) -> Result<i64, SqlError> {
-        self.check_writable("setval")?;
-        let (shared, desc) = (
-            &self.shared,
-            self.lock_sequence(self.sequence(sequence, Privileges::UPDATE)?)?,
-        );
-        let position = Position { last, called };
-        shared.call_sequence(&desc, SequenceCall::Set(position), || {
-            shared.sequences_of(&desc).set(
-                &shared.engine.db,
-                self.catalog.database,
-                &desc,
-                position,
-            )?;
-            if desc.schema != TEMPORARY {
-                let storage = desc.storage;
-                wait_blocking(shared.forget_sequence_on_peers(ForgetSequenceRequest { storage }));
-            }
-            Ok(position)
-        })?;
-        Ok(last)
-    }
-
-    fn sequence_position(&self, sequence: Oid) -> Result<(i64, bool), SqlError> {
-        let (shared, desc) = (&self.shared, self.sequence(sequence, READING)?);
-        let position = shared.call_sequence(&desc, SequenceCall::Read, || {
-            let reading = shared
-                .sequences_of(&desc)
-                .position(&shared.engine.db, &desc);
-            wait_blocking(self.interrupts.run(reading))
-        })?;
-        Ok((position.last, position.called))
-    }
-
-    fn catalog(&self) -> &dyn CatalogLookup {
-        self
-    }
-
-    fn types(&self) -> &dyn UserTypes {
-        self
-    }
-
-    fn current_role(&self) -> Oid {
-        match self.values.identity.definer {
-            Some((owner, _)) => owner,
-            None => self.read_values(|values| values.identity.current()),
-        }
-    }
-
-    fn session_role(&self) -> Oid {
-        self.read_values(|values| values.identity.session.0)
-    }
-
-    fn current_database(&self) -> &str {
-        self.catalog.database_name()
-    }
-
-    fn backend_pid(&self) -> i32 {
-        self.shared.pid
-    }
-
-    fn blocking_pids(&self, backend: i32) -> Result<Vec<i32>, SqlError> {
-        let node = self.shared.engine.db.node();
-        let locks = wait_blocking(
-            self.interrupts
-                .run(async { Ok(node.txn_context.locks().await) }),
-        )?;
-        Ok(blocking_sessions(&locks, backend))
-    }
-
-    fn endpoints(&self) -> Option<Endpoints> {
-        self.shared.connection.map(|(ends, _)| ends)
-    }
-
-    fn node_start_time(&self) -> Option<i64> {
-        Some(self.shared.engine.start_time)
-    }
-
-    fn backends(&self) -> Result<Vec<Backend>, SqlError> {
-        self.shared.prevent_replay();
-        let all = self.shared.backends(BackendsRequest::default());
-        wait_blocking(self.interrupts.run(all.map(Ok)))
-    }
-
-    fn backends_with_progress(&self) -> Result<Vec<Backend>, SqlError> {
-        wait_blocking(
-            self.interrupts
-                .run(self.shared.backends_with_progress().map(Ok)),
-        )
-    }
-
-    fn statement_statistics(&self) -> Result<Vec<StatementStatistics>, SqlError> {
-        let all = self.shared.statistics(StatisticsRequest::default());
-        wait_blocking(self.interrupts.run(all.map(Ok)))
-    }
-
-    fn reset_statistics(&self, filter: StatementFilter) -> Result<(), SqlError> {
-        if !self.rights().is_superuser() {
-            return Err(denied(
-                "permission denied for function pg_stat_statements_reset",
-            ));
-        }
-        self.shared.before_unrecorded_effect()?;
-        let reset = self.shared.statistics(StatisticsRequest {
-            reset: Some(filter),
-        });
-        wait_blocking(self.interrupts.run(reset.map(|_| Ok(()))))
-    }
-
-    fn stored_bytes(&self, object: StoredObject) -> Result<StoredBytes, SqlError> {
-        wait_blocking(
-            self.interrupts
-                .run(self.shared.engine.stored_bytes(object).boxed()),
-        )
-    }
-
-    fn signal(&self, backend: i32, signal: Signal, wait_max: Duration) -> Result<bool, SqlError> {
-        if !self.rights().is_superuser() {
-            let found = self.shared.backends(BackendsRequest {
-                pid: Some(backend),
-                signal: None,
-            });
-            match wait_blocking(self.interrupts.run(found.map(Ok)))?.first() {
-                Some(found) => self
-                    .rights()
-                    .check_signal(found.role, signal == Signal::Cancel)?,
-                None => {
-                    self.shared.warn_of_unknown_pid(backend);
-                    return Ok(false);
-                }
-            }
-        }
-        self.shared.before_unrecorded_effect()?;
-        let signalled = self.shared.signal(backend, signal, wait_max);
-        let is_done = wait_blocking(self.interrupts.run(signalled.map(Ok)))?;
-        // The session may have signalled itself.
-        self.interrupts.check().map(|()| is_done)
-    }
-
-    fn transaction_id(&self) -> Result<i64, SqlError> {
-        transaction_id(self.txn()?.start_timestamp())
-    }
-
-    fn row_writer(&self, table: Oid, key: &[u8]) -> Result<Option<i64>, SqlError> {
-        let Some(table) = self.catalog.tables.get(&table) else {
-            return Ok(None);
-        };
-        let (txn, prefix) = (self.txn()?, key::prefix(table.storage, key::PRIMARY));
-        let key = Key::from([&prefix[..], key].concat());
-        let writer = async { Ok(txn.writer_of(&key).await?) };
-        let start = wait_blocking(self.interrupts.run(writer))?;
-        start.map(transaction_id).transpose()
-    }
-
-    fn cursor_key(&self, cursor: &str, table: Oid, at: i16) -> Result<Option<Datum>, SqlError> {
-        let name = self.catalog.tables.get(&table).map_or("", |t| &t.name);
-        self.shared.cursor_keys.value(cursor, (table, at), name)
-    }
-
-    fn client_encoding(&self) -> Option<Encoding> {
-        self.values.client_encoding
-    }
-
-    fn export_snapshot(&self) -> Result<String, SqlError> {
-        self.shared.prevent_replay();
-        Ok(snapshot_name(self.txn()?.read_timestamp()))
-    }
-
-    fn advisory(&self, call: AdvisoryCall) -> Result<bool, SqlError> {
-        wait_blocking(self.interrupts.run(advisory::call(&self.shared, call)))
-    }
-
-    fn call_function(&self, args: &[Datum]) -> Result<Vec<Datum>, SqlError> {
-        let functions = self.functions.as_ref();
-        let functions =
-            functions.ok_or_else(|| SqlError::unsupported("a user-defined function here"))?;
-        let before = self.shared.values();
-        let result = functions.call(self, args)?;
-        if !Arc::ptr_eq(&before, self.shared.settings().current()) {
-            self.settings_changed.set();
-        }
-        Ok(result)
-    }
-
-    fn is_changed_by_caller(&self, table: Oid) -> bool {
-        self.functions
-            .as_ref()
-            .is_some_and(|own| own.is_changed_by_caller(table))
-    }
-
-    fn notify(&self, channel: &str, payload: &str) -> Result<(), SqlError> {
-        self.shared.channels.send(channel, payload)
-    }
-
-    fn listening_channels(&self) -> Vec<Arc<str>> {
-        self.shared.channels.active()
-    }
-
-    fn notification_queue_usage(&self) -> f64 {
-        self.shared.engine.notifier.usage()
-    }
-
-    fn random_u64(&self) -> u64 {
-        let seeded = &mut self.shared.state().seeded_random;
-        seeded
-            .as_mut()
-            .map_or_else(rand::random, SmallRng::next_u64)
-    }
-
-    fn check_cancelled(&self) -> Result<(), SqlError> {
-        self.interrupts.check()
-    }
-
-    fn report_progress(&self, progress: Option<Progress>) {
-        self.shared.activity.lock().progress = progress;
-    }
-
-    fn sleep(&self, micros: i64) -> Result<(), SqlError> {
-        let span = Duration::from_micros(u64::try_from(micros).unwrap_or(0));
-        self.shared.activity.lock().state = BackendState::Sleeping;
-        let slept = wait_blocking(self.interrupts.run(async {
-            tokio::time::sleep(span).await;
-            Ok(())
-        }));
-        self.shared.activity.lock().state = BackendState::Active;
-        slept
     }
 }
 
@@ -767,7 +439,11 @@ impl CatalogLookup for StatementContext {
         path
     }
 
-    fn describe(&self, function: &str, args: &[Datum]) -> Result<Datum, SqlError> {
+    fn role_name(&self, oid: Oid) -> Option<String> {
+        self.catalog.roles.get(oid).map(|role| role.name.clone())
+    }
+
+    fn describe(&self, function: CatalogFunction, args: &[Datum]) -> Result<Datum, SqlError> {
         pontoon_pg_catalog::describe(
             &self.catalog,
             self,

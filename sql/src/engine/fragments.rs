@@ -16,6 +16,7 @@ use pontoon_exec::ExecContext;
 use pontoon_exec::remote::{PlanFragment, SqlPeers, SqlTransport};
 use pontoon_kv::{NodeId, Txn};
 use pontoon_types::Oid;
+use pontoon_types::context::fixed_settings::FixedSettings;
 
 use super::run::Runner;
 use crate::engine::context::SharedSession;
@@ -42,7 +43,7 @@ impl Engine {
         self.cursors.answer(&request, context, &**self).await
     }
 
-    /// The execution context of a plan fragment: default settings and an empty catalog. Anything that depends
+    /// The execution context of a plan fragment: no session and an empty catalog. Anything that depends
     /// on either runs on the gateway, the node of the client's session.
     fn context_of(
         self: &Arc<Self>,
@@ -52,7 +53,8 @@ impl Engine {
             .db
             .fragment_reader(fragment.read_at, fragment.returns_read_set);
         let runner = self.internal_runner(TEMPLATE0, txn)?;
-        let context = runner.context(&Arc::new(CatalogSnapshot::default()), Arc::from([]));
+        let mut context = runner.context(&Arc::new(CatalogSnapshot::default()), Arc::from([]));
+        context.eval = Arc::new(FixedSettings(Arc::clone(&context.eval)));
         Ok((context, runner.interrupts))
     }
 

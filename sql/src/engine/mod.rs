@@ -4,6 +4,7 @@
 //! execution context, and `context` answers the SQL functions that depend on the session. Transactions, portals
 //! and cursors belong to [`crate::session`].
 //!
+//! * `services`: the optional concerns of that context. `listener`: the variables that the node's options decide.
 //! * `registry`: the node's sessions. `Termination`: a request to end one.
 //! * `fragments`: serves other nodes' requests, such as for plan fragments.
 //! * `removal`: deletes the data of dropped objects in the background.
@@ -29,6 +30,7 @@ pub(crate) mod cursor_keys;
 pub(crate) mod dependencies;
 mod fragments;
 pub(crate) mod identity;
+mod listener;
 pub(crate) mod lock_log;
 pub(crate) mod node;
 mod notifier;
@@ -37,6 +39,7 @@ mod removal;
 pub(crate) mod run;
 mod sequence_calls;
 pub(crate) mod sequences;
+mod services;
 pub(crate) mod set_config;
 mod sizes;
 pub(crate) mod state;
@@ -45,6 +48,7 @@ pub(crate) mod table_lock;
 pub(crate) mod temporary;
 pub(crate) mod termination;
 
+pub use listener::ListenerSettings;
 pub use lock_log::STATEMENT_LOG;
 pub use node::{Engine, EngineConfig, SessionStart};
 pub use termination::Termination;

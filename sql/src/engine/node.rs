@@ -1,7 +1,7 @@
 //! State shared by all sessions of a node: the store, the catalog cache, sequences and DataFusion's runtime.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use pontoon_base::error::SqlError;
 use pontoon_base::threads::LongThreads;
@@ -14,6 +14,7 @@ use pontoon_exec as exec;
 use pontoon_kv::{Db, NodeId, Txn, TxnOptions};
 use tokio::sync::Notify;
 
+use super::listener::ListenerSettings;
 use super::notifier::Notifier;
 use super::registry::OpenSessions;
 use super::sequences::Sequences;
@@ -72,6 +73,8 @@ pub struct Engine {
     /// The plan fragments that this node runs for peers.
     pub(crate) cursors: exec::remote::Cursors,
     pub(super) notifier: Arc<Notifier>,
+    /// Unset on a node that accepts no clients.
+    pub(super) listener: OnceLock<ListenerSettings>,
     threads: Arc<LongThreads>,
     /// Wakes the job that removes the data of dropped objects.
     removal: Arc<Notify>,
@@ -99,6 +102,7 @@ impl Engine {
             sequences: Sequences::default(),
             node_resources: Arc::new(node_resources),
             cursors: exec::remote::Cursors::new(Arc::clone(&threads)),
+            listener: OnceLock::new(),
             threads,
             removal: Arc::new(Notify::new()),
         });

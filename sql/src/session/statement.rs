@@ -251,7 +251,7 @@ impl Session {
             Some(tx) => tx.modes.show(name, self.is_read_only()),
             None => values.modes.show(name, values.read_only),
         };
-        mode.or_else(|| self.shared.settings().show(name))
+        mode.or_else(|| self.shared.show(name))
             .ok_or_else(|| variables::unrecognized(name))
     }
 

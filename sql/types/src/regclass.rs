@@ -4,6 +4,7 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::keywords::quoted;
 
 use crate::array::ArrayValue;
+use crate::context::catalog::CatalogFunction;
 use crate::datum::Datum;
 use crate::extension::list::UNACCENT_DICTIONARY;
 use crate::io::quote_identifier;
@@ -282,7 +283,7 @@ fn find(text: &str, ty: Oid, cx: &dyn EvalContext) -> Result<Option<Oid>, SqlErr
             let name = last(text)?;
             dictionaries(cx).find_map(|(oid, own)| (own == name).then_some(oid))
         }
-        Oid::REGCOLLATION => by_catalog("to_regcollation", text)?,
+        Oid::REGCOLLATION => by_catalog(CatalogFunction::CollationOid, text)?,
         Oid::REGTYPE => type_oid(text, cx),
         Oid::REGNAMESPACE => cx.catalog().schema_oid(&last(text)?),
         Oid::REGPROC => match functions(text, cx)?.as_slice() {
@@ -298,7 +299,7 @@ fn find(text: &str, ty: Oid, cx: &dyn EvalContext) -> Result<Option<Oid>, SqlErr
             let mut overloads = functions(name, cx).unwrap_or_default().into_iter();
             overloads.find_map(|(oid, types)| (types == wanted).then_some(oid))
         }
-        Oid::REGROLE => by_catalog("to_regrole", &last(text)?)?,
+        Oid::REGROLE => by_catalog(CatalogFunction::RoleOid, &last(text)?)?,
         Oid::REGOPERATOR => operator_with_types(text, cx)?,
         _ => match operators(text, cx).as_slice() {
             [one] => Some(one.oid),
@@ -422,9 +423,7 @@ pub(crate) fn output(oid: Oid, ty: Oid, cx: &dyn EvalContext, out: &mut String) 
             }
         }
         Oid::REGROLE => {
-            if let Ok(Datum::Text(name)) =
-                cx.catalog().describe("pg_get_userbyid", &[Datum::Oid(oid)])
-            {
+            if let Some(name) = cx.catalog().role_name(oid) {
                 return quote_identifier(&name, cx, out);
             }
         }

@@ -1,23 +1,16 @@
-//! The entries of the registry of types, operators, functions and casts, and the traits through which a
-//! function's implementation (its *body*) reaches the session and the catalog. The binder resolves names in
+//! The entries of the registry of types, operators, functions and casts. A function's implementation
+//! (its *body*) reaches the session and the catalog through an [`EvalContext`]. The binder resolves names in
 //! the registry, both executors (row by row, and DataFusion) call its functions, and pg_type, pg_proc,
 //! pg_operator and pg_cast expose it.
 
-use std::time::Duration;
-
 use arrow::array::ArrayRef;
 use pontoon_base::error::SqlError;
-use pontoon_kv_api::StoredBytes;
 use serde::{Deserialize, Serialize};
 
-use crate::context::advisory::AdvisoryCall;
-use crate::context::backend::{Backend, Signal};
-use crate::context::statistics::{StatementFilter, StatementStatistics};
-use crate::context::stored::StoredObject;
 use crate::datum::Datum;
-use crate::defined::user::{NoUserTypes, UserTypes};
 use crate::oid::{KEEPS_BLANKS_TYPMOD, Oid, PgType};
 
+pub use crate::context::eval::EvalContext;
 pub use crate::load::{Registry, registry};
 
 /// PostgreSQL's `typcategory`.
@@ -61,199 +54,6 @@ pub enum Volatility {
     Stable,
     /// Never.
     Volatile,
-}
-
-/// The session and statement state available to functions.
-///
-/// One trait object for each statement, shared by all threads that run it.
-pub trait EvalContext: Send + Sync {
-    /// Microseconds since 1970-01-01 UTC at the start of the transaction (`now()`).
-    fn transaction_time(&self) -> i64;
-    /// The same at the start of the statement.
-    fn statement_time(&self) -> i64;
-    /// The same at this moment (`clock_timestamp()`).
-    fn clock_time(&self) -> i64;
-    /// The session's zone.
-    fn time_zone(&self) -> crate::datetime::Zone;
-    /// The digits with which floats are written.
-    fn extra_float_digits(&self) -> crate::io::ExtraDigits {
-        crate::io::ExtraDigits::EXACT
-    }
-    /// A session variable as text (`current_setting`), `None` if there is none of that name.
-    fn setting(&self, name: &str) -> Option<String>;
-    /// `DateStyle`.
-    fn date_style(&self) -> crate::datetime::DateStyle {
-        crate::datetime::DateStyle::default()
-    }
-    /// `IntervalStyle`.
-    fn interval_style(&self) -> crate::datetime::IntervalStyle {
-        crate::datetime::IntervalStyle::default()
-    }
-    /// This context with the defaults of these two; `None` if it has them.
-    fn with_default_styles(&self) -> Option<Box<dyn EvalContext>> {
-        None
-    }
-    /// This context with another current role; `None` if it has that one.
-    fn acting_as(&self, _role: Oid) -> Option<std::sync::Arc<dyn EvalContext>> {
-        None
-    }
-    /// Tests values against the domains within their type.
-    fn check_domains(&self, _values: &[Datum], _ty: Oid) -> Result<(), SqlError> {
-        Err(SqlError::internal("a domain outside a session"))
-    }
-    /// The session's prepared statements that have a name.
-    fn prepared_statements(&self) -> Vec<crate::context::backend::ListedStatement> {
-        Vec::new()
-    }
-    /// The session's cursors.
-    fn cursors(&self) -> Vec<crate::context::backend::ListedCursor> {
-        Vec::new()
-    }
-    /// How long to wait for a row lock, in milliseconds (`lock_timeout`); 0 means no timeout.
-    fn lock_timeout_ms(&self) -> u64 {
-        0
-    }
-    /// Whether `session_replication_role` is `replica`: foreign keys and deferrable keys are not checked.
-    fn is_replica(&self) -> bool {
-        false
-    }
-    /// Sets a session variable (`set_config`); `None` resets it.
-    fn set_setting(&self, name: &str, value: Option<&str>, local: bool)
-    -> Result<String, SqlError>;
-    /// The next value of a sequence.
-    fn sequence_next(&self, sequence: Oid) -> Result<i64, SqlError>;
-    /// The last value that this session obtained from a sequence (`None`: from any).
-    fn sequence_current(&self, sequence: Option<Oid>) -> Result<i64, SqlError>;
-    /// `setval`: with `called`, the next `nextval` returns the value after `value`, else `value` itself.
-    fn sequence_set(&self, sequence: Oid, value: i64, called: bool) -> Result<i64, SqlError>;
-    /// The `last_value` and `is_called` of a sequence.
-    fn sequence_position(&self, sequence: Oid) -> Result<(i64, bool), SqlError>;
-    /// Catalog look-ups (`regclass` input and output, `format_type`, `pg_get_indexdef` ...).
-    fn catalog(&self) -> &dyn CatalogLookup;
-    /// The user-defined types.
-    fn types(&self) -> &dyn UserTypes {
-        &NoUserTypes
-    }
-    /// The role whose rights apply: `current_user`.
-    fn current_role(&self) -> Oid;
-    /// `session_user`.
-    fn session_role(&self) -> Oid;
-    /// Name of the database.
-    fn current_database(&self) -> &str;
-    /// The backend's process id.
-    fn backend_pid(&self) -> i32;
-    /// The addresses of the session's connection.
-    fn endpoints(&self) -> Option<crate::context::backend::Endpoints> {
-        None
-    }
-    /// Microseconds since 1970-01-01 UTC at the start of the node.
-    fn node_start_time(&self) -> Option<i64> {
-        None
-    }
-    /// The backends that block the given one on a row lock.
-    fn blocking_pids(&self, _backend: i32) -> Result<Vec<i32>, SqlError> {
-        Ok(Vec::new())
-    }
-    /// The sessions of all nodes.
-    fn backends(&self) -> Result<Vec<Backend>, SqlError> {
-        Ok(Vec::new())
-    }
-    /// The same with the progress of their statements.
-    fn backends_with_progress(&self) -> Result<Vec<Backend>, SqlError> {
-        Ok(Vec::new())
-    }
-    /// The statistics of statements, summed over all nodes.
-    fn statement_statistics(&self) -> Result<Vec<StatementStatistics>, SqlError> {
-        Ok(Vec::new())
-    }
-    /// Discards statistics of statements on all nodes.
-    fn reset_statistics(&self, _of: StatementFilter) -> Result<(), SqlError> {
-        Err(SqlError::unsupported("pg_stat_statements_reset here"))
-    }
-    /// The storage size of an object in one replica.
-    fn stored_bytes(&self, _of: StoredObject) -> Result<StoredBytes, SqlError> {
-        Ok(StoredBytes::default())
-    }
-    /// Signals a session and waits up to `wait_max` for it to end; false if it does not exist or the wait
-    /// times out.
-    fn signal(
-        &self,
-        _backend: i32,
-        _signal: Signal,
-        _wait_max: Duration,
-    ) -> Result<bool, SqlError> {
-        Err(SqlError::unsupported("a signal to a session here"))
-    }
-    /// The number of the transaction: unique in the cluster, and higher for a later start.
-    fn transaction_id(&self) -> Result<i64, SqlError> {
-        Err(SqlError::unsupported("txid_current here"))
-    }
-    /// The id of the transaction that wrote a row, if that exists. `key` encodes the row's key columns.
-    fn row_writer(&self, _table: Oid, _key: &[u8]) -> Result<Option<i64>, SqlError> {
-        Err(SqlError::unsupported("xmin here"))
-    }
-    /// The key column at a position of a table's scanned row, in the row that a cursor is on.
-    fn cursor_key(&self, _cursor: &str, _table: Oid, _at: i16) -> Result<Option<Datum>, SqlError> {
-        Err(SqlError::unsupported("WHERE CURRENT OF here"))
-    }
-    /// `client_encoding`, unless that needs no conversion.
-    fn client_encoding(&self) -> Option<crate::encoding::Encoding> {
-        None
-    }
-    /// Exports the snapshot and returns the id by which other transactions import it.
-    fn export_snapshot(&self) -> Result<String, SqlError> {
-        Err(SqlError::unsupported("pg_export_snapshot here"))
-    }
-    /// Acquires or releases an advisory lock; returns whether that succeeded.
-    fn advisory(&self, _call: AdvisoryCall) -> Result<bool, SqlError> {
-        Err(SqlError::unsupported("an advisory lock here"))
-    }
-    /// Runs a user-defined function for the arguments of an internal call. Returns its value, or one for each row.
-    fn call_function(&self, _args: &[Datum]) -> Result<Vec<Datum>, SqlError> {
-        Err(SqlError::unsupported("a user-defined function here"))
-    }
-    /// Whether a statement that has called the running function holds old rows of a table.
-    fn is_changed_by_caller(&self, _table: Oid) -> bool {
-        false
-    }
-    /// Sends a notification when the transaction commits.
-    fn notify(&self, _channel: &str, _payload: &str) -> Result<(), SqlError> {
-        Err(SqlError::unsupported("pg_notify here"))
-    }
-    /// The channels that the session listens on.
-    fn listening_channels(&self) -> Vec<std::sync::Arc<str>> {
-        Vec::new()
-    }
-    /// The largest share of its limit that the notifications waiting for a session of this node take.
-    fn notification_queue_usage(&self) -> f64 {
-        0.0
-    }
-    /// 64 bits from the generator that `setseed` reseeds. Not cryptographically secure.
-    fn random_u64(&self) -> u64;
-    /// Fails when the statement was cancelled or timed out; long loops call it.
-    fn check_cancelled(&self) -> Result<(), SqlError>;
-    /// Publishes the progress of the statement; `None` ends it.
-    fn report_progress(&self, _: Option<crate::context::backend::Progress>) {}
-    /// Sleeps (`pg_sleep`), ended early by a cancel.
-    fn sleep(&self, micros: i64) -> Result<(), SqlError>;
-}
-
-/// Catalog lookups for functions. Implemented by the session over its catalog snapshot.
-pub trait CatalogLookup: Send + Sync {
-    /// OID of the relation of that (possibly qualified, already folded) name.
-    fn relation_oid(&self, schema: Option<&str>, name: &str) -> Option<Oid>;
-    /// Schema and name of a relation, and whether the search path makes it visible unqualified.
-    fn relation_name(&self, oid: Oid) -> Option<(String, String, bool)>;
-    /// OID of a schema.
-    fn schema_oid(&self, name: &str) -> Option<Oid>;
-    /// Name of a schema.
-    fn schema_name(&self, oid: Oid) -> Option<String>;
-    /// The existing schemas of the search path, in order (`current_schemas`). `implicit` includes those that
-    /// are searched without being listed, such as pg_catalog.
-    fn search_path(&self, implicit: bool) -> Vec<String>;
-    /// Evaluates any other catalog information function by its SQL name, e.g. `pg_get_indexdef`,
-    /// `pg_get_constraintdef`, `pg_get_expr`, `obj_description`, `pg_get_viewdef`.
-    fn describe(&self, function: &str, args: &[Datum]) -> Result<Datum, SqlError>;
 }
 
 /// The body of a scalar function on single values.

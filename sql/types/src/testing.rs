@@ -1,13 +1,20 @@
 //! The evaluation context of tests that need no session: a fixed clock, a time zone, a catalog of at most one
 //! relation.
 
-use pontoon_base::error::{SqlError, SqlState};
+use std::sync::Arc;
 
-use crate::datetime::Zone;
+use pontoon_base::error::SqlError;
+
+use crate::context::backend::Progress;
+use crate::context::catalog::{CatalogFunction, CatalogLookup};
+use crate::context::eval::{Clock, EvalContext, SettingSource};
+use crate::context::services::{Services, WriteSupport};
+use crate::datetime::{DateStyle, IntervalStyle, Zone};
 use crate::datum::Datum;
+use crate::defined::user::{NoUserTypes, UserTypes};
+use crate::encoding::Encoding;
 use crate::io::ExtraDigits;
 use crate::oid::Oid;
-use crate::registry::{CatalogLookup, EvalContext};
 
 /// An evaluation context with a fixed clock.
 pub struct FixedContext {
@@ -16,6 +23,8 @@ pub struct FixedContext {
     pub relation: Option<(Oid, &'static str)>,
     /// The name and value of the only session variable that is defined.
     pub setting: Option<(&'static str, &'static str)>,
+    /// Its optional concerns; only writes, unless a test supplies more.
+    pub services: Services<'static>,
 }
 
 impl FixedContext {
@@ -28,11 +37,15 @@ impl FixedContext {
             zone,
             relation: None,
             setting: None,
+            services: Services {
+                writes: Some(&PlainWrites),
+                ..Services::NONE
+            },
         }
     }
 }
 
-impl EvalContext for FixedContext {
+impl Clock for FixedContext {
     fn transaction_time(&self) -> i64 {
         1_700_000_000_123_456
     }
@@ -42,6 +55,9 @@ impl EvalContext for FixedContext {
     fn clock_time(&self) -> i64 {
         self.transaction_time()
     }
+}
+
+impl SettingSource for FixedContext {
     fn time_zone(&self) -> Zone {
         self.zone
     }
@@ -55,45 +71,58 @@ impl EvalContext for FixedContext {
         let (known, value) = self.setting?;
         (name == known).then(|| value.to_owned())
     }
-    fn set_setting(&self, _: &str, value: Option<&str>, _: bool) -> Result<String, SqlError> {
-        Ok(value.unwrap_or_default().to_owned())
+    fn date_style(&self) -> DateStyle {
+        DateStyle::default()
     }
-    fn sequence_next(&self, _: Oid) -> Result<i64, SqlError> {
-        Ok(1)
+    fn interval_style(&self) -> IntervalStyle {
+        IntervalStyle::default()
     }
-    fn sequence_current(&self, _: Option<Oid>) -> Result<i64, SqlError> {
-        Ok(1)
+    fn with_default_styles(&self) -> Option<Box<dyn EvalContext>> {
+        None
     }
-    fn sequence_set(&self, _: Oid, value: i64, _: bool) -> Result<i64, SqlError> {
-        Ok(value)
+    fn client_encoding(&self) -> Option<Encoding> {
+        None
     }
-    fn sequence_position(&self, _: Oid) -> Result<(i64, bool), SqlError> {
-        Ok((1, true))
+    fn lock_timeout_ms(&self) -> u64 {
+        0
     }
+    fn is_replica(&self) -> bool {
+        false
+    }
+}
+
+impl EvalContext for FixedContext {
     fn catalog(&self) -> &dyn CatalogLookup {
         self
     }
     fn current_role(&self) -> Oid {
         crate::acl::POSTGRES_ROLE
     }
-    fn session_role(&self) -> Oid {
-        crate::acl::POSTGRES_ROLE
-    }
-    fn current_database(&self) -> &str {
-        "postgres"
-    }
-    fn backend_pid(&self) -> i32 {
-        1
-    }
-    fn random_u64(&self) -> u64 {
-        42
-    }
     fn check_cancelled(&self) -> Result<(), SqlError> {
         Ok(())
     }
-    fn sleep(&self, _: i64) -> Result<(), SqlError> {
-        Ok(())
+    fn types(&self) -> &dyn UserTypes {
+        &NoUserTypes
     }
+    fn clock(&self) -> &dyn Clock {
+        self
+    }
+    fn services(&self) -> Services<'_> {
+        self.services
+    }
+}
+
+/// Writes by the only role, outside any function, with no observer of their progress.
+struct PlainWrites;
+
+impl WriteSupport for PlainWrites {
+    fn acting_as(&self, _: Oid) -> Option<Arc<dyn EvalContext>> {
+        None
+    }
+    fn is_changed_by_caller(&self, _: Oid) -> bool {
+        false
+    }
+    fn report_progress(&self, _: Option<Progress>) {}
 }
 
 impl CatalogLookup for FixedContext {
@@ -113,10 +142,10 @@ impl CatalogLookup for FixedContext {
     fn search_path(&self, _: bool) -> Vec<String> {
         vec!["public".to_owned()]
     }
-    fn describe(&self, function: &str, _: &[Datum]) -> Result<Datum, SqlError> {
-        Err(SqlError::new(
-            SqlState::FEATURE_NOT_SUPPORTED,
-            format!("{function} in tests"),
-        ))
+    fn role_name(&self, oid: Oid) -> Option<String> {
+        (oid == self.current_role()).then(|| "postgres".to_owned())
+    }
+    fn describe(&self, function: CatalogFunction, _: &[Datum]) -> Result<Datum, SqlError> {
+        Err(SqlError::internal(format!("{function:?} needs a catalog")))
     }
 }

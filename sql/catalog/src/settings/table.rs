@@ -1,6 +1,7 @@
 //! The configuration variables of PostgreSQL 15 that `SET`, `SHOW` and `pg_settings` know, with
 //! PostgreSQL's names, units and limits, and the `pontoon.*` variables. Some defaults differ, such as those
-//! of the isolation level, locale, zone, `jit` and replication.
+//! of the isolation level, locale, zone, `jit` and replication. The node overrides those that describe its
+//! listener, such as `port` and `max_connections`.
 //!
 //! Data, no logic: [`super::variables`] reads it.
 
@@ -45,7 +46,7 @@ pub static VARIABLES: &[Variable] = &[
     row("archive_mode", Kind::Enum(&["always", "on", "off"]), "", "off", Changeable::Restart, false, "Write-Ahead Log / Archiving", "Allows archiving of WAL files using archive_command."),
     row("array_nulls", Kind::Bool, "", "on", Changeable::User, false, "Version and Platform Compatibility / Previous PostgreSQL Versions", "Enable input of NULL elements in arrays."),
     row("authentication_timeout", int(1, 600), "s", "60", Changeable::Reload, false, "Connections and Authentication / Authentication", "Sets the maximum allowed time to complete client authentication."),
-    row("autovacuum", Kind::Bool, "", "on", Changeable::Reload, false, "Autovacuum", "Starts the autovacuum subprocess."),
+    row("autovacuum", Kind::Bool, "", "off", Changeable::Reload, false, "Autovacuum", "Starts the autovacuum subprocess."),
     row("backslash_quote", Kind::Enum(&["safe_encoding", "on", "off"]), "", "safe_encoding", Changeable::User, false, "Version and Platform Compatibility / Previous PostgreSQL Versions", "Sets whether \"\\'\" is allowed in string literals."),
     row("block_size", int(8192, 8192), "", "8192", Changeable::Internal, false, "Preset Options", "Shows the size of a disk block."),
     row("bytea_output", Kind::Enum(&["escape", "hex"]), "", "hex", Changeable::User, false, "Client Connection Defaults / Statement Behavior", "Sets the output format for bytea."),
@@ -102,7 +103,7 @@ pub static VARIABLES: &[Variable] = &[
     row("extra_float_digits", int(-15, 3), "", "1", Changeable::User, false, "Client Connection Defaults / Locale and Formatting", "Sets the number of digits displayed for floating-point values."),
     row("from_collapse_limit", int(1, 2147483647), "", "8", Changeable::User, false, "Query Tuning / Other Planner Options", "Sets the FROM-list size beyond which subqueries are not collapsed."),
     row("fsync", Kind::Bool, "", "on", Changeable::Reload, false, "Write-Ahead Log / Settings", "Forces synchronization of updates to disk."),
-    row("full_page_writes", Kind::Bool, "", "on", Changeable::Reload, false, "Write-Ahead Log / Settings", "Writes full pages to WAL when first modified after a checkpoint."),
+    row("full_page_writes", Kind::Bool, "", "off", Changeable::Reload, false, "Write-Ahead Log / Settings", "Writes full pages to WAL when first modified after a checkpoint."),
     row("geqo", Kind::Bool, "", "on", Changeable::User, false, "Query Tuning / Genetic Query Optimizer", "Enables genetic query optimization."),
     row("geqo_effort", int(1, 10), "", "5", Changeable::User, false, "Query Tuning / Genetic Query Optimizer", "GEQO: effort is used to set the default for other GEQO parameters."),
     row("geqo_generations", int(0, 2147483647), "", "0", Changeable::User, false, "Query Tuning / Genetic Query Optimizer", "GEQO: number of iterations of the algorithm."),
@@ -154,7 +155,7 @@ pub static VARIABLES: &[Variable] = &[
     row("max_stack_depth", int(100, 2147483647), "kB", "2048", Changeable::User, false, "Resource Usage / Memory", "Sets the maximum stack depth, in kilobytes."),
     row("max_wal_senders", int(0, 262143), "", "0", Changeable::Restart, false, "Replication / Sending Servers", "Sets the maximum number of simultaneously running WAL sender processes."),
     row("max_wal_size", int(2, 2147483647), "MB", "1024", Changeable::Reload, false, "Write-Ahead Log / Checkpoints", "Sets the WAL size that triggers a checkpoint."),
-    row("max_worker_processes", int(0, 262143), "", "8", Changeable::Restart, false, "Resource Usage / Asynchronous Behavior", "Maximum number of concurrent worker processes."),
+    row("max_worker_processes", int(0, 262143), "", "0", Changeable::Restart, false, "Resource Usage / Asynchronous Behavior", "Maximum number of concurrent worker processes."),
     row("min_parallel_index_scan_size", int(0, 715827882), "8kB", "64", Changeable::User, false, "Query Tuning / Planner Cost Constants", "Sets the minimum amount of index data for a parallel scan."),
     row("min_parallel_table_scan_size", int(0, 715827882), "8kB", "1024", Changeable::User, false, "Query Tuning / Planner Cost Constants", "Sets the minimum amount of table data for a parallel scan."),
     row("min_wal_size", int(2, 2147483647), "MB", "80", Changeable::Reload, false, "Write-Ahead Log / Checkpoints", "Sets the minimum size to shrink the WAL to."),
@@ -195,8 +196,8 @@ pub static VARIABLES: &[Variable] = &[
     row("synchronize_seqscans", Kind::Bool, "", "on", Changeable::User, false, "Version and Platform Compatibility / Previous PostgreSQL Versions", "Enable synchronized sequential scans."),
     row("synchronous_commit", Kind::Enum(&["local", "remote_write", "remote_apply", "on", "off"]), "", "on", Changeable::User, false, "Write-Ahead Log / Settings", "Sets the current transaction's synchronization level."),
     row("tcp_keepalives_count", int(0, 2147483647), "", "0", Changeable::User, false, "Connections and Authentication / Connection Settings", "Maximum number of TCP keepalive retransmits."),
-    row("tcp_keepalives_idle", int(0, 2147483647), "s", "0", Changeable::User, false, "Connections and Authentication / Connection Settings", "Time between issuing TCP keepalives."),
-    row("tcp_keepalives_interval", int(0, 2147483647), "s", "0", Changeable::User, false, "Connections and Authentication / Connection Settings", "Time between TCP keepalive retransmits."),
+    row("tcp_keepalives_idle", int(0, 2147483647), "s", "60", Changeable::User, false, "Connections and Authentication / Connection Settings", "Time between issuing TCP keepalives."),
+    row("tcp_keepalives_interval", int(0, 2147483647), "s", "10", Changeable::User, false, "Connections and Authentication / Connection Settings", "Time between TCP keepalive retransmits."),
     row("tcp_user_timeout", int(0, 2147483647), "ms", "0", Changeable::User, false, "Connections and Authentication / Connection Settings", "TCP user timeout."),
     row("temp_buffers", int(100, 1073741823), "8kB", "1024", Changeable::User, false, "Resource Usage / Memory", "Sets the maximum number of temporary buffers used by each session."),
     row("temp_file_limit", int(-1, 2147483647), "kB", "-1", Changeable::User, false, "Resource Usage / Disk", "Limits the total size of all temporary files used by each process."),
@@ -204,7 +205,7 @@ pub static VARIABLES: &[Variable] = &[
     row("TimeZone", Kind::Text, "", "Etc/UTC", Changeable::User, true, "Client Connection Defaults / Locale and Formatting", "Sets the time zone for displaying and interpreting time stamps."),
     row("timezone_abbreviations", Kind::Text, "", "", Changeable::User, false, "Client Connection Defaults / Locale and Formatting", "Selects a file of time zone abbreviations."),
     row("track_activities", Kind::Bool, "", "on", Changeable::User, false, "Statistics / Cumulative Query and Index Statistics", "Collects information about executing commands."),
-    row("track_counts", Kind::Bool, "", "on", Changeable::User, false, "Statistics / Cumulative Query and Index Statistics", "Collects statistics on database activity."),
+    row("track_counts", Kind::Bool, "", "off", Changeable::User, false, "Statistics / Cumulative Query and Index Statistics", "Collects statistics on database activity."),
     row("track_functions", Kind::Enum(&["none", "pl", "all"]), "", "none", Changeable::User, false, "Statistics / Cumulative Query and Index Statistics", "Collects function-level statistics on database activity."),
     row("track_io_timing", Kind::Bool, "", "off", Changeable::User, false, "Statistics / Cumulative Query and Index Statistics", "Collects timing statistics for database I/O activity."),
     row("track_wal_io_timing", Kind::Bool, "", "off", Changeable::User, false, "Statistics / Cumulative Query and Index Statistics", "Collects timing statistics for WAL I/O activity."),

@@ -60,7 +60,8 @@ impl ChildChange {
             );
         }
         let mut unique = table.indexes.iter().filter(|index| index.is_unique());
-        let as_owner = set.first().and_then(|_| cx.eval.acting_as(table.owner));
+        let writes = cx.eval.writes()?;
+        let as_owner = set.first().and_then(|_| writes.acting_as(table.owner));
         Ok(Self {
             as_owner: as_owner.map(|eval| ExecContext { eval, ..cx.clone() }),
             changes_unique_keys: unique

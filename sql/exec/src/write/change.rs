@@ -324,7 +324,7 @@ pub async fn apply(
 
 /// The calling statement would later remove the index entries of rows that are no longer there.
 fn check_not_changed_by_caller(table: &TableDesc, cx: &ExecContext) -> Result<(), SqlError> {
-    if !cx.eval.is_changed_by_caller(table.oid) {
+    if !cx.eval.writes()?.is_changed_by_caller(table.oid) {
         return Ok(());
     }
     Err(SqlError::unsupported(

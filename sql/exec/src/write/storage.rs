@@ -125,7 +125,7 @@ pub async fn backfill_index(
     let (mut row, mut rows) = (vec![Datum::Null; layout.width()], 0);
     while let Some(batch) = scan.next_batch().await? {
         cx.eval.check_cancelled()?;
-        cx.eval.report_progress(Some(Progress::Index {
+        cx.eval.writes()?.report_progress(Some(Progress::Index {
             table: table.oid,
             index: index.oid,
             rows,
@@ -159,7 +159,7 @@ pub async fn backfill_index(
             cx.txn.spill_if_full().await?;
         }
     }
-    cx.eval.report_progress(None);
+    cx.eval.writes()?.report_progress(None);
     Ok(())
 }
 

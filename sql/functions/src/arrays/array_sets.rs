@@ -4,6 +4,7 @@
 use pontoon_base::error::SqlError;
 use pontoon_base::memory_limit;
 use pontoon_types::body::{Args, SetReturning};
+use pontoon_types::context::catalog::{CatalogFunction, PartitionProperty};
 use pontoon_types::datetime::Zone;
 use pontoon_types::datum::Datum;
 use pontoon_types::oid::Oid;
@@ -41,7 +42,12 @@ fn expandarray(_: &dyn EvalContext, a: &[Datum]) -> Rows {
 }
 
 /// The rows of a catalog function, which the catalog returns as one array of their values.
-fn catalog_rows(cx: &dyn EvalContext, function: &str, a: &[Datum], width: usize) -> Rows {
+fn catalog_rows(
+    cx: &dyn EvalContext,
+    function: CatalogFunction,
+    a: &[Datum],
+    width: usize,
+) -> Rows {
     let values = [cx.catalog().describe(function, a)?];
     Ok(values
         .array(0)?
@@ -52,11 +58,21 @@ fn catalog_rows(cx: &dyn EvalContext, function: &str, a: &[Datum], width: usize)
 }
 
 fn partition_ancestors(cx: &dyn EvalContext, a: &[Datum]) -> Rows {
-    catalog_rows(cx, "pg_partition_ancestors", a, 1)
+    catalog_rows(
+        cx,
+        CatalogFunction::Partition(PartitionProperty::Ancestors),
+        a,
+        1,
+    )
 }
 
 fn partition_tree(cx: &dyn EvalContext, a: &[Datum]) -> Rows {
-    catalog_rows(cx, "pg_partition_tree", a, 4)
+    catalog_rows(
+        cx,
+        CatalogFunction::Partition(PartitionProperty::Tree),
+        a,
+        4,
+    )
 }
 
 /// `pg_options_to_table`: "name=value" in two columns.
@@ -96,7 +112,7 @@ fn keywords(_: &dyn EvalContext, _: &[Datum]) -> Rows {
 }
 
 fn timezone_names(cx: &dyn EvalContext, _: &[Datum]) -> Rows {
-    Ok(Zone::catalog_rows(cx.transaction_time()))
+    Ok(Zone::catalog_rows(cx.clock().transaction_time()))
 }
 
 pub(crate) const SET_FUNCTIONS: &[SetReturning] = &[

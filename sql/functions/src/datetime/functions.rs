@@ -224,7 +224,7 @@ fn age_tz(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 /// The local midnight that begins the day of the transaction start.
 fn today(cx: &dyn EvalContext) -> i64 {
     cx.time_zone()
-        .to_local(cx.transaction_time())
+        .to_local(cx.clock().transaction_time())
         .div_euclid(DAY)
         * DAY
 }
@@ -293,13 +293,13 @@ fn trunc_interval(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 }
 
 fn now(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
-    Ok(Datum::Timestamptz(cx.transaction_time()))
+    Ok(Datum::Timestamptz(cx.clock().transaction_time()))
 }
 fn statement_timestamp(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
-    Ok(Datum::Timestamptz(cx.statement_time()))
+    Ok(Datum::Timestamptz(cx.clock().statement_time()))
 }
 fn clock_timestamp(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
-    Ok(Datum::Timestamptz(cx.clock_time()))
+    Ok(Datum::Timestamptz(cx.clock().clock_time()))
 }
 
 /// `timezone(zone, value)`: AT TIME ZONE.
@@ -313,7 +313,7 @@ fn at_zone(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
         Datum::Timestamptz(v) => Datum::Timestamp(zone.to_local(*v)),
         Datum::TimeTz(v, old_offset) => {
             // A timetz has no date, so it gets the zone's offset at the transaction start.
-            let offset = zone.offset_at(cx.transaction_time());
+            let offset = zone.offset_at(cx.clock().transaction_time());
             let shift = i64::from(offset - old_offset) * 1_000_000;
             Datum::TimeTz((v + shift).rem_euclid(DAY), offset)
         }

@@ -154,7 +154,8 @@ fn normal_rand(cx: &dyn EvalContext, args: &[Datum]) -> Result<Rows, SqlError> {
     let count = count.map_err(|_| invalid_parameter("number of rows cannot be negative"))?;
     let (mean, deviation) = (args.float(1)?, args.float(2)?);
     // In (0, 1], so that its logarithm is finite.
-    let uniform = || ((cx.random_u64() >> 11) + 1) as f64 / (1_u64 << 53) as f64;
+    let session = cx.session()?;
+    let uniform = || ((session.random_u64() >> 11) + 1) as f64 / (1_u64 << 53) as f64;
     memory_limit::collect_rows((0..count).map(|_| {
         let normal = (-2.0 * uniform().ln()).sqrt() * (TAU * uniform()).cos();
         vec![Datum::Float8(mean + deviation * normal)]

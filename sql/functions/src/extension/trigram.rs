@@ -24,7 +24,8 @@ fn show_trgm(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 
 fn set_limit(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let limit = a.float(0)? as f32;
-    cx.set_setting(Extent::Whole.setting(), Some(&limit.to_string()), false)?;
+    cx.session()?
+        .set_setting(Extent::Whole.setting(), Some(&limit.to_string()), false)?;
     Ok(Datum::Float4(limit))
 }
 

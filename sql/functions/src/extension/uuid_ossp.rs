@@ -20,7 +20,7 @@ fn of_version(version: u128, bits: u128) -> Datum {
 /// Version 1. The clock sequence and the node are random, and the multicast bit says so: no hardware
 /// address is disclosed.
 fn time_based(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
-    let ticks = u128::try_from(cx.clock_time()).unwrap_or(0) * 10 + TICKS_TO_1970;
+    let ticks = u128::try_from(cx.clock().clock_time()).unwrap_or(0) * 10 + TICKS_TO_1970;
     let time = (ticks & 0xffff_ffff) << 32 | (ticks >> 32 & 0xffff) << 16 | ticks >> 48 & 0xfff;
     Ok(of_version(
         1,

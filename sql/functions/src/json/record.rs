@@ -67,7 +67,7 @@ pub(super) fn populate(
         Ok(vec![populated(object, base, ty, cx)?])
     })?;
     if composite::has_domain(ty, cx.types()) {
-        cx.check_domains(&rows.concat(), ty)?;
+        cx.user_code()?.check_domains(&rows.concat(), ty)?;
     }
     Ok(rows)
 }

@@ -37,7 +37,9 @@ fn xid(transaction: i64) -> Datum {
 fn xmin(cx: &dyn EvalContext, args: &[Datum]) -> DatumResult {
     match args.datum(1) {
         Datum::Other(value) if let Some((block, length)) = decode(value.bytes()) => {
-            let writer = cx.row_writer(args.oid(0)?, &padded(block, length.into()))?;
+            let writer = cx
+                .transaction()?
+                .row_writer(args.oid(0)?, &padded(block, length.into()))?;
             Ok(writer.map_or(Datum::Null, xid))
         }
         _ => Err(wrong_argument("pontoon_xmin")),
@@ -51,5 +53,7 @@ pub(crate) const FUNCTIONS: &[Scalar] = &[
     // An age is the distance covered towards wraparound, which does not occur here.
     ("xid_age", |_, _| Ok(Datum::Int4(0))),
     ("mxid_age", |_, _| Ok(Datum::Int4(0))),
-    ("pontoon_xid", |cx, _| cx.transaction_id().map(xid)),
+    ("pontoon_xid", |cx, _| {
+        cx.transaction()?.transaction_id().map(xid)
+    }),
 ];

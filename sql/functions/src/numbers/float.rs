@@ -334,7 +334,7 @@ fn pi(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
 
 fn random(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::Float8(
-        (cx.random_u64() >> 11) as f64 / (1u64 << 53) as f64,
+        (cx.session()?.random_u64() >> 11) as f64 / (1u64 << 53) as f64,
     ))
 }
 
@@ -345,7 +345,8 @@ fn setseed(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             "setseed parameter {seed} is out of allowed range [-1,1]"
         )));
     }
-    cx.set_setting("seed", Some(&seed.to_string()), false)?;
+    cx.session()?
+        .set_setting("seed", Some(&seed.to_string()), false)?;
     Ok(Datum::void())
 }
 

@@ -6,6 +6,7 @@ use pontoon_base::privileges::Privileges;
 use pontoon_types::acl::{PUBLIC_ROLE, quoted_role};
 use pontoon_types::array::ArrayValue;
 use pontoon_types::body::{Args, DatumResult, Scalar, SetReturning};
+use pontoon_types::context::catalog::CatalogFunction;
 use pontoon_types::datum::Datum;
 use pontoon_types::errors::invalid_parameter;
 use pontoon_types::oid::Oid;
@@ -13,18 +14,10 @@ use pontoon_types::registry::EvalContext;
 
 type Rows = Result<Vec<Vec<Datum>>, SqlError>;
 
-/// Calls a catalog information function by its SQL name.
-fn describe(function: &str, arg: Datum, cx: &dyn EvalContext) -> DatumResult {
-    cx.catalog().describe(function, &[arg])
-}
-
 /// The name of a role, or its OID if the role does not exist.
-fn role_name(role: Oid, cx: &dyn EvalContext) -> Result<String, SqlError> {
-    let name = describe("pg_get_userbyid", Datum::Oid(role), cx)?;
-    Ok(match name.as_str() {
-        Some(name) if !name.starts_with("unknown (OID=") => quoted_role(name),
-        _ => role.0.to_string(),
-    })
+fn role_name(role: Oid, cx: &dyn EvalContext) -> String {
+    let name = cx.catalog().role_name(role);
+    name.map_or_else(|| role.0.to_string(), |name| quoted_role(&name))
 }
 
 fn role_oid(name: &str, cx: &dyn EvalContext) -> Result<Oid, SqlError> {
@@ -32,7 +25,10 @@ fn role_oid(name: &str, cx: &dyn EvalContext) -> Result<Oid, SqlError> {
         .strip_prefix('"')
         .and_then(|name| name.strip_suffix('"'));
     let name = &*quoted.map_or_else(|| name.to_owned(), |name| name.replace("\"\"", "\""));
-    if let Datum::Oid(oid) = describe("to_regrole", Datum::text(name), cx)? {
+    if let Datum::Oid(oid) = cx
+        .catalog()
+        .describe(CatalogFunction::RoleOid, &[Datum::text(name)])?
+    {
         return Ok(oid);
     }
     name.parse().map(Oid).map_err(|_| {
@@ -67,7 +63,7 @@ fn acldefault(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             ));
         }
     };
-    let owner = role_name(a.oid(1)?, cx)?;
+    let owner = role_name(a.oid(1)?, cx);
     let mut items = Vec::new();
     if !public.is_empty() {
         items.push(Datum::text(format!("={public}/{owner}")));
@@ -121,13 +117,13 @@ fn makeaclitem(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
         .ok_or_else(|| invalid_parameter(format!("unrecognized privilege type: \"{name}\"")))?;
     let grantee = match a.oid(0)? {
         PUBLIC_ROLE => String::new(),
-        role => role_name(role, cx)?,
+        role => role_name(role, cx),
     };
     let letters = String::from_iter(privilege.each().map(|(_, letter, _)| letter));
     let option = if a.bool(3)? { "*" } else { "" };
     Ok(Datum::text(format!(
         "{grantee}={letters}{option}/{}",
-        role_name(a.oid(1)?, cx)?
+        role_name(a.oid(1)?, cx)
     )))
 }
 

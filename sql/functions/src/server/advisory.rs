@@ -33,7 +33,7 @@ fn take(
     in_transaction: bool,
     waits: bool,
 ) -> DatumResult {
-    let taken = cx.advisory(AdvisoryCall::Take {
+    let taken = cx.session()?.advisory(AdvisoryCall::Take {
         lock: lock(a)?,
         shared,
         in_transaction,
@@ -69,17 +69,17 @@ takes! {
 fn unlock(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (lock, shared) = (lock(a)?, false);
     let call = AdvisoryCall::Unlock { lock, shared };
-    cx.advisory(call).map(Datum::Bool)
+    cx.session()?.advisory(call).map(Datum::Bool)
 }
 
 fn unlock_shared(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (lock, shared) = (lock(a)?, true);
     let call = AdvisoryCall::Unlock { lock, shared };
-    cx.advisory(call).map(Datum::Bool)
+    cx.session()?.advisory(call).map(Datum::Bool)
 }
 
 fn unlock_all(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
-    cx.advisory(AdvisoryCall::UnlockAll)?;
+    cx.session()?.advisory(AdvisoryCall::UnlockAll)?;
     Ok(Datum::void())
 }
 

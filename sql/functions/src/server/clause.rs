@@ -80,7 +80,7 @@ fn cursor_key(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (Some(cursor), Datum::Int2(position)) = (a.datum(0).as_str(), a.datum(2)) else {
         return Ok(Datum::Null);
     };
-    let value = cx.cursor_key(cursor, a.oid(1)?, *position)?;
+    let value = cx.transaction()?.cursor_key(cursor, a.oid(1)?, *position)?;
     Ok(value.unwrap_or_else(|| a.datum(3).clone()))
 }
 
@@ -89,13 +89,20 @@ pub(crate) const SCALARS: &[Scalar] = &[
     ("pontoon_check_option", check_option),
     ("pontoon_deny", deny),
     ("pontoon_call", |cx, a| {
-        Ok(cx.call_function(a)?.pop().unwrap_or_default())
+        Ok(cx.user_code()?.call_function(a)?.pop().unwrap_or_default())
     }),
     ("pontoon_sample", sample),
 ];
 
 pub(crate) const SET_FUNCTIONS: &[SetReturning] = &[(
     "pontoon_call_set",
-    |cx, a| collect_rows(cx.call_function(a)?.into_iter().map(|value| vec![value])),
+    |cx, a| {
+        collect_rows(
+            cx.user_code()?
+                .call_function(a)?
+                .into_iter()
+                .map(|value| vec![value]),
+        )
+    },
     &[],
 )];

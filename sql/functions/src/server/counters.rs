@@ -36,6 +36,7 @@ const OF_OBJECTS: &[&str] = &[
 fn sessions_of_database(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let database = a.oid(0)?;
     let count = cx
+        .cluster()?
         .backends()?
         .iter()
         .filter(|own| own.database == database)

@@ -8,12 +8,13 @@ use pontoon_types::registry::EvalContext;
 /// NULL counts as an empty string.
 fn notify(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let [channel, payload] = [0, 1].map(|at| a.datum(at).as_str().unwrap_or(""));
-    cx.notify(channel, payload)?;
+    cx.notifications()?.notify(channel, payload)?;
     Ok(Datum::void())
 }
 
 fn channels(cx: &dyn EvalContext, _: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlError> {
     Ok(cx
+        .notifications()?
         .listening_channels()
         .into_iter()
         .map(|channel| vec![Datum::text(channel)])
@@ -24,7 +25,9 @@ fn channels(cx: &dyn EvalContext, _: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlErr
 pub(crate) const SCALARS: &[Scalar] = &[
     ("pg_notify", notify),
     ("pg_notification_queue_usage", |cx, _| {
-        Ok(Datum::Float8(cx.notification_queue_usage()))
+        Ok(Datum::Float8(
+            cx.notifications()?.notification_queue_usage(),
+        ))
     }),
 ];
 

@@ -8,7 +8,7 @@ use pontoon_types::registry::EvalContext;
 
 /// NULL until the sequence has returned a value.
 fn last_value(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    let (last, called) = cx.sequence_position(a.oid(0)?)?;
+    let (last, called) = cx.sequences()?.sequence_position(a.oid(0)?)?;
     Ok(if called {
         Datum::Int8(last)
     } else {
@@ -19,7 +19,7 @@ fn last_value(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 /// The row of a sequence that is read as a table. `log_cnt`, the number of values that PostgreSQL has
 /// reserved in its WAL, is always 0.
 fn row(cx: &dyn EvalContext, a: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlError> {
-    let (last, called) = cx.sequence_position(a.oid(0)?)?;
+    let (last, called) = cx.sequences()?.sequence_position(a.oid(0)?)?;
     Ok(vec![vec![
         Datum::Int8(last),
         Datum::Int8(0),

@@ -1,42 +1,50 @@
 //! Session and system functions: version, user, schema, settings, sequences, UUIDs, sleep, snapshot
 //! export, sizes, type names, NULL counts and encodings; constant results for features that Pontoon lacks.
 
+use std::env::consts::{ARCH, OS};
 use std::net::SocketAddr;
 
 use num_traits::ToPrimitive;
-use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::error::{Severity, SqlError, SqlState};
 use pontoon_types::array::ArrayValue;
 use pontoon_types::body::{Args, DatumResult, Scalar};
+use pontoon_types::context::catalog::CatalogFunction;
 use pontoon_types::datum::Datum;
 use pontoon_types::encoding::{self, Encoding};
 use pontoon_types::errors::invalid_parameter;
-use pontoon_types::io;
 use pontoon_types::numeric::Numeric;
 use pontoon_types::oid::{Oid, PgType};
 use pontoon_types::registry::EvalContext;
+use pontoon_types::{Representation, io};
 
 fn version(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
-    Ok(Datum::text(concat!(
-        "PostgreSQL 15.0 (Pontoon ",
-        env!("CARGO_PKG_VERSION"),
-        ") on ",
-        "x86_64-unknown-linux-gnu, 64-bit"
+    let system = match OS {
+        "linux" if cfg!(target_env = "musl") => "unknown-linux-musl",
+        "linux" => "unknown-linux-gnu",
+        "macos" => "apple-darwin",
+        other => other,
+    };
+    let (release, bits) = (env!("CARGO_PKG_VERSION"), usize::BITS);
+    Ok(Datum::text(format!(
+        "PostgreSQL 15.0 (Pontoon {release}) on {ARCH}-{system}, {bits}-bit"
     )))
 }
 fn current_user(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     cx.catalog()
-        .describe("pg_get_userbyid", &[Datum::Oid(cx.current_role())])
+        .describe(CatalogFunction::RoleName, &[Datum::Oid(cx.current_role())])
 }
 fn session_user(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
-    cx.catalog()
-        .describe("pg_get_userbyid", &[Datum::Oid(cx.session_role())])
+    cx.catalog().describe(
+        CatalogFunction::RoleName,
+        &[Datum::Oid(cx.session()?.session_role())],
+    )
 }
 fn temporary_schema(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     let schema = cx.catalog().schema_oid("pg_temp");
     Ok(Datum::Oid(schema.unwrap_or_default()))
 }
 fn current_database(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
-    Ok(Datum::text(cx.current_database()))
+    Ok(Datum::text(cx.session()?.current_database()))
 }
 fn current_schema(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(cx
@@ -59,7 +67,7 @@ fn current_schemas(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     ))))
 }
 fn backend_pid(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
-    Ok(Datum::Int4(cx.backend_pid()))
+    Ok(Datum::Int4(cx.session()?.backend_pid()))
 }
 fn address(cx: &dyn EvalContext, end: Option<SocketAddr>) -> DatumResult {
     end.map_or(Ok(Datum::Null), |end| {
@@ -74,7 +82,7 @@ fn port(end: Option<SocketAddr>) -> DatumResult {
     Ok(end.map_or(Datum::Null, |end| Datum::Int4(end.port().into())))
 }
 fn node_start(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
-    Ok(cx.node_start_time().map_or(Datum::Null, Datum::Timestamptz))
+    Ok(Datum::Timestamptz(cx.cluster()?.node_start_time()))
 }
 
 fn current_setting(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
@@ -97,21 +105,26 @@ fn set_config(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     }
     let value = a.datum(1).as_str();
     let local = a.datum(2).as_bool().unwrap_or(false);
-    cx.set_setting(a.text(0)?, value, local).map(Datum::text)
+    cx.session()?
+        .set_setting(a.text(0)?, value, local)
+        .map(Datum::text)
 }
 
 fn nextval(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    cx.sequence_next(a.oid(0)?).map(Datum::Int8)
+    cx.sequences()?.sequence_next(a.oid(0)?).map(Datum::Int8)
 }
 fn currval(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    cx.sequence_current(Some(a.oid(0)?)).map(Datum::Int8)
+    cx.sequences()?
+        .sequence_current(Some(a.oid(0)?))
+        .map(Datum::Int8)
 }
 fn lastval(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
-    cx.sequence_current(None).map(Datum::Int8)
+    cx.sequences()?.sequence_current(None).map(Datum::Int8)
 }
 fn setval(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let called = a.len() < 3 || a.bool(2)?;
-    cx.sequence_set(a.oid(0)?, a.int(1)?, called)
+    cx.sequences()?
+        .sequence_set(a.oid(0)?, a.int(1)?, called)
         .map(Datum::Int8)
 }
 
@@ -130,15 +143,15 @@ fn random_uuid(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
 fn sleep(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let micros = match a.datum(0) {
         Datum::Interval(v) => v.total_micros().clamp(0, i128::from(i64::MAX)) as i64,
-        Datum::Timestamptz(v) => v.saturating_sub(cx.clock_time()).max(0),
+        Datum::Timestamptz(v) => v.saturating_sub(cx.clock().clock_time()).max(0),
         _ => (a.float(0)?.max(0.0) * 1_000_000.0) as i64,
     };
-    cx.sleep(micros)?;
+    cx.session()?.sleep(micros)?;
     Ok(Datum::void())
 }
 
 fn export_snapshot(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
-    cx.export_snapshot().map(Datum::text)
+    cx.transaction()?.export_snapshot().map(Datum::text)
 }
 
 const UNITS: [&str; 6] = ["bytes", "kB", "MB", "GB", "TB", "PB"];
@@ -252,8 +265,13 @@ fn utf8(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
 fn no(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(false))
 }
-fn yes(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
-    Ok(Datum::Bool(true))
+/// Warns and returns false, as PostgreSQL does when it cannot start a reload.
+fn reload_configuration(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
+    let message = "the configuration is not reloaded";
+    let hint = "A node reads its options when it starts. Host rules apply without a reload.";
+    let warning = SqlError::notice(Severity::Warning, SqlState::WARNING, message);
+    cx.session()?.notice(warning.with_hint(hint));
+    Ok(Datum::Bool(false))
 }
 fn null(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::Null)
@@ -262,15 +280,15 @@ fn null(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
 fn zero4(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::Int4(0))
 }
-/// The length of the binary wire format, not the stored size.
-fn column_size(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+/// The bytes of a value in a stored row, before compression.
+fn column_size(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let mut out = Vec::new();
-    io::send(a.datum(0), io::type_of(a.datum(0)), cx.types(), &mut out);
+    Representation::of(io::type_of(a.datum(0))).append(a.datum(0), &mut out)?;
     Ok(Datum::Int4(out.len() as i32))
 }
 fn timeofday(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     let pattern = "Dy Mon DD HH24:MI:SS.US YYYY TZ";
-    crate::datetime::timestamp_to_char(cx.clock_time(), Some(cx.time_zone()), pattern)
+    crate::datetime::timestamp_to_char(cx.clock().clock_time(), Some(cx.time_zone()), pattern)
         .map(Datum::text)
 }
 
@@ -318,16 +336,16 @@ pub(crate) const SCALARS: &[Scalar] = &[
     ("pg_jit_available", no),
     ("pg_is_other_temp_schema", no),
     ("inet_client_addr", |cx, _| {
-        address(cx, cx.endpoints().map(|ends| ends.client))
+        address(cx, cx.session()?.endpoints().map(|ends| ends.client))
     }),
     ("inet_server_addr", |cx, _| {
-        address(cx, cx.endpoints().map(|ends| ends.server))
+        address(cx, cx.session()?.endpoints().map(|ends| ends.server))
     }),
     ("inet_client_port", |cx, _| {
-        port(cx.endpoints().map(|ends| ends.client))
+        port(cx.session()?.endpoints().map(|ends| ends.client))
     }),
     ("inet_server_port", |cx, _| {
-        port(cx.endpoints().map(|ends| ends.server))
+        port(cx.session()?.endpoints().map(|ends| ends.server))
     }),
     ("pg_postmaster_start_time", node_start),
     // As on a server that is no standby.
@@ -339,7 +357,7 @@ pub(crate) const SCALARS: &[Scalar] = &[
     ("timeofday", timeofday),
     ("pg_column_size", column_size),
     ("pg_column_compression", null),
-    ("pg_reload_conf", yes),
+    ("pg_reload_conf", reload_configuration),
     ("pg_current_logfile", null),
     ("pg_conf_load_time", node_start),
 ];

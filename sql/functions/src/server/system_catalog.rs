@@ -1,4 +1,4 @@
-//! Catalog information functions, most of which delegate to the session's catalog by SQL function name, and
+//! Catalog information functions, most of which delegate to the session's catalog, and
 //! the functions that signal sessions, list blocking sessions and reset statement statistics.
 
 use std::sync::Arc;
@@ -7,6 +7,10 @@ use std::time::Duration;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_types::body::{Args, DatumResult, Scalar};
 use pontoon_types::context::backend::Signal;
+use pontoon_types::context::catalog::{
+    CatalogFunction, FunctionPart, PartitionProperty, PrivilegeObject, RelationProperty,
+    TypeProperty,
+};
 use pontoon_types::context::statistics::StatementFilter;
 use pontoon_types::datum::Datum;
 use pontoon_types::load::cataloged_function;
@@ -16,81 +20,80 @@ use pontoon_types::registry::{EvalContext, Function, ScalarFn, registry};
 use pontoon_types::{ArrayValue, RecordValue, regclass};
 
 macro_rules! delegate_to_catalog {
-    ($($body:ident $name:literal;)*) => {$(
+    ($($body:ident $function:expr;)*) => {$(
         fn $body(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-            cx.catalog().describe($name, a)
+            cx.catalog().describe($function, a)
         }
     )*};
 }
 
 delegate_to_catalog! {
-    constraintdef "pg_get_constraintdef";
-    expr "pg_get_expr";
-    viewdef "pg_get_viewdef";
-    ruledef "pg_get_ruledef";
-    triggerdef "pg_get_triggerdef";
-    userbyid "pg_get_userbyid";
-    functiondef "pg_get_functiondef";
-    function_arguments "pg_get_function_arguments";
-    function_identity "pg_get_function_identity_arguments";
-    function_result "pg_get_function_result";
-    function_default "pg_get_function_arg_default";
-    function_sqlbody "pg_get_function_sqlbody";
-    serial_sequence "pg_get_serial_sequence";
-    partkeydef "pg_get_partkeydef";
-    partition_constraint "pg_get_partition_constraintdef";
-    statistics "pg_get_statisticsobjdef";
-    statistics_columns "pg_get_statisticsobjdef_columns";
-    replica_index "pg_get_replica_identity_index";
-    obj_description "obj_description";
-    col_description "col_description";
-    shobj_description "shobj_description";
-    relation_size "pg_relation_size";
-    total_size "pg_total_relation_size";
-    table_size "pg_table_size";
-    indexes_size "pg_indexes_size";
-    database_size "pg_database_size";
-    tablespace_size "pg_tablespace_size";
-    tablespace_location "pg_tablespace_location";
-    describe_object "pg_describe_object";
-    filenode "pg_relation_filenode";
-    filepath "pg_relation_filepath";
-    relation_updatable "pg_relation_is_updatable";
-    column_updatable "pg_column_is_updatable";
-    publishable "pg_relation_is_publishable";
-    index_property "pg_index_has_property";
-    index_column_property "pg_index_column_has_property";
-    indexam_property "pg_indexam_has_property";
-    xact_id_assigned "txid_current_if_assigned";
-    current_query "current_query";
-    collation_for "pg_collation_for";
-    partition_root "pg_partition_root";
+    constraintdef CatalogFunction::ConstraintDefinition;
+    expr CatalogFunction::Expression;
+    viewdef CatalogFunction::ViewDefinition;
+    ruledef CatalogFunction::RuleDefinition;
+    triggerdef CatalogFunction::TriggerDefinition;
+    userbyid CatalogFunction::RoleName;
+    functiondef CatalogFunction::Function(FunctionPart::Whole);
+    function_arguments CatalogFunction::Function(FunctionPart::Arguments);
+    function_identity CatalogFunction::Function(FunctionPart::IdentityArguments);
+    function_result CatalogFunction::Function(FunctionPart::Result);
+    function_default CatalogFunction::ArgumentDefault;
+    function_sqlbody CatalogFunction::Function(FunctionPart::SqlBody);
+    serial_sequence CatalogFunction::SerialSequence;
+    partkeydef CatalogFunction::Partition(PartitionProperty::Key);
+    partition_constraint CatalogFunction::Partition(PartitionProperty::Constraint);
+    statistics CatalogFunction::StatisticsDefinition;
+    statistics_columns CatalogFunction::StatisticsColumns;
+    replica_index CatalogFunction::Relation(RelationProperty::ReplicaIdentityIndex);
+    obj_description CatalogFunction::ObjectComment;
+    col_description CatalogFunction::ColumnComment;
+    shobj_description CatalogFunction::SharedObjectComment;
+    relation_size CatalogFunction::Relation(RelationProperty::Size);
+    total_size CatalogFunction::Relation(RelationProperty::TotalSize);
+    table_size CatalogFunction::Relation(RelationProperty::TableSize);
+    indexes_size CatalogFunction::Relation(RelationProperty::IndexesSize);
+    database_size CatalogFunction::DatabaseSize;
+    tablespace_size CatalogFunction::TablespaceSize;
+    tablespace_location CatalogFunction::TablespaceLocation;
+    describe_object CatalogFunction::DescribeObject;
+    filenode CatalogFunction::Relation(RelationProperty::FileNode);
+    filepath CatalogFunction::Relation(RelationProperty::FilePath);
+    relation_updatable CatalogFunction::Relation(RelationProperty::IsUpdatable);
+    column_updatable CatalogFunction::Relation(RelationProperty::IsColumnUpdatable);
+    publishable CatalogFunction::Relation(RelationProperty::IsPublishable);
+    index_property CatalogFunction::Relation(RelationProperty::OfIndex);
+    index_column_property CatalogFunction::Relation(RelationProperty::OfIndexColumn);
+    indexam_property CatalogFunction::Relation(RelationProperty::OfMethod);
+    partition_root CatalogFunction::Partition(PartitionProperty::Root);
 }
 
 /// Calls a function with [`record_columns`], whose values the catalog returns as an array.
-fn record(function: &str, cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    let (columns, values) = (
-        record_columns(function),
-        [cx.catalog().describe(function, a)?],
-    );
+fn record(name: &str, function: CatalogFunction, cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let (columns, values) = (record_columns(name), [cx.catalog().describe(function, a)?]);
     let types = columns.iter().map(|(_, ty)| *ty);
     let fields = types.zip(values.array(0)?.items.iter().cloned()).collect();
     let names = columns.iter().map(|(name, _)| Arc::from(*name)).collect();
     Ok(Datum::Record(Arc::new(RecordValue::named(fields, names))))
 }
 
+fn refused(name: &str) -> DatumResult {
+    Err(SqlError::unsupported(format!("function {name}")))
+}
+
 fn indexdef(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    cx.catalog().describe("pg_get_indexdef", a)
+    cx.catalog().describe(CatalogFunction::IndexDefinition, a)
 }
 
 fn blocking_pids(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    let pids = cx.blocking_pids(a.int4(0)?)?;
+    let pids = cx.cluster()?.blocking_pids(a.int4(0)?)?;
     let pids = pids.into_iter().map(Datum::Int4).collect();
     Ok(Datum::Array(Arc::new(ArrayValue::vector(Oid::INT4, pids))))
 }
 
 fn cancel(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    cx.signal(a.int4(0)?, Signal::Cancel, Duration::ZERO)
+    cx.cluster()?
+        .signal(a.int4(0)?, Signal::Cancel, Duration::ZERO)
         .map(Datum::Bool)
 }
 
@@ -101,19 +104,21 @@ fn terminate(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             "\"timeout\" must not be negative",
         )
     })?;
-    cx.signal(
-        a.int4(0)?,
-        Signal::Terminate,
-        Duration::from_millis(timeout_ms),
-    )
-    .map(Datum::Bool)
+    cx.cluster()?
+        .signal(
+            a.int4(0)?,
+            Signal::Terminate,
+            Duration::from_millis(timeout_ms),
+        )
+        .map(Datum::Bool)
 }
 
 /// The arguments are a role, a database and a query id; 0 or a missing one matches any.
 fn reset_statistics(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let oid = |i: usize| a.oid(i).ok().filter(|oid| *oid != Oid::INVALID);
     let (role, database, id) = (oid(0), oid(1), a.datum(2).as_i64().filter(|id| *id != 0));
-    cx.reset_statistics(StatementFilter { role, database, id })?;
+    cx.cluster()?
+        .reset_statistics(StatementFilter { role, database, id })?;
     Ok(Datum::void())
 }
 
@@ -144,7 +149,10 @@ fn is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 /// [`is_visible`] for an object of the catalog with the OID `CLASS`; NULL if that does not list it.
 fn is_visible_in<const CLASS: u32>(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let address = [Datum::Oid(Oid(CLASS)), a.datum(0).clone()];
-    match cx.catalog().describe("pg_describe_object", &address)? {
+    match cx
+        .catalog()
+        .describe(CatalogFunction::DescribeObject, &address)?
+    {
         Datum::Null => Ok(Datum::Null),
         _ => is_visible(cx, a),
     }
@@ -267,21 +275,29 @@ pub(crate) const SCALARS: &[Scalar] = &[
     ("pg_index_column_has_property", index_column_property),
     ("pg_indexam_has_property", indexam_property),
     ("pg_identify_object", |cx, a| {
-        record("pg_identify_object", cx, a)
+        record("pg_identify_object", CatalogFunction::IdentifyObject, cx, a)
     }),
     ("pg_sequence_parameters", |cx, a| {
-        record("pg_sequence_parameters", cx, a)
+        record(
+            "pg_sequence_parameters",
+            CatalogFunction::SequenceParameters,
+            cx,
+            a,
+        )
     }),
     ("pg_current_xact_id", |cx, _| {
-        cx.transaction_id().map(Datum::Int8)
+        cx.transaction()?.transaction_id().map(Datum::Int8)
     }),
-    ("pg_current_xact_id_if_assigned", xact_id_assigned),
+    ("pg_current_xact_id_if_assigned", |_, _| {
+        refused("txid_current_if_assigned")
+    }),
     ("pg_cancel_backend", cancel),
     ("pg_terminate_backend", terminate),
     ("pg_stat_statements_reset", reset_statistics),
     ("pg_blocking_pids", blocking_pids),
-    ("current_query", current_query),
-    ("pg_collation_for", collation_for),
+    ("current_query", |_, _| refused("current_query")),
+    // The binder replaces each call by its result.
+    ("pg_collation_for", |_, _| refused("pg_collation_for")),
     ("pg_partition_root", partition_root),
     ("pg_table_is_visible", table_is_visible),
     ("pg_type_is_visible", type_is_visible),
@@ -309,11 +325,11 @@ pub(crate) const SCALARS: &[Scalar] = &[
 ];
 
 macro_rules! delegate_by_prefix {
-    ($($name:literal)*) => {
+    ($($name:literal $function:expr;)*) => {
         /// The body of a function of the catalog whose `prosrc`, in each variant, begins with its name.
         pub(crate) fn by_prefix(prosrc: &str) -> Option<ScalarFn> {
             $(if prosrc.starts_with($name) {
-                return Some(|cx, a| cx.catalog().describe($name, a));
+                return Some(|cx, a| cx.catalog().describe($function, a));
             })*
             None
         }
@@ -321,12 +337,30 @@ macro_rules! delegate_by_prefix {
 }
 
 delegate_by_prefix! {
-    "has_any_column_privilege" "has_column_privilege" "has_database_privilege"
-    "has_foreign_data_wrapper_privilege" "has_function_privilege" "has_language_privilege"
-    "has_parameter_privilege" "has_schema_privilege" "has_sequence_privilege" "has_server_privilege"
-    "has_table_privilege" "has_tablespace_privilege" "has_type_privilege" "pg_has_role"
-    "row_security_active" "pg_get_statisticsobjdef_expressions"
-    "_pg_char_max_length" "_pg_char_octet_length" "_pg_datetime_precision" "_pg_index_position"
-    "_pg_interval_type" "_pg_numeric_precision_radix" "_pg_numeric_precision" "_pg_numeric_scale"
-    "_pg_truetypid" "_pg_truetypmod"
+    "has_any_column_privilege" CatalogFunction::HasPrivilege(PrivilegeObject::AnyColumn);
+    "has_column_privilege" CatalogFunction::HasPrivilege(PrivilegeObject::Column);
+    "has_database_privilege" CatalogFunction::HasPrivilege(PrivilegeObject::Database);
+    "has_foreign_data_wrapper_privilege" CatalogFunction::HasPrivilege(PrivilegeObject::ForeignDataWrapper);
+    "has_function_privilege" CatalogFunction::HasPrivilege(PrivilegeObject::Function);
+    "has_language_privilege" CatalogFunction::HasPrivilege(PrivilegeObject::Language);
+    "has_parameter_privilege" CatalogFunction::HasPrivilege(PrivilegeObject::Parameter);
+    "has_schema_privilege" CatalogFunction::HasPrivilege(PrivilegeObject::Schema);
+    "has_sequence_privilege" CatalogFunction::HasPrivilege(PrivilegeObject::Sequence);
+    "has_server_privilege" CatalogFunction::HasPrivilege(PrivilegeObject::Server);
+    "has_table_privilege" CatalogFunction::HasPrivilege(PrivilegeObject::Table);
+    "has_tablespace_privilege" CatalogFunction::HasPrivilege(PrivilegeObject::Tablespace);
+    "has_type_privilege" CatalogFunction::HasPrivilege(PrivilegeObject::Type);
+    "pg_has_role" CatalogFunction::HasRole;
+    "row_security_active" CatalogFunction::RowSecurityActive;
+    "pg_get_statisticsobjdef_expressions" CatalogFunction::StatisticsExpressions;
+    "_pg_char_max_length" CatalogFunction::Type(TypeProperty::CharMaxLength);
+    "_pg_char_octet_length" CatalogFunction::Type(TypeProperty::CharOctetLength);
+    "_pg_datetime_precision" CatalogFunction::Type(TypeProperty::DatetimePrecision);
+    "_pg_index_position" CatalogFunction::Relation(RelationProperty::IndexPosition);
+    "_pg_interval_type" CatalogFunction::Type(TypeProperty::IntervalType);
+    "_pg_numeric_precision_radix" CatalogFunction::Type(TypeProperty::NumericPrecisionRadix);
+    "_pg_numeric_precision" CatalogFunction::Type(TypeProperty::NumericPrecision);
+    "_pg_numeric_scale" CatalogFunction::Type(TypeProperty::NumericScale);
+    "_pg_truetypid" CatalogFunction::Type(TypeProperty::BaseType);
+    "_pg_truetypmod" CatalogFunction::Type(TypeProperty::BaseTypmod);
 }

@@ -60,7 +60,7 @@ pub(crate) fn pg_stat_activity(
         }
         row
     };
-    Ok(cx.backends()?.into_iter().map(row).collect())
+    Ok(cx.cluster()?.backends()?.into_iter().map(row).collect())
 }
 
 /// The columns of pg_stat_ssl.
@@ -96,7 +96,7 @@ pub(crate) fn pg_stat_ssl(
         row.resize(SSL_COLUMNS, NULL);
         Ok(row)
     };
-    let backends = cx.backends()?.into_iter();
+    let backends = cx.cluster()?.backends()?.into_iter();
     backends
         .filter(|backend| rights.may_watch(backend.role))
         .map(row)
@@ -110,6 +110,7 @@ pub(crate) fn pg_stat_gssapi(
 ) -> Result<Vec<Row>, SqlError> {
     let (rights, no) = (catalog.rights(cx.current_role()), Datum::Bool(false));
     let watched = cx
+        .cluster()?
         .backends()?
         .into_iter()
         .filter(|backend| rights.may_watch(backend.role));

@@ -56,7 +56,7 @@ pub(crate) fn of_databases<const WIDTH: usize>(s: &CatalogSnapshot, _: &dyn Eval
 
 /// The sessions are counted.
 pub(crate) fn pg_stat_database(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
-    let (backends, mut rows) = (cx.backends()?, of_databases::<28>(s, cx)?);
+    let (backends, mut rows) = (cx.cluster()?.backends()?, of_databases::<28>(s, cx)?);
     for row in &mut rows {
         if let [Datum::Oid(database), _, sessions, ..] = row.as_mut_slice() {
             *sessions = count_int4(

@@ -21,6 +21,7 @@ fn rows(
 ) -> Result<Vec<Row>, SqlError> {
     let rights = catalog.rights(cx.current_role());
     let rows = cx
+        .cluster()?
         .backends_with_progress()?
         .into_iter()
         .filter_map(|backend| {

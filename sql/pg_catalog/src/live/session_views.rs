@@ -35,7 +35,12 @@ pub(crate) fn pg_prepared_statements(_: &CatalogSnapshot, cx: &dyn EvalContext) 
             number(0),
         ]
     };
-    Ok(cx.prepared_statements().into_iter().map(row).collect())
+    Ok(cx
+        .session()?
+        .prepared_statements()
+        .into_iter()
+        .map(row)
+        .collect())
 }
 
 pub(crate) fn pg_cursors(_: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
@@ -49,7 +54,7 @@ pub(crate) fn pg_cursors(_: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
             Datum::Timestamptz(cursor.created),
         ]
     };
-    Ok(cx.cursors().into_iter().map(row).collect())
+    Ok(cx.session()?.cursors().into_iter().map(row).collect())
 }
 
 fn setting_row(v: &Variable, cx: &dyn EvalContext) -> Row {
@@ -85,14 +90,14 @@ fn setting_row(v: &Variable, cx: &dyn EvalContext) -> Row {
         Changeable::Reload => "sighup",
         Changeable::Start => "backend",
     };
-    let source = if value == v.default {
-        "default"
-    } else {
-        "session"
+    let (source, reset_value) = match v.changeable {
+        _ if value == v.default => ("default", v.default),
+        Changeable::Restart | Changeable::Reload => ("override", value.as_str()),
+        _ => ("session", v.default),
     };
     vec![
         Datum::text(v.name),
-        Datum::text(value),
+        Datum::text(value.as_str()),
         if v.unit.is_empty() {
             NULL
         } else {
@@ -108,7 +113,7 @@ fn setting_row(v: &Variable, cx: &dyn EvalContext) -> Row {
         max,
         words,
         Datum::text(v.default),
-        Datum::text(v.default),
+        Datum::text(reset_value),
         NULL,
         NULL,
         Datum::Bool(false),
@@ -143,7 +148,7 @@ fn bare_value(v: &Variable, shown: &str) -> Option<String> {
 }
 
 pub(crate) fn pg_timezone_names(_: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
-    Ok(Zone::catalog_rows(cx.transaction_time()))
+    Ok(Zone::catalog_rows(cx.clock().transaction_time()))
 }
 
 pub(crate) fn pg_timezone_abbrevs(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {

@@ -34,7 +34,8 @@ fn secondary(table: &TableDesc) -> impl Iterator<Item = &IndexDesc> {
 /// The size of the index `id` of a table; that of `PRIMARY` is the size of the rows.
 fn measure(cx: &dyn EvalContext, table: &TableDesc, id: u32) -> Result<StoredBytes, SqlError> {
     let storage = table.storage;
-    cx.stored_bytes(StoredObject::Index { storage, id })
+    cx.cluster()?
+        .stored_bytes(StoredObject::Index { storage, id })
 }
 
 /// The parts of a table that a size function counts.
@@ -103,7 +104,9 @@ pub(crate) fn database_size(
         None => return Ok(NULL),
     };
     Ok(number(
-        cx.stored_bytes(StoredObject::Database(oid))?.total(),
+        cx.cluster()?
+            .stored_bytes(StoredObject::Database(oid))?
+            .total(),
     ))
 }
 
@@ -117,7 +120,7 @@ pub(crate) fn tablespace_size(
         known.find(|entry| entry.0 == oid || Some(entry.1) == name),
         name,
     ) {
-        (Some((.., stored)), _) => Ok(number(cx.stored_bytes(stored)?.total())),
+        (Some((.., stored)), _) => Ok(number(cx.cluster()?.stored_bytes(stored)?.total())),
         (None, None) => Ok(NULL),
         (None, Some(name)) => Err(SqlError::new(
             SqlState::UNDEFINED_OBJECT,
@@ -159,7 +162,7 @@ pub(crate) fn sizes(catalog: &CatalogSnapshot, cx: &dyn EvalContext) -> Result<V
         "dropped",
         None,
         None,
-        cx.stored_bytes(StoredObject::Dropped)?,
+        cx.cluster()?.stored_bytes(StoredObject::Dropped)?,
     ));
     Ok(rows)
 }

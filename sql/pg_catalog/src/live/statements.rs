@@ -56,5 +56,10 @@ pub(crate) fn pg_stat_statements(
         row.resize(COLUMNS.matches(':').count(), NULL);
         row
     };
-    Ok(cx.statement_statistics()?.into_iter().map(row).collect())
+    Ok(cx
+        .cluster()?
+        .statement_statistics()?
+        .into_iter()
+        .map(row)
+        .collect())
 }

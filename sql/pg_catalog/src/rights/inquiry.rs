@@ -9,6 +9,7 @@ use pontoon_catalog::access::rights::Rights;
 use pontoon_catalog::access::securable::Securable;
 use pontoon_catalog::desc::{CatalogSnapshot, Relation};
 use pontoon_types::acl::{HeldPrivileges, PUBLIC_ROLE};
+use pontoon_types::context::catalog::PrivilegeObject;
 use pontoon_types::load::cataloged_function;
 use pontoon_types::registry::{EvalContext, registry};
 use pontoon_types::{Datum, Oid, PgType, io};
@@ -206,17 +207,19 @@ impl Inquiry<'_> {
     }
 
     /// What is held on the object of `has_<kind>_privilege`, and the privileges that such an object has.
-    fn held(&self, kind: &str, column: Option<&Datum>) -> (Found, Privileges) {
+    fn held(&self, kind: PrivilegeObject, column: Option<&Datum>) -> (Found, Privileges) {
         let held = |object: Option<Securable>| object.map(|object| self.rights.held(&object));
         let (s, usage) = (self.s, Privileges::USAGE);
         match kind {
-            "table" => (
+            PrivilegeObject::Table => (
                 self.of_relation(|table| Ok(Some(self.rights.held(table)))),
                 AclClass::Relation.privileges(),
             ),
-            "column" | "any_column" => (self.of_column(column), AclClass::Column.privileges()),
-            "sequence" => (self.of_sequence(), AclClass::Sequence.privileges()),
-            "schema" => {
+            PrivilegeObject::Column | PrivilegeObject::AnyColumn => {
+                (self.of_column(column), AclClass::Column.privileges())
+            }
+            PrivilegeObject::Sequence => (self.of_sequence(), AclClass::Sequence.privileges()),
+            PrivilegeObject::Schema => {
                 let oid = self.oid(|name| {
                     s.schema_named(name)
                         .ok_or_else(|| missing(SqlState::INVALID_SCHEMA_NAME, "schema", name))
@@ -226,29 +229,31 @@ impl Inquiry<'_> {
                     AclClass::Schema.privileges(),
                 )
             }
-            "database" => {
+            PrivilegeObject::Database => {
                 let oid = self.oid(|name| s.databases.named(name).map(|database| database.oid));
                 (
                     oid.map(|oid| held(s.databases.0.get(&oid).cloned().map(Securable::Database))),
                     AclClass::Database.privileges(),
                 )
             }
-            "type" => (self.of_type(), usage),
-            "function" => (self.of_function(), Privileges::EXECUTE),
-            "language" => (
+            PrivilegeObject::Type => (self.of_type(), usage),
+            PrivilegeObject::Function => (self.of_function(), Privileges::EXECUTE),
+            PrivilegeObject::Language => (
                 self.among("language", &crate::system::built_in::LANGUAGES, usage),
                 usage,
             ),
-            "tablespace" => {
+            PrivilegeObject::Tablespace => {
                 let built_in = [(1663, "pg_default"), (1664, "pg_global")];
                 (
                     self.among("tablespace", &built_in, Privileges::NONE),
                     Privileges::CREATE,
                 )
             }
-            "server" => (self.among("server", &[], usage), usage),
-            "foreign_data_wrapper" => (self.among("foreign-data wrapper", &[], usage), usage),
-            _ => (
+            PrivilegeObject::Server => (self.among("server", &[], usage), usage),
+            PrivilegeObject::ForeignDataWrapper => {
+                (self.among("foreign-data wrapper", &[], usage), usage)
+            }
+            PrivilegeObject::Parameter => (
                 Ok(Some(self.of_built_in(Privileges::NONE))),
                 Privileges::OF_PARAMETER,
             ),
@@ -272,56 +277,72 @@ impl Inquiry<'_> {
     }
 }
 
-/// Evaluates the function of that name.
+/// The role that the optional first argument names, or else the current one.
+fn asked_role(s: &CatalogSnapshot, cx: &dyn EvalContext, role: &[Datum]) -> Result<Oid, SqlError> {
+    Ok(match role.first() {
+        None => cx.current_role(),
+        Some(Datum::Oid(role)) => *role,
+        Some(name) => s.roles.named(name.as_str().unwrap_or_default())?.oid,
+    })
+}
+
+/// Evaluates `pg_has_role`.
+pub(crate) fn has_role(
+    s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+    search_path: &[String],
+    args: &[Datum],
+) -> Result<Datum, SqlError> {
+    let [role @ .., object, list] = args else {
+        return Ok(NULL);
+    };
+    let inquiry = Inquiry {
+        s,
+        cx,
+        search_path,
+        rights: s.rights(asked_role(s, cx, role)?),
+        object,
+    };
+    inquiry.has_role(list.as_str().unwrap_or_default())
+}
+
+/// Evaluates `has_<kind>_privilege`.
 pub(crate) fn has_privilege(
     s: &CatalogSnapshot,
     cx: &dyn EvalContext,
     search_path: &[String],
-    function: &str,
+    kind: PrivilegeObject,
     args: &[Datum],
 ) -> Result<Datum, SqlError> {
-    let kind = function
-        .trim_start_matches("has_")
-        .trim_end_matches("_privilege");
-    let (role, args) =
-        args.split_at(
-            args.len()
-                .saturating_sub(if kind == "column" { 3 } else { 2 }),
-        );
-    let role = match role.first() {
-        None => cx.current_role(),
-        Some(Datum::Oid(role)) => *role,
-        Some(name) if name.as_str() == Some("public") && function != "pg_has_role" => PUBLIC_ROLE,
-        Some(name) => s.roles.named(name.as_str().unwrap_or_default())?.oid,
+    let required = 2 + usize::from(kind == PrivilegeObject::Column);
+    let (role, args) = args.split_at(args.len().saturating_sub(required));
+    let role = match role.first().and_then(Datum::as_str) {
+        Some("public") => PUBLIC_ROLE,
+        _ => asked_role(s, cx, role)?,
     };
     let [object, column @ .., list] = args else {
         return Ok(NULL);
     };
-    let (inquiry, list) = (
-        Inquiry {
-            s,
-            cx,
-            search_path,
-            rights: s.rights(role),
-            object,
-        },
-        list.as_str().unwrap_or_default(),
-    );
-    if function == "pg_has_role" {
-        return inquiry.has_role(list);
-    }
+    let inquiry = Inquiry {
+        s,
+        cx,
+        search_path,
+        rights: s.rights(role),
+        object,
+    };
+    let list = list.as_str().unwrap_or_default();
     let (found, applicable) = inquiry.held(kind, column.first());
     // PostgreSQL reads the list before it looks for a sequence, and after it has found any other object.
     let (found, late_error) = match found {
-        Err(error) if kind == "sequence" => (None, Some(error)),
+        Err(error) if kind == PrivilegeObject::Sequence => (None, Some(error)),
         found => (found?, None),
     };
     let mut has = false;
     for (item, name, with_option) in listed(list) {
         let privilege = Privileges::named(&name).filter(|one| applicable.has_any(*one));
         // PostgreSQL still takes the privilege RULE, which no role has.
-        let privilege =
-            privilege.or((name == "RULE" && kind == "table").then_some(Privileges::NONE));
+        let privilege = privilege
+            .or((name == "RULE" && kind == PrivilegeObject::Table).then_some(Privileges::NONE));
         let held = found.map(|held| {
             if with_option {
                 held.grantable

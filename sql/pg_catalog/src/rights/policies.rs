@@ -6,6 +6,7 @@ use pontoon_catalog::access::policy::{PolicyDesc, StoredCondition};
 use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
 use pontoon_catalog::listing::Listing;
 use pontoon_types::acl::PUBLIC_ROLE;
+use pontoon_types::context::catalog::CatalogFunction;
 use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, Oid};
 
@@ -77,7 +78,10 @@ pub(crate) fn pg_policies(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
                 Datum::text(policy.command.keyword_and_code().0.to_uppercase()),
             ];
             for condition in conditions(s, cx, policy)? {
-                row.push(cx.catalog().describe("pg_get_expr", &[condition])?);
+                row.push(
+                    cx.catalog()
+                        .describe(CatalogFunction::Expression, &[condition])?,
+                );
             }
             rows.push(row);
         }

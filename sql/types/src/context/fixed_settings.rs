@@ -1,51 +1,53 @@
-//! [`FixedSettings`]: the context in which the expressions of an index are evaluated.
+//! [`FixedSettings`]: the context of index expressions and plan fragments, whose values depend on no session.
+
+use std::ops::Deref;
 
 use pontoon_base::error::SqlError;
 
-use crate::datetime::Zone;
+use crate::context::catalog::CatalogLookup;
+use crate::context::eval::{Clock, EvalContext, SettingSource};
+use crate::context::services::Services;
+use crate::datetime::{DateStyle, IntervalStyle, Zone};
 use crate::defined::user::UserTypes;
+use crate::encoding::Encoding;
+use crate::io::ExtraDigits;
 use crate::oid::Oid;
-use crate::registry::{CatalogLookup, EvalContext};
 
-/// A statement's context without its settings: the zone is UTC, and values print in the default styles.
-pub struct FixedSettings<'a>(pub &'a dyn EvalContext);
+/// The context behind the pointer `C`, without its settings and its [`Services`]: the zone is UTC, values print in
+/// the default styles, and no variable is defined.
+pub struct FixedSettings<C>(pub C);
 
-impl EvalContext for FixedSettings<'_> {
+impl<C: Send + Sync> SettingSource for FixedSettings<C> {
     fn time_zone(&self) -> Zone {
         Zone::UTC
+    }
+    fn extra_float_digits(&self) -> ExtraDigits {
+        ExtraDigits::EXACT
     }
     fn setting(&self, _: &str) -> Option<String> {
         None
     }
-    fn transaction_time(&self) -> i64 {
-        self.0.transaction_time()
+    fn date_style(&self) -> DateStyle {
+        DateStyle::default()
     }
-    fn statement_time(&self) -> i64 {
-        self.0.statement_time()
+    fn interval_style(&self) -> IntervalStyle {
+        IntervalStyle::default()
     }
-    fn clock_time(&self) -> i64 {
-        self.0.clock_time()
+    fn with_default_styles(&self) -> Option<Box<dyn EvalContext>> {
+        None
     }
-    fn set_setting(
-        &self,
-        name: &str,
-        value: Option<&str>,
-        local: bool,
-    ) -> Result<String, SqlError> {
-        self.0.set_setting(name, value, local)
+    fn client_encoding(&self) -> Option<Encoding> {
+        None
     }
-    fn sequence_next(&self, sequence: Oid) -> Result<i64, SqlError> {
-        self.0.sequence_next(sequence)
+    fn lock_timeout_ms(&self) -> u64 {
+        0
     }
-    fn sequence_current(&self, sequence: Option<Oid>) -> Result<i64, SqlError> {
-        self.0.sequence_current(sequence)
+    fn is_replica(&self) -> bool {
+        false
     }
-    fn sequence_set(&self, sequence: Oid, value: i64, called: bool) -> Result<i64, SqlError> {
-        self.0.sequence_set(sequence, value, called)
-    }
-    fn sequence_position(&self, sequence: Oid) -> Result<(i64, bool), SqlError> {
-        self.0.sequence_position(sequence)
-    }
+}
+
+impl<C: Deref<Target: EvalContext> + Send + Sync> EvalContext for FixedSettings<C> {
     fn catalog(&self) -> &dyn CatalogLookup {
         self.0.catalog()
     }
@@ -55,22 +57,13 @@ impl EvalContext for FixedSettings<'_> {
     fn current_role(&self) -> Oid {
         self.0.current_role()
     }
-    fn session_role(&self) -> Oid {
-        self.0.session_role()
-    }
-    fn current_database(&self) -> &str {
-        self.0.current_database()
-    }
-    fn backend_pid(&self) -> i32 {
-        self.0.backend_pid()
-    }
-    fn random_u64(&self) -> u64 {
-        self.0.random_u64()
-    }
     fn check_cancelled(&self) -> Result<(), SqlError> {
         self.0.check_cancelled()
     }
-    fn sleep(&self, micros: i64) -> Result<(), SqlError> {
-        self.0.sleep(micros)
+    fn clock(&self) -> &dyn Clock {
+        self.0.clock()
+    }
+    fn services(&self) -> Services<'_> {
+        Services::NONE
     }
 }

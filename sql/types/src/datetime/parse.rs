@@ -524,7 +524,7 @@ fn temporal(text: &str, cx: &dyn EvalContext) -> Result<Moment, ParseFailure> {
     let read = read(text, cx)?;
     let today = || {
         cx.time_zone()
-            .to_local(cx.transaction_time())
+            .to_local(cx.clock().transaction_time())
             .div_euclid(DAY)
     };
     let has_no_date = read.year.is_none() && read.month.is_none() && read.day.is_none();
@@ -536,7 +536,7 @@ fn temporal(text: &str, cx: &dyn EvalContext) -> Result<Moment, ParseFailure> {
         return Ok(match special {
             Special::Infinity => Moment::Infinite(INFINITY),
             Special::NegInfinity => Moment::Infinite(NEG_INFINITY),
-            Special::Now => Moment::Utc(cx.transaction_time()),
+            Special::Now => Moment::Utc(cx.clock().transaction_time()),
             Special::Epoch => Moment::Utc(0),
             Special::Today(by) => Moment::Local(today() + by, time, read.zone),
             Special::Midnight => return Err(ParseFailure::Format),
@@ -650,7 +650,7 @@ fn parse_time_and_offset(
     }
     let now = || {
         let zone = cx.time_zone();
-        let utc = cx.transaction_time();
+        let utc = cx.clock().transaction_time();
         (
             zone.to_local(utc).rem_euclid(DAY),
             Some(zone.offset_at(utc)),
@@ -690,7 +690,7 @@ pub fn parse_timetz(text: &str, cx: &dyn EvalContext) -> Result<(i64, i32), SqlE
     let (time, offset) = parse_time_and_offset(text, "time with time zone", cx)?;
     Ok((
         time,
-        offset.unwrap_or_else(|| cx.time_zone().offset_at(cx.transaction_time())),
+        offset.unwrap_or_else(|| cx.time_zone().offset_at(cx.clock().transaction_time())),
     ))
 }
 

@@ -95,7 +95,7 @@ impl Moment {
             Self::Date(days) => Datum::Date(days),
             Self::Time(micros) if needs_zone => {
                 let zone = cx.time_zone();
-                let midnight = zone.to_local(cx.transaction_time()).div_euclid(DAY) * DAY;
+                let midnight = zone.to_local(cx.clock().transaction_time()).div_euclid(DAY) * DAY;
                 Datum::TimeTz(micros, zone.offset_of_local(midnight + micros))
             }
             Self::Time(micros) => Datum::Time(micros),
