@@ -9,7 +9,7 @@ use pontoon_base::interrupt::InterruptCounter;
 use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_catalog::types::type_scope::TypeScope;
 use pontoon_catalog::virtual_tables::VirtualTable;
-use pontoon_parse::Statement;
+use pontoon_parse::{Clauses, Statement, Tree};
 use pontoon_types::defined::domain::base_of;
 use pontoon_types::registry::EvalContext;
 use pontoon_types::{Oid, PgType};
@@ -51,6 +51,8 @@ pub struct BindContext<'a> {
 /// Binds one statement.
 pub struct Binder<'a> {
     pub cx: BindContext<'a>,
+    /// The clauses of the statement, and of the stored SQL that it has expanded.
+    pub(crate) clauses: Clauses,
     next_column: u32,
     next_subquery: u32,
     next_cte: u32,
@@ -84,8 +86,8 @@ pub struct Binder<'a> {
     pub(crate) records: HashMap<ColId, RecordFields>,
     /// The collations of the columns that do not have the default.
     pub(crate) collations: HashMap<ColId, Derivation>,
-    /// The address of the SELECT that is the recursive term of a query with SEARCH or CYCLE, while that is bound.
-    pub(crate) carrying_select: Option<usize>,
+    /// The SELECT that is the recursive term of a query with SEARCH or CYCLE, while that is bound.
+    pub(crate) carrying_select: Option<pontoon_parse::NodeId>,
     /// The columns that this SELECT outputs in addition to its own.
     pub(crate) carried: Vec<Column>,
     /// The items of row constructors that had no type: each as text, and as it was written.
@@ -154,6 +156,7 @@ impl<'a> Binder<'a> {
         };
         Self {
             cx: *cx,
+            clauses: Clauses::default(),
             next_column: 0,
             next_subquery: 0,
             next_cte: 0,
@@ -236,7 +239,7 @@ impl<'a> Binder<'a> {
     }
 
     /// Binds the query of CREATE VIEW, CREATE TABLE AS, COPY.
-    pub fn query(&mut self, query: &ast::Query) -> Result<crate::tree::BoundQuery, SqlError> {
+    pub fn query(&mut self, query: &Tree<ast::Query>) -> Result<crate::tree::BoundQuery, SqlError> {
         pontoon_base::stack::with_stack(|| {
             let mut bound = self.top_query(query)?;
             crate::analysis::size::check_depth(&bound.rel)?;

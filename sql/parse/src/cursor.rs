@@ -7,6 +7,7 @@ use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
 use crate::depth::Height;
 use crate::lexer::{Lexed, char_position};
+use crate::syntax::clauses::{Clauses, Tree};
 
 /// How deep statements may nest in EXPLAIN and PREPARE.
 const NESTING_MAX: usize = 16;
@@ -45,6 +46,10 @@ pub(crate) struct Parser<'a> {
     /// The greatest tree height among the operands of the current expression parsed so far. The expression
     /// parser uses it to reject trees too deep to recurse over.
     pub(crate) height: Height,
+    /// The printed length of what those operands have in `clauses`, counted once for each copy.
+    pub(crate) clause_bytes: usize,
+    /// The clauses of the tree that is being parsed.
+    clauses: Option<Box<Clauses>>,
 }
 
 /// The folded text of an unquoted word.
@@ -63,7 +68,29 @@ impl<'a> Parser<'a> {
             index: 0,
             nesting: 0,
             height: Height::default(),
+            clause_bytes: 0,
+            clauses: None,
         }
+    }
+
+    /// Where a rule records a clause for which its node has no field.
+    pub(crate) fn clauses(&mut self) -> &mut Clauses {
+        self.clauses.get_or_insert_default()
+    }
+
+    /// Completes a tree with the clauses recorded so far.
+    pub(crate) fn tree<T>(&mut self, root: Box<T>) -> Tree<T> {
+        Tree::new(root, self.clauses.take())
+    }
+
+    /// Runs a rule that may complete a tree within the current one. That tree gets none of the earlier clauses.
+    pub(crate) fn subtree<T>(&mut self, rule: impl FnOnce(&mut Self) -> Parse<T>) -> Parse<T> {
+        let earlier = self.clauses.take();
+        let parsed = rule(self);
+        if let Some(rest) = std::mem::replace(&mut self.clauses, earlier) {
+            self.clauses().add(&rest);
+        }
+        parsed
     }
 
     /// The index of the next token.

@@ -3,7 +3,9 @@
 //! A custom lexer, because sqlparser's splits operators, strings and numbers differently. Unquoted words are
 //! folded to lower case, string escapes are resolved, and an operator is one token. A token's span holds
 //! character positions in the whole text: `line` is the 1-based position (as errors report it), `column` is
-//! always 1.
+//! the number of the text.
+
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::escape::push_code_point;
@@ -33,7 +35,15 @@ pub fn char_position(location: Location) -> usize {
     usize::try_from(location.line).unwrap_or(0)
 }
 
+/// A number that no other text has in this process.
+fn next_text_number() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(1);
+    NEXT.fetch_add(1, Ordering::Relaxed)
+}
+
 struct Lexer<'a> {
+    /// The `column` of each location, which keeps the [ids](crate::NodeId) of different texts apart.
+    text_number: u64,
     text: &'a str,
     /// Each character of `text` with its byte offset.
     chars: Vec<(u32, char)>,
@@ -50,7 +60,12 @@ pub fn lex(text: &str) -> Result<Vec<Lexed>, SqlError> {
     let narrow = |(at, c)| (u32::try_from(at).unwrap_or(u32::MAX), c);
     chars.extend(text.char_indices().map(narrow));
     drop(reservation);
-    let mut lexer = Lexer { text, chars, at: 0 };
+    let mut lexer = Lexer {
+        text_number: next_text_number(),
+        text,
+        chars,
+        at: 0,
+    };
     let mut out =
         Vec::with_capacity((text.len() / 4).min(memory_limit::LARGE / size_of::<Lexed>()));
     let mut steps = InterruptCounter::default();
@@ -68,7 +83,12 @@ pub fn lex(text: &str) -> Result<Vec<Lexed>, SqlError> {
 pub fn lex_beginning(text: &str) -> Vec<Lexed> {
     let narrow = |(at, c)| (u32::try_from(at).unwrap_or(u32::MAX), c);
     let chars = text.char_indices().map(narrow).collect();
-    let mut lexer = Lexer { text, chars, at: 0 };
+    let mut lexer = Lexer {
+        text_number: next_text_number(),
+        text,
+        chars,
+        at: 0,
+    };
     std::iter::from_fn(|| lexer.next().ok().flatten()).collect()
 }
 
@@ -278,7 +298,7 @@ impl Lexer<'_> {
                 ));
             }
         };
-        let location = |at: usize| Location::new(at as u64 + 1, 1);
+        let location = |at: usize| Location::new(at as u64 + 1, self.text_number);
         Ok(Some(Lexed {
             token: TokenWithSpan::new(token, Span::new(location(start), location(self.at))),
             start: self.byte(start),

@@ -8,8 +8,7 @@
 //! * `expression`, `parse_query`: parse a standalone expression or query, such as a view's.
 //! * `natural_joins`: finds the position of each NATURAL JOIN in a query's text. `cte_names`: its WITH queries.
 //! * `list_items`: finds the position of each item of a select list in a query's text.
-//! * `marker`: encodes the clauses that sqlparser's AST lacks: ONLY and TABLESAMPLE (`TableHints`, `Sample`), and
-//!   EXCLUDE of a window frame (`Exclusion`).
+//! * `syntax`: the ids of nodes (`NodeId`), and the clauses that sqlparser's AST lacks (`Clauses`, `Tree`).
 
 #![allow(
     missing_docs,
@@ -30,20 +29,23 @@ pub mod ddl;
 pub mod depth;
 mod expressions;
 pub mod lexer;
-mod marker;
 pub mod normal;
 pub mod plpgsql;
 pub mod queries;
 pub mod split;
 pub mod statement;
 mod stored;
-pub mod traversal;
+mod syntax;
 mod utility;
 
 pub use ddl::storage::{OnCommit, TEMPORARY_ALIAS, TEMPORARY_SCHEMA_NAME, is_temporary};
-pub use marker::{Exclusion, LockTarget, Sample, TableHints};
 pub use split::{
     cte_names, expression, list_items, natural_joins, parse_query, split, stored_policy,
 };
 pub use statement::{Parsed, Statement};
 pub use stored::{CastLiteral, cast_literals, stored_expression};
+pub use syntax::clauses::{
+    Clauses, Cycle, Exclusion, LockClauseId, Sample, Search, Traversal, Tree,
+};
+pub use syntax::forms;
+pub use syntax::node::{Anchor, NodeId, SyntaxNode};

@@ -20,6 +20,7 @@ use crate::ddl::policy::PolicyCondition;
 use crate::lexer::{IDENTIFIER_BYTES_MAX, Lexed, char_position, lex};
 use crate::queries::as_of;
 use crate::statement::Parsed;
+use crate::syntax::clauses::Tree;
 use crate::{depth, normal};
 
 /// Maximum number of statements in one query string.
@@ -107,10 +108,10 @@ pub fn expression(sql: &str) -> Result<Expr, SqlError> {
 }
 
 /// Parses a standalone query, such as a view's.
-pub fn parse_query(sql: &str) -> Result<Box<Query>, SqlError> {
+pub fn parse_query(sql: &str) -> Result<Tree<Query>, SqlError> {
     let tokens = lex(sql)?;
     depth::check(&tokens)?;
-    run(sql, &tokens, crate::queries::query::query)
+    run(sql, &tokens, crate::queries::query::query_tree)
 }
 
 /// Parses the stored form of a policy's condition, `SELECT FROM ONLY table WHERE (condition)`.

@@ -15,6 +15,7 @@ use crate::ddl::policy::PolicyChange;
 use crate::ddl::user_type::AlterType;
 use crate::queries::merge::Merge;
 use crate::queries::with::WithWrites;
+use crate::syntax::clauses::Tree;
 
 pub use crate::ddl::ddl_ast::*;
 pub use sqlparser::ast::DataType;
@@ -58,20 +59,20 @@ pub enum Statement {
     /// Nothing but blanks.
     Empty,
     /// SELECT, VALUES, TABLE, WITH.
-    Query(Box<Query>),
+    Query(Tree<Query>),
     /// The query of DECLARE, which also returns the keys of its rows for WHERE CURRENT OF. The parser does not
     /// produce it.
-    CursorQuery(Box<Query>),
+    CursorQuery(Tree<Query>),
     /// INSERT.
-    Insert(Box<Insert>),
+    Insert(Tree<Insert>),
     /// UPDATE.
-    Update(Box<Update>),
+    Update(Tree<Update>),
     /// DELETE.
-    Delete(Box<Delete>),
+    Delete(Tree<Delete>),
     /// MERGE.
-    Merge(Box<Merge>),
+    Merge(Tree<Merge>),
     /// One of the above with a data-modifying statement in WITH.
-    WithWrites(Box<WithWrites>),
+    WithWrites(Tree<WithWrites>),
     /// A statement that changes the catalog.
     Ddl(SchemaChange),
     /// ALTER TABLE | INDEX ... SPLIT AT, UNSPLIT AT or UNSPLIT ALL: adds or removes range split points.
@@ -571,7 +572,7 @@ pub struct DeclareCursor {
     /// WITH HOLD.
     pub hold: bool,
     /// The query.
-    pub query: Box<Query>,
+    pub query: Tree<Query>,
     /// Its text.
     pub text: String,
 }

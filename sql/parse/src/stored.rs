@@ -20,7 +20,7 @@ pub struct CastLiteral {
 }
 
 /// Parses a stored expression that takes the place of a client's, as a check that LIKE copies does. The
-/// [marker](crate::marker) `Prior` makes the binder treat it as stored SQL.
+/// binder [recognizes](crate::forms::as_stored) it, and treats it as stored SQL.
 pub fn stored_expression(sql: &str) -> Result<Expr, SqlError> {
     Ok(Expr::Prior(Box::new(crate::expression(sql)?)))
 }

@@ -284,7 +284,7 @@ pub(crate) fn declare(p: &mut Parser<'_>) -> Parse<Statement> {
     };
     p.expect_words(&["for"])?;
     let start = p.index();
-    let query = crate::queries::query::query(p)?;
+    let query = crate::queries::query::query_tree(p)?;
     let text = p.text_since(start);
     Ok(Statement::Declare(Box::new(DeclareCursor {
         name,

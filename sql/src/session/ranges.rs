@@ -14,6 +14,7 @@ use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_catalog::table::key;
 use pontoon_exec as exec;
 use pontoon_kv::{Db, Key, Span};
+use pontoon_parse::Tree;
 use pontoon_parse::statement::{AlterSplitPoints, ObjectKind, SplitPoints};
 use pontoon_plan::result::Outcome;
 use pontoon_types::Datum;
@@ -213,7 +214,7 @@ async fn points(
     runner: &Runner,
     catalog: &Arc<CatalogSnapshot>,
     target: &Target,
-    query: &Query,
+    query: &Tree<Query>,
 ) -> Result<BTreeSet<Key>, SqlError> {
     let columns = target.columns();
     let bound = {

@@ -11,6 +11,7 @@ use pontoon_catalog::desc::TableDesc;
 use pontoon_catalog::stored_sql::column_reference::ColumnKey;
 use pontoon_catalog::stored_sql::defined_names::DefinedRelation;
 use pontoon_parse::lexer::char_position;
+use pontoon_parse::{NodeId, SyntaxNode};
 use pontoon_types::Oid;
 use sqlparser::ast::{Expr as Ast, Ident, ObjectName, Select, TableAlias, TableFactor};
 
@@ -39,8 +40,8 @@ pub(crate) struct NameUses {
     pub(crate) arguments: BTreeSet<usize>,
     /// The select items without an alias, with their derived names.
     pub(crate) unnamed_items: Vec<(Ast, String)>,
-    /// The addresses of the SELECTs that are being bound, outermost first.
-    selects: Vec<usize>,
+    /// The SELECTs that are being bound, outermost first.
+    selects: Vec<NodeId>,
 }
 
 /// The syntax of an item of FROM.
@@ -60,7 +61,7 @@ pub(crate) struct FromItem {
     pub(crate) name: String,
     pub(crate) alias: Option<TableAlias>,
     /// Its SELECT, after the enclosing ones.
-    pub(crate) selects: Vec<usize>,
+    pub(crate) selects: Vec<NodeId>,
     /// The name of each column in the text, and its source.
     pub(crate) columns: Vec<(Arc<str>, Option<ColumnKey>)>,
     /// The names in USING of the joins that it is part of.
@@ -154,11 +155,11 @@ impl Binder<'_> {
 
     /// Runs `bind` for a SELECT, or for its WITH queries.
     pub(crate) fn in_select<T>(&mut self, select: &Select, bind: impl FnOnce(&mut Self) -> T) -> T {
-        let address = std::ptr::from_ref(select).addr();
+        let id = select.id();
         let entered = self
             .name_uses()
-            .filter(|uses| uses.selects.last() != Some(&address));
-        let is_entered = entered.map(|uses| uses.selects.push(address)).is_some();
+            .filter(|uses| uses.selects.last() != Some(&id));
+        let is_entered = entered.map(|uses| uses.selects.push(id)).is_some();
         let bound = bind(self);
         if let Some(uses) = self.name_uses().filter(|_| is_entered) {
             uses.selects.pop();

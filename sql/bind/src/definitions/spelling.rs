@@ -4,11 +4,13 @@
 //! Equal expressions of one definition share the spelling of the first that has one.
 
 use pontoon_base::error::SqlError;
+use pontoon_parse::SyntaxNode;
+use pontoon_parse::forms::{NamedOperator, is_keyword_call};
 use pontoon_types::defined::user_function::CallSignature;
 use pontoon_types::{Datum, Oid, PgType};
 use sqlparser::ast::{
-    AccessExpr, BinaryOperator, Expr as Ast, Function, FunctionArg, FunctionArgExpr,
-    FunctionArgOperator, FunctionArguments, Value,
+    AccessExpr, Expr as Ast, Function, FunctionArg, FunctionArgExpr, FunctionArgOperator,
+    FunctionArguments, Value,
 };
 
 use super::deparse::{Deparser, identifier};
@@ -17,7 +19,6 @@ use crate::context::Binder;
 use crate::expressions::call::split_among;
 use crate::expressions::expr::row_items;
 use crate::routines::user_function::{as_user_call, is_user_call};
-use crate::syntax::position::of_operator;
 use crate::tree::Expr;
 
 /// The keywords that can have a precision.
@@ -50,15 +51,11 @@ pub(crate) enum Spelling {
 fn spelling_of(written: &Ast, bound: &Expr) -> Option<Spelling> {
     let call = match written {
         Ast::Case { operand, .. } => return operand.as_ref().map(|_| Spelling::SimpleCase),
-        Ast::BinaryOp {
-            left,
-            op: BinaryOperator::PGCustomBinaryOperator(parts),
-            right,
-        } => {
+        Ast::BinaryOp { left, op, right } => {
             row_items(left).and(row_items(right))?;
-            let (name, _) = of_operator(parts);
-            return matches!(&*name, "<" | "<=" | ">" | ">=")
-                .then_some(Spelling::RowComparison(name));
+            let name = NamedOperator::of(op)?.name;
+            return matches!(name, "<" | "<=" | ">" | ">=")
+                .then(|| Spelling::RowComparison(name.to_owned()));
         }
         Ast::CompoundFieldAccess { access_chain, .. }
             if let Some(AccessExpr::Dot(Ast::Identifier(name))) = access_chain.last()
@@ -66,7 +63,7 @@ fn spelling_of(written: &Ast, bound: &Expr) -> Option<Spelling> {
         {
             return Some(Spelling::Field(identifier(&name.value)));
         }
-        Ast::Function(call) if call.uses_odbc_syntax => return Some(Spelling::KeywordCall),
+        Ast::Function(call) if is_keyword_call(call) => return Some(Spelling::KeywordCall),
         Ast::Function(call)
             if let Expr::Call { function, .. } = bound
                 && function.variadic == Some(Oid::ANY)
@@ -179,10 +176,7 @@ impl Binder<'_> {
             for (name, value) in values {
                 labels.push((
                     label(name),
-                    parts
-                        .args
-                        .iter()
-                        .position(|own| std::ptr::eq(*own, value))?,
+                    parts.args.iter().position(|own| own.id() == value.id())?,
                 ));
             }
         }

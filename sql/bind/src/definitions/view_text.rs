@@ -302,7 +302,7 @@ fn check_same_meaning(
     let tree = |sql| {
         let bound = Binder::new(cx)
             .without_policies()
-            .query(&*parse_query(sql).ok()?)
+            .query(&parse_query(sql).ok()?)
             .ok()?;
         Some(pontoon_base::stack::with_ample_stack(|| {
             format!("{:?}", bound.rel)
@@ -330,7 +330,7 @@ fn edited<'a>(
         .natural_joins = natural_joins(query.sql)?;
     match is_stored {
         true => binder.stored_query(query)?,
-        false => binder.query(&*parse_query(query.sql)?)?,
+        false => binder.query(&parse_query(query.sql)?)?,
     };
     let edits = binder.view_edits.take();
     Ok((

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_parse::lexer::char_position;
+use pontoon_parse::{NodeId, SyntaxNode};
 use pontoon_types::registry::{Function, FunctionBody};
 use pontoon_types::{
     Datum, FunctionDesc, KEEPS_BLANKS_TYPMOD, Oid, PgType, format_type, is_unordered,
@@ -27,6 +28,8 @@ use crate::tree::Expr;
 /// The syntax of a call, split into its name, arguments and clauses.
 pub(crate) struct CallParts<'q> {
     pub(crate) name: String,
+    /// The id of the written name.
+    pub(crate) name_id: NodeId,
     /// Where the name starts in the statement, for errors.
     pub(crate) position: usize,
     pub(crate) args: Vec<&'q Ast>,
@@ -98,6 +101,7 @@ pub(crate) fn split_among<'q>(
     }
     let mut out = CallParts {
         name,
+        name_id: f.name.id(),
         position,
         args: Vec::new(),
         names: Vec::new(),

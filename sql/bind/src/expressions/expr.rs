@@ -2,6 +2,7 @@
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::stack::with_stack;
+use pontoon_parse::forms::{NamedOperator, as_stored, is_default};
 use pontoon_parse::lexer::char_position;
 use pontoon_types::{Datum, NoUserTypes, Oid, PgType, format_type};
 use sqlparser::ast::{
@@ -32,18 +33,17 @@ impl Binder<'_> {
         let position = || position_of(e);
         match e {
             Ast::Value(v) => self.value(v),
-            Ast::Identifier(i) if i.quote_style.is_none() && i.value == "default" => {
-                Err(SqlError::new(
-                    SqlState::SYNTAX_ERROR,
-                    "DEFAULT is not allowed in this context",
-                )
-                .at(position()))
-            }
+            _ if is_default(e) => Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "DEFAULT is not allowed in this context",
+            )
+            .at(position())),
             Ast::Identifier(i) => self.unqualified_column(i, level),
             Ast::CompoundIdentifier(parts) => self.qualified_column(parts, level),
             Ast::Nested(inner) => self.expr(inner, level),
-            // The marker of `parse::stored_expression`.
-            Ast::Prior(stored) => self.in_stored_sql(|binder| binder.expr(stored, level)),
+            _ if let Some(stored) = as_stored(e) => {
+                self.in_stored_sql(|binder| binder.expr(stored, level))
+            }
             Ast::BinaryOp { left, op, right } => self.binary(e, left, op, right, level),
             Ast::Prefixed { prefix, value } => {
                 let right = self.expr(value, level)?;
@@ -238,7 +238,7 @@ impl Binder<'_> {
         Ok(Expr::Const(value, ty))
     }
 
-    /// Binds `whole`, which is `left op right`. The parser encodes all operators but AND and OR as custom.
+    /// Binds `whole`, which is `left op right`.
     fn binary(
         &mut self,
         whole: &Ast,
@@ -249,24 +249,23 @@ impl Binder<'_> {
     ) -> Result<Expr, SqlError> {
         match op {
             BinaryOperator::And | BinaryOperator::Or => self.junction(whole, op, level),
-            BinaryOperator::PGCustomBinaryOperator(parts) => {
-                let (name, at) = crate::syntax::position::of_operator(parts);
+            _ if let Some(NamedOperator { name, position: at }) = NamedOperator::of(op) => {
                 if let (Some(a), Some(b)) = (row_items(left), row_items(right)) {
-                    return self.row_compare(&name, a, b, at, level);
+                    return self.row_compare(name, a, b, at, level);
                 }
                 if let (Some(a), Ast::Subquery(q)) = (row_items(left), strip_parens(right))
                     && a.len() > 1
                 {
-                    return self.row_subquery(a, &name, q, at, level);
+                    return self.row_subquery(a, name, q, at, level);
                 }
                 let (lp, rp) = (position_of(left), position_of(right));
                 let left = self.value_or_row(left, level)?;
                 let right = self.value_or_row(right, level)?;
                 if let (Expr::Row(a, None), Expr::Row(b, None)) = (&left, &right) {
-                    return self.compare_bound_rows(&name, a.clone(), b.clone(), at);
+                    return self.compare_bound_rows(name, a.clone(), b.clone(), at);
                 }
                 // `x = NULL` keeps its operator: NULL takes the other side's type.
-                self.apply_operator(&name, Some(left), right, [at, lp, rp])
+                self.apply_operator(name, Some(left), right, [at, lp, rp])
             }
             other => Err(SqlError::unsupported(format!("operator {other}"))),
         }

@@ -1,6 +1,7 @@
 //! Subqueries in expressions, IN, ANY / ALL, row comparisons.
 
 use pontoon_base::error::{SqlError, SqlState};
+use pontoon_parse::forms::NamedOperator;
 use pontoon_types::order::elements::ElementSetCache;
 use pontoon_types::registry::Operator;
 use pontoon_types::{Datum, KEEPS_BLANKS_TYPMOD, Oid, PgType};
@@ -18,11 +19,9 @@ use crate::tree::{Expr, Rel, Subquery, SubqueryKind};
 
 /// The operator's name and its position in the statement's text.
 fn operator_of(op: &BinaryOperator) -> Result<(String, usize), SqlError> {
-    match op {
-        BinaryOperator::PGCustomBinaryOperator(parts) => {
-            Ok(crate::syntax::position::of_operator(parts))
-        }
-        other => Err(SqlError::unsupported(format!("operator {other}"))),
+    match NamedOperator::of(op) {
+        Some(NamedOperator { name, position }) => Ok((name.to_owned(), position)),
+        None => Err(SqlError::unsupported(format!("operator {op}"))),
     }
 }
 

@@ -4,8 +4,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
+use pontoon_parse::Traversal;
 use pontoon_parse::lexer::char_position;
-use pontoon_parse::traversal::Traversal;
 use pontoon_types::{Oid, PgType, format_type};
 use sqlparser::ast::{
     Cte, CteAsMaterialized, Query, SetExpr, SetOperator, SetQuantifier, TableAlias, With,
@@ -206,11 +206,12 @@ impl Binder<'_> {
             materialized: matches!(materialized, Some(CteAsMaterialized::Materialized)),
             ..CteEntry::default()
         };
+        let traversal = self.clauses.traversal(cte);
         if recursive && let Some((left, right, all)) = recursive_parts(query) {
             self.ctes.push(entry);
-            return self.bind_union((alias, Traversal::of(query)), [left, right], all, parent);
+            return self.bind_union((alias, traversal), [left, right], all, parent);
         }
-        if Traversal::of(query).is_some() {
+        if traversal.is_some() {
             return Err(not_recursive(alias));
         }
         if recursive {
@@ -239,7 +240,7 @@ impl Binder<'_> {
     /// Binds both sides of the UNION of the last entry of `ctes`; `right` may refer to that CTE.
     fn bind_union(
         &mut self,
-        (alias, traversal): (&TableAlias, Option<Traversal<'_>>),
+        (alias, traversal): (&TableAlias, Option<Arc<Traversal>>),
         [left, right]: [&SetExpr; 2],
         all: bool,
         parent: Option<&Level<'_>>,

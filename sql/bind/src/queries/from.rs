@@ -6,9 +6,9 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::privileges::Privileges;
 use pontoon_catalog::desc::{RelationKind, TableDesc};
 use pontoon_catalog::virtual_tables::VirtualTable;
+use pontoon_parse::TEMPORARY_ALIAS;
 use pontoon_parse::ddl::policy::PolicyCommand;
 use pontoon_parse::lexer::char_position;
-use pontoon_parse::{TEMPORARY_ALIAS, TableHints};
 use pontoon_types::{KEEPS_BLANKS_TYPMOD, Oid, PgType};
 use sqlparser::ast::{
     Ident, JoinConstraint, JoinOperator, ObjectName, TableAlias, TableFactor, TableWithJoins,
@@ -211,11 +211,9 @@ impl Binder<'_> {
             JoinConstraint::Natural => self.using(&common_names(left, &right), kind, left, right),
             JoinConstraint::Using(names) => {
                 let last = |name: &ObjectName| name.0.last()?.as_ident().cloned();
-                let (columns, alias): (Vec<_>, Vec<_>) =
-                    names.iter().partition(|name| name.0.len() == 1);
-                let columns = Vec::from_iter(columns.into_iter().filter_map(last));
+                let columns = Vec::from_iter(names.iter().filter_map(last));
                 let (on, mut ns) = self.using(&columns, kind, left, right)?;
-                if let Some(alias) = alias.into_iter().find_map(last) {
+                if let Some(alias) = self.clauses.using_alias(names).cloned() {
                     let merged = ns.columns.iter().take(columns.len()).cloned().collect();
                     let tables = aliased_namespace(alias.value, None, merged, None, false)?.tables;
                     ns.add(Namespace {
@@ -339,10 +337,9 @@ impl Binder<'_> {
                 json_path: None,
                 sample: None,
                 index_hints,
-            } if partitions.is_empty() && index_hints.is_empty() => {
-                let hints = TableHints::of(with_hints);
-                let item = self.named_relation(name, &hints, alias.as_ref())?;
-                match &hints.sample {
+            } if with_hints.is_empty() && partitions.is_empty() && index_hints.is_empty() => {
+                let item = self.named_relation(name, alias.as_ref())?;
+                match &self.clauses.sample(name) {
                     Some(sample) => self.sampled(item, sample, outer),
                     None => Ok(item),
                 }
@@ -491,7 +488,6 @@ impl Binder<'_> {
     fn named_relation(
         &mut self,
         name: &ObjectName,
-        hints: &TableHints<'_>,
         alias: Option<&TableAlias>,
     ) -> Result<BoundFromItem, SqlError> {
         let (schema, table) = name_parts(name)?;
@@ -557,17 +553,17 @@ impl Binder<'_> {
                 Ok((Rel::Virtual { table: v, columns }, ns))
             }
             Relation::Table(t) if t.kind == RelationKind::View => self.view(&t, alias),
-            Relation::Table(t) => self.stored_table(t, hints, alias),
+            Relation::Table(t) => self.stored_table(t, self.clauses.is_only(name), alias),
         }
     }
 
     fn stored_table(
         &mut self,
         t: Arc<TableDesc>,
-        hints: &TableHints<'_>,
+        only: bool,
         alias: Option<&TableAlias>,
     ) -> Result<BoundFromItem, SqlError> {
-        let tree = self.tree_below(&t, hints.only)?;
+        let tree = self.tree_below(&t, only)?;
         let (mut rel, columns) = self.scan(&t, tree.clone(), true);
         if let Some(guarded) = self.guarded(&t, self.view_role)? {
             let is_locked = self.locked.contains(self.item_name(&t, alias));
@@ -682,7 +678,7 @@ impl Binder<'_> {
             return Err(pontoon_base::stack::too_deep());
         }
         self.count_view()?;
-        let query = pontoon_parse::parse_query(text)?;
+        let query = self.clauses.open_owned(pontoon_parse::parse_query(text)?);
         let name = &self.item_name(t, alias).to_owned();
         let reads = self.require_scan(t);
         let bound = self.in_view(t, |binder| binder.item_query(&query, name, None))?;

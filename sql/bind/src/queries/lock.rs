@@ -8,9 +8,8 @@ use std::sync::Arc;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_catalog::desc::TableDesc;
 use pontoon_kv::{LockStrength, LockWait};
-use pontoon_parse::LockTarget;
 use pontoon_parse::lexer::char_position;
-use sqlparser::ast::{Ident, LockClause, LockType, NonBlock, ObjectName};
+use sqlparser::ast::{Ident, LockClause, LockType, NonBlock};
 
 use super::query::QueryTail;
 use super::table_tree::TableTree;
@@ -57,9 +56,8 @@ impl LockedItems {
     /// The items that the query's locking clauses name, or all if an enclosing query locks its rows.
     pub(crate) fn of(tail: &QueryTail<'_>) -> Self {
         let named = tail
-            .locks
-            .iter()
-            .map(|clause| Some(name_of(clause)?.value.clone()));
+            .locks()
+            .map(|(_, clause)| Some(name_of(clause)?.value.clone()));
         Self(named.chain(tail.is_locked.then_some(None)).collect())
     }
 
@@ -72,7 +70,7 @@ impl LockedItems {
 
 /// The name after OF.
 fn name_of(clause: &LockClause) -> Option<&Ident> {
-    LockTarget::of(clause).name.last()?.as_ident()
+    clause.of.as_ref()?.0.last()?.as_ident()
 }
 
 /// The error for a query whose result rows do not map to table rows.
@@ -111,12 +109,12 @@ impl Binder<'_> {
         exprs: &mut Vec<(Expr, Column)>,
     ) -> Result<(Vec<RowLock>, Vec<TableKey>), SqlError> {
         let mut locks = Vec::new();
-        for clause in tail.locks {
-            if let name @ [_, ..] = LockTarget::of(clause).name {
-                self.note_qualifier(&ObjectName(name.to_vec()), level);
+        for (id, clause) in tail.locks() {
+            if let Some(name) = &clause.of {
+                self.note_qualifier(name, level);
             }
             let items = covered(clause, level)?;
-            self.record_lock(clause, &items);
+            self.record_lock(id, clause, &items);
             let strength = match clause.lock_type {
                 LockType::Share => LockStrength::Share,
                 LockType::Update => LockStrength::Update,

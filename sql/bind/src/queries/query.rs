@@ -6,6 +6,7 @@ use std::sync::Arc;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::stack::with_stack;
 use pontoon_parse::lexer::char_position;
+use pontoon_parse::{LockClauseId, SyntaxNode, Tree};
 use pontoon_types::{KEEPS_BLANKS_TYPMOD, Oid, PgType, format_type};
 use sqlparser::ast::{
     Expr as Ast, Fetch, LimitClause, LockClause, Offset, OrderBy, OrderByExpr, OrderByKind, Query,
@@ -39,7 +40,8 @@ pub(crate) struct QueryTail<'q> {
     pub(crate) limit: Option<&'q Ast>,
     pub(crate) offset: Option<&'q Ast>,
     pub(crate) ties: bool,
-    pub(crate) locks: &'q [LockClause],
+    /// The query whose locking clauses apply, if there are any.
+    locking_query: Option<&'q Query>,
     /// The query is a subquery or view in FROM that an enclosing query's FOR UPDATE or FOR SHARE covers.
     pub(crate) is_locked: bool,
     /// FETCH FIRST without a number: one row.
@@ -66,14 +68,11 @@ impl<'q> QueryTail<'q> {
         if has_inner_limit && has_outer_limit {
             return several("LIMIT", outer.limit);
         }
-        if !self.locks.is_empty() && !outer.locks.is_empty() {
+        if self.locking_query.is_some() && outer.locking_query.is_some() {
             return Err(SqlError::unsupported(
                 "a locking clause both inside and outside parentheses",
             ));
         }
-        let either = |inner: &'q [LockClause], outer: &'q [LockClause]| {
-            if inner.is_empty() { outer } else { inner }
-        };
         Ok(Self {
             order: if self.order.is_empty() {
                 outer.order
@@ -83,15 +82,25 @@ impl<'q> QueryTail<'q> {
             limit: self.limit.or(outer.limit),
             offset: self.offset.or(outer.offset),
             ties: self.ties || outer.ties,
-            locks: either(self.locks, outer.locks),
+            locking_query: self.locking_query.or(outer.locking_query),
             is_locked: self.is_locked || outer.is_locked,
             fetches_one_row: self.fetches_one_row || outer.fetches_one_row,
         })
     }
 
+    /// The locking clauses.
+    pub(crate) fn locks(&self) -> impl Iterator<Item = (LockClauseId, &'q LockClause)> {
+        self.locking_query.into_iter().flat_map(|owner| {
+            let query = owner.id();
+            (0..)
+                .map(move |index| LockClauseId { query, index })
+                .zip(&owner.locks)
+        })
+    }
+
     /// Whether the rows of the query are locked, by it or by the query around it.
     pub(crate) fn has_locks(&self) -> bool {
-        self.is_locked || !self.locks.is_empty()
+        self.is_locked || self.locking_query.is_some()
     }
 }
 
@@ -170,7 +179,7 @@ fn tail(q: &Query) -> Result<QueryTail<'_>, SqlError> {
         return Err(SqlError::unsupported("this clause of a query"));
     }
     let mut out = QueryTail {
-        locks,
+        locking_query: (!locks.is_empty()).then_some(q),
         ..QueryTail::default()
     };
     match order_by {
@@ -212,7 +221,8 @@ fn tail(q: &Query) -> Result<QueryTail<'_>, SqlError> {
 
 impl Binder<'_> {
     /// The query of a statement.
-    pub(crate) fn top_query(&mut self, q: &Query) -> Result<BoundQuery, SqlError> {
+    pub(crate) fn top_query(&mut self, q: &Tree<Query>) -> Result<BoundQuery, SqlError> {
+        let q = self.clauses.open(q);
         let bound = self.bind_query(q, None, true)?;
         let output: Arc<[OutputColumn]> = bound
             .columns
@@ -354,7 +364,9 @@ impl Binder<'_> {
         tail: &QueryTail<'_>,
         parent: Option<&Level<'_>>,
     ) -> Result<BoundSubquery, SqlError> {
-        if !tail.locks.is_empty() || (tail.is_locked && !matches!(bound.rel, Rel::Values { .. })) {
+        if tail.locking_query.is_some()
+            || (tail.is_locked && !matches!(bound.rel, Rel::Values { .. }))
+        {
             return Err(not_lockable("UNION/INTERSECT/EXCEPT"));
         }
         let mut keys = Vec::new();

@@ -18,7 +18,7 @@ impl Binder<'_> {
     pub(crate) fn sampled(
         &mut self,
         (rel, ns): BoundFromItem,
-        sample: &Sample<'_>,
+        sample: &Sample,
         outer: &Level<'_>,
     ) -> Result<BoundFromItem, SqlError> {
         let table = ns.tables.first().filter(|table| table.table.is_some());
@@ -35,7 +35,7 @@ impl Binder<'_> {
         level.clause.set(Clause::Plain("functions in FROM"));
         let float = PgType::new(Oid::FLOAT8);
         let mut args = Vec::with_capacity(3);
-        for argument in std::iter::once(sample.percent).chain(sample.seed) {
+        for argument in std::iter::once(&sample.percent).chain(&sample.seed) {
             let bound = self.expr(argument, &level)?;
             args.push(self.coerce(bound, float, Context::Assignment, position_of(argument))?);
         }

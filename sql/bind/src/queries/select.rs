@@ -199,8 +199,9 @@ impl Binder<'_> {
         };
         let mut order = self.order_by(tail.order, &mut items, &level)?;
         let mut grouping = match &s.group_by {
-            GroupByExpr::Expressions(exprs, modifiers) => {
-                self.group_by(exprs, !modifiers.is_empty(), &mut items, &level)?
+            GroupByExpr::Expressions(exprs, _) => {
+                let is_distinct = self.clauses.has_distinct_grouping(s);
+                self.group_by(exprs, is_distinct, &mut items, &level)?
             }
             GroupByExpr::All(_) => return Err(SqlError::unsupported("this form of GROUP BY")),
         };

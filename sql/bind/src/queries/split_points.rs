@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
+use pontoon_parse::Tree;
 use pontoon_types::{Oid, PgType};
 use sqlparser::ast::Query;
 
@@ -23,10 +24,11 @@ impl Binder<'_> {
     /// Binds a query that returns values for a prefix of `keys`, coerced to their types.
     pub fn split_points(
         &mut self,
-        query: &Query,
+        query: &Tree<Query>,
         keys: &[KeyColumn<'_>],
     ) -> Result<BoundQuery, SqlError> {
         pontoon_base::stack::with_stack(|| {
+            let query = self.clauses.open(query);
             let mut bound = self.bind_query(query, None, false)?;
             if bound.columns.len() > keys.len() {
                 let (given, wanted) = (bound.columns.len(), keys.len());

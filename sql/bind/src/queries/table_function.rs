@@ -189,7 +189,8 @@ impl Binder<'_> {
         let is_in_stored_sql = std::mem::take(&mut self.is_in_stored_sql);
         let bound = self.in_other_text(None, |binder| {
             let query = pontoon_parse::parse_query(sql.trim_end().trim_end_matches(';'))?;
-            binder.bind_query(&query, None, true)
+            let query = binder.clauses.open(&query);
+            binder.bind_query(query, None, true)
         });
         self.is_in_stored_sql = is_in_stored_sql;
         self.member_uses.get_mut().truncate(uses);

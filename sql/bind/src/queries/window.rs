@@ -1,8 +1,8 @@
 //! Calls with OVER, window definitions, frames.
 
 use pontoon_base::error::{SqlError, SqlState};
-use pontoon_parse::Exclusion;
 use pontoon_parse::lexer::char_position;
+use pontoon_parse::{Exclusion, NodeId, SyntaxNode};
 use pontoon_types::registry::FunctionBody;
 use pontoon_types::{Oid, PgType};
 use sqlparser::ast::{
@@ -118,7 +118,7 @@ impl Binder<'_> {
                 )
                 .at(position));
             }
-            let window = match self.window(over, level) {
+            let window = match self.window(parts.name_id, over, level) {
                 Err(error)
                     if error.state.0.starts_with(b"42") && !is_undefined_window(over, level) =>
                 {
@@ -151,7 +151,12 @@ impl Binder<'_> {
         self.collated_result(&column, result)
     }
 
-    fn window(&mut self, over: &WindowType, level: &Level<'_>) -> Result<Definition, SqlError> {
+    fn window(
+        &mut self,
+        owner: NodeId,
+        over: &WindowType,
+        level: &Level<'_>,
+    ) -> Result<Definition, SqlError> {
         match over {
             WindowType::NamedWindow(name) => self.named_window(
                 &name.value,
@@ -159,7 +164,7 @@ impl Binder<'_> {
                 level,
                 level.windows,
             ),
-            WindowType::WindowSpec(spec) => self.window_spec(spec, level, level.windows),
+            WindowType::WindowSpec(spec) => self.window_spec(owner, spec, level, level.windows),
         }
     }
 
@@ -180,8 +185,8 @@ impl Binder<'_> {
         // A definition sees only those before it.
         let (before, rest) = windows.split_at(i);
         match rest.first() {
-            Some(NamedWindowDefinition(_, NamedWindowExpr::WindowSpec(spec))) => {
-                self.window_spec(spec, level, before)
+            Some(NamedWindowDefinition(owner, NamedWindowExpr::WindowSpec(spec))) => {
+                self.window_spec(owner.id(), spec, level, before)
             }
             Some(NamedWindowDefinition(_, NamedWindowExpr::NamedWindow(other))) => {
                 self.named_window(&other.value, position, level, before)
@@ -192,6 +197,7 @@ impl Binder<'_> {
 
     fn window_spec(
         &mut self,
+        owner: NodeId,
         spec: &WindowSpec,
         level: &Level<'_>,
         windows: &[NamedWindowDefinition],
@@ -202,7 +208,7 @@ impl Binder<'_> {
             order_by,
             window_frame,
         } = spec;
-        let (partition_by, exclusion) = Exclusion::split(partition_by);
+        let exclusion = self.clauses.exclusion(owner);
         let mut out = Definition::default();
         if let Some(name) = window_name {
             let position = char_position(name.span.start);

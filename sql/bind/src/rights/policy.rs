@@ -10,6 +10,7 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_catalog::access::policy::StoredCondition;
 use pontoon_catalog::access::rights::denied;
 use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
+use pontoon_parse::Tree;
 use pontoon_parse::ddl::policy::PolicyCommand;
 use pontoon_parse::stored_policy;
 use pontoon_types::registry::EvalContext;
@@ -104,7 +105,7 @@ pub(crate) fn only_if(condition: Expr, test: Expr) -> Expr {
 pub fn validate_condition(
     cx: &BindContext<'_>,
     table: &Arc<TableDesc>,
-    condition: &Ast,
+    condition: &Tree<Ast>,
 ) -> Result<(), SqlError> {
     let mut binder = Binder::new(cx).without_policies();
     let (_, row) = binder.scan(table, None, false);
@@ -158,7 +159,7 @@ impl Binder<'_> {
 
     fn condition_on_row(
         &mut self,
-        condition: &Ast,
+        condition: &Tree<Ast>,
         table: &Arc<TableDesc>,
         row: &[(usize, Column)],
     ) -> Result<Expr, SqlError> {
@@ -169,6 +170,7 @@ impl Binder<'_> {
         }
         let level = Level::new(ns, None);
         level.clause.set(Clause::Plain(CLAUSE));
+        let condition = self.clauses.open(condition);
         let bound = self.expr(condition, &level)?;
         self.coerce_to_bool(bound, "POLICY", position_of(condition))
     }

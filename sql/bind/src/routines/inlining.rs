@@ -8,7 +8,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
-use pontoon_parse::{Parsed, Statement, split};
+use pontoon_parse::{Parsed, Statement, Tree, split};
 use pontoon_types::defined::user_function::Language;
 use pontoon_types::{Datum, FunctionDesc, Oid, PgType};
 use sqlparser::ast::{Ident, Query};
@@ -39,7 +39,7 @@ pub struct InliningState {
 }
 
 /// The query of a function that may be inlined.
-fn sole_query(function: &FunctionDesc) -> Option<Box<Query>> {
+fn sole_query(function: &FunctionDesc) -> Option<Tree<Query>> {
     let is_plain = function.language == Language::Sql
         && !(function.returns_set || function.is_security_definer)
         && function.outputs.is_empty()
@@ -137,7 +137,7 @@ impl Binder<'_> {
     fn function_body(
         &mut self,
         function: &Arc<FunctionDesc>,
-        query: &Query,
+        query: &Tree<Query>,
         arguments: Vec<Expr>,
     ) -> Result<Option<Expr>, SqlError> {
         self.count_view()?;
@@ -176,8 +176,9 @@ impl Binder<'_> {
     fn first_value(
         &mut self,
         function: &FunctionDesc,
-        query: &Query,
+        query: &Tree<Query>,
     ) -> Result<Option<Expr>, SqlError> {
+        let query = self.clauses.open(query);
         let bound = self.bind_query(query, None, true)?;
         crate::analysis::size::check_depth(&bound.rel)?;
         // The executor keeps the result of such a subquery for the statement, not for one call.

@@ -1,5 +1,6 @@
-//! Where an expression or operator starts in the statement, for errors; also strips parentheses.
+//! Where an expression starts in the statement, for errors; also strips parentheses.
 
+use pontoon_parse::forms::as_stored;
 use pontoon_parse::lexer::char_position;
 use sqlparser::ast::{AccessExpr, Expr, ObjectNamePart, Spanned};
 
@@ -23,7 +24,7 @@ pub(crate) fn of(e: &Expr) -> usize {
             .next()
             .unwrap_or(0),
         Expr::BinaryOp { left, .. } => of(left),
-        Expr::Prior(_) => 0,
+        _ if as_stored(e).is_some() => 0,
         Expr::Nested(e) | Expr::Cast { expr: e, .. } | Expr::Collate { expr: e, .. } => of(e),
         Expr::UnaryOp { expr, .. } => of(expr),
         Expr::IsNull(e) | Expr::IsNotNull(e) => of(e),
@@ -53,12 +54,4 @@ pub(crate) fn strip_parens(mut e: &Expr) -> &Expr {
         e = inner;
     }
     e
-}
-
-/// The name and position of a binary operator. The AST has no field for the position, so the parser stores
-/// `[name, position]` as the `parts` of a custom operator's name.
-pub(crate) fn of_operator(parts: &[String]) -> (String, usize) {
-    let name = parts.first().cloned().unwrap_or_default();
-    let position = parts.get(1).and_then(|p| p.parse().ok()).unwrap_or(0);
-    (name, position)
 }

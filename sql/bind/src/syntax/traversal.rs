@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_parse::lexer::char_position;
-use pontoon_parse::traversal::Traversal;
+use pontoon_parse::{SyntaxNode, Traversal};
 use pontoon_types::order::elements::ElementSetCache;
 use pontoon_types::{Datum, Oid, PgType};
 use sqlparser::ast::{Ident, Select, SetExpr};
@@ -35,7 +35,7 @@ fn refusal(state: SqlState, message: String, name: &Ident) -> SqlError {
 /// The positions of the columns that the clause `what` lists.
 fn positions(
     what: &str,
-    names: &[&Ident],
+    names: &[Ident],
     columns: &[(Arc<str>, PgType)],
 ) -> Result<Vec<usize>, SqlError> {
     let mut found = Vec::new();
@@ -90,14 +90,14 @@ impl Binder<'_> {
     /// Appends the columns of the clauses to `columns`, and returns how each is computed.
     pub(crate) fn added_columns(
         &mut self,
-        Traversal { search, cycle }: &Traversal<'_>,
+        Traversal { search, cycle }: &Traversal,
         columns: &mut Vec<(Arc<str>, PgType)>,
     ) -> Result<Vec<Added>, SqlError> {
         let (mut added, mut names, mut types) = (Vec::new(), Vec::new(), Vec::new());
         let path_type = PgType::new(Oid::RECORD_ARRAY);
         if let Some(search) = search {
             let listed = positions("search", &search.columns, columns)?;
-            names.push(("search sequence", search.sequence));
+            names.push(("search sequence", &search.sequence));
             types.push(if search.is_breadth_first {
                 PgType::new(Oid::RECORD)
             } else {
@@ -114,12 +114,12 @@ impl Binder<'_> {
                 positions("cycle", &cycle.columns, columns)?,
                 Level::new(Namespace::default(), None),
             );
-            let values = self.bind_all(&cycle.values, &level)?;
-            let (values, ty) = self.unify(values, "CYCLE", crate::position_of(cycle.values[1]))?;
+            let values = self.bind_all(&cycle.values.each_ref(), &level)?;
+            let (values, ty) = self.unify(values, "CYCLE", crate::position_of(&cycle.values[1]))?;
             let values = values
                 .try_into()
                 .map_err(|_| SqlError::internal("the values of CYCLE"))?;
-            names.extend([("cycle mark", cycle.mark), ("cycle path", cycle.path)]);
+            names.extend([("cycle mark", &cycle.mark), ("cycle path", &cycle.path)]);
             types.extend([ty, path_type]);
             added.extend([
                 Added::Mark(listed.clone(), Box::new(values)),
@@ -202,7 +202,7 @@ impl Binder<'_> {
         select: &Select,
         from: &Rel,
     ) -> Result<Vec<TargetEntry>, SqlError> {
-        if self.carrying_select != Some(std::ptr::from_ref(select).addr()) {
+        if self.carrying_select != Some(select.id()) {
             return Ok(Vec::new());
         }
         let output = from.output();
@@ -239,9 +239,7 @@ impl Binder<'_> {
                 "with a SEARCH or CYCLE clause, the right side of the UNION must be a SELECT";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         };
-        let outer_select = self
-            .carrying_select
-            .replace(std::ptr::from_ref(&**select).addr());
+        let outer_select = self.carrying_select.replace(select.id());
         let outer_carried = std::mem::take(&mut self.carried);
         let bound = self.bind_set_operand(whole, parent);
         self.carrying_select = outer_select;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use pontoon_base::error::SqlError;
 use pontoon_base::stack::with_stack;
+use pontoon_parse::Tree;
 use pontoon_types::{Datum, Oid, PgType};
 use sqlparser::ast::{Ident, Query};
 
@@ -83,7 +84,7 @@ fn output_keys(rel: &mut Rel, is_locked: bool) -> Vec<KeyColumn> {
 
 impl Binder<'_> {
     /// Binds the query of DECLARE.
-    pub(crate) fn cursor_query(&mut self, query: &Query) -> Result<BoundQuery, SqlError> {
+    pub(crate) fn cursor_query(&mut self, query: &Tree<Query>) -> Result<BoundQuery, SqlError> {
         let mut bound = self.query(query)?;
         let mut output = bound.output.to_vec();
         for key in output_keys(&mut bound.rel, false) {

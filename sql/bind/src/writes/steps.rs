@@ -88,20 +88,35 @@ impl Binder<'_> {
     ) -> Result<BoundSteps, SqlError> {
         let (with_queries, mut statement) = match statement {
             Statement::Query(query) => (0, BoundStatement::Query(self.top_query(query)?)),
-            Statement::Insert(i) => (
-                self.enter_with(i.with.as_ref(), None)?,
-                BoundStatement::Insert(self.insert(i)?),
-            ),
-            Statement::Update(u) => (
-                self.enter_with(u.with.as_ref(), None)?,
-                BoundStatement::Update(self.update(u)?),
-            ),
-            Statement::Delete(d) => (
-                self.enter_with(d.with.as_ref(), None)?,
-                BoundStatement::Delete(self.delete(d)?),
-            ),
-            Statement::Merge(merge) => return self.merge(merge),
-            Statement::WithWrites(with) => return self.with_writes(with),
+            Statement::Insert(tree) => {
+                let i = self.clauses.open(tree);
+                (
+                    self.enter_with(i.with.as_ref(), None)?,
+                    BoundStatement::Insert(self.insert(i)?),
+                )
+            }
+            Statement::Update(tree) => {
+                let u = self.clauses.open(tree);
+                (
+                    self.enter_with(u.with.as_ref(), None)?,
+                    BoundStatement::Update(self.update(u)?),
+                )
+            }
+            Statement::Delete(tree) => {
+                let d = self.clauses.open(tree);
+                (
+                    self.enter_with(d.with.as_ref(), None)?,
+                    BoundStatement::Delete(self.delete(d)?),
+                )
+            }
+            Statement::Merge(tree) => {
+                let merge = self.clauses.open(tree);
+                return self.merge(merge);
+            }
+            Statement::WithWrites(tree) => {
+                let with = self.clauses.open(tree);
+                return self.with_writes(with);
+            }
             _ => return Err(SqlError::internal("not a statement for the binder")),
         };
         let command = statement.command();

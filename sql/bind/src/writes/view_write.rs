@@ -10,8 +10,8 @@ use pontoon_base::privileges::Privileges;
 use pontoon_catalog::desc::{RelationKind, TableDesc};
 use pontoon_catalog::relations::view_options::CheckOption;
 use pontoon_parse::ddl::policy::PolicyCommand;
+use pontoon_parse::parse_query;
 use pontoon_parse::statement::SetClause;
-use pontoon_parse::{TableHints, parse_query};
 use pontoon_types::{Datum, Oid, PgType};
 use sqlparser::ast::{
     Distinct, Expr as Ast, GroupByExpr, Ident, ObjectName, Query, Select, SetExpr, TableAlias,
@@ -336,7 +336,9 @@ impl Binder<'_> {
             let is_outermost = subquery.is_none();
             let query: Box<Query> = match subquery.take() {
                 Some(query) => query,
-                None => parse_query(view.view.as_deref().unwrap_or_default())?,
+                None => self
+                    .clauses
+                    .open_owned(parse_query(view.view.as_deref().unwrap_or_default())?),
             };
             let mut select =
                 simple_select(*query).map_err(|reason| write.refusal(&view, reason))?;
@@ -357,22 +359,16 @@ impl Binder<'_> {
                     layers.push(layer(Some(alias)));
                     subquery = Some(inner);
                 }
-                Some(TableFactor::Table {
-                    name,
-                    alias,
-                    with_hints,
-                    ..
-                }) => {
+                Some(TableFactor::Table { name, alias, .. }) => {
                     layers.push(layer(alias));
-                    let hints = TableHints::of(&with_hints);
                     let names = view.view_names.as_ref();
                     match self.in_stored_query(names, |binder| binder.relation(&name))? {
-                        _ if hints.sample.is_some() => {
+                        _ if self.clauses.sample(&name).is_some() => {
                             return Err(write.refusal(&view, "containing TABLESAMPLE"));
                         }
                         Relation::Table(below) if self.is_view(&below) => view = below,
                         relation => match self.writable(relation) {
-                            Ok(table) => break (table, hints.only),
+                            Ok(table) => break (table, self.clauses.is_only(&name)),
                             Err(_) => return Err(write.refusal(&view, NOT_FROM_ONE)),
                         },
                     }

@@ -18,7 +18,7 @@ use crate::syntax::position::strip_parens;
 use crate::tree::{Column, Expr, OutputColumn, Returning};
 
 pub(crate) fn is_default(e: &Ast) -> bool {
-    matches!(strip_parens(e), Ast::Identifier(i) if i.quote_style.is_none() && i.value == "default")
+    pontoon_parse::forms::is_default(strip_parens(e))
 }
 
 pub(crate) fn column_position(t: &TableDesc, name: &Ident) -> Result<usize, SqlError> {

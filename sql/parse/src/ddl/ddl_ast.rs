@@ -7,6 +7,7 @@ use super::access::RoleName;
 use super::inheritance::{BoundClause, PartitionBy, Relink};
 use crate::OnCommit;
 use crate::statement::{Name, SetValue};
+use crate::syntax::clauses::Tree;
 
 /// CREATE TABLE.
 #[derive(Debug, Clone)]
@@ -197,7 +198,7 @@ pub struct CreateTableAs {
     /// Column names, if given.
     pub columns: Vec<Ident>,
     /// The query.
-    pub query: Box<Query>,
+    pub query: Tree<Query>,
     /// WITH DATA (the default).
     pub with_data: bool,
     /// Written as SELECT INTO, which has a different command tag.
@@ -283,9 +284,9 @@ pub struct AlterSplitPoints {
 #[derive(Debug, Clone)]
 pub enum SplitPoints {
     /// SPLIT AT: values of the leading key columns, a row for each boundary.
-    Split(Box<Query>),
+    Split(Tree<Query>),
     /// UNSPLIT AT, likewise.
-    Unsplit(Box<Query>),
+    Unsplit(Tree<Query>),
     /// UNSPLIT ALL.
     UnsplitAll,
 }
@@ -505,7 +506,7 @@ pub struct CreateView {
     /// WITH (...), and WITH CHECK OPTION as `check_option`.
     pub options: Vec<StorageOption>,
     /// The query.
-    pub query: Box<Query>,
+    pub query: Tree<Query>,
     /// Its text as written.
     pub query_text: String,
 }

@@ -10,7 +10,7 @@ use super::storage::{parenthesized, storage_options};
 use crate::command::skip_unsupported;
 use crate::cursor::{Parse, Parser};
 use crate::expressions::type_name::type_name;
-use crate::queries::query::query;
+use crate::queries::query::query_tree;
 use crate::statement::{
     AlterAction, AlterSequence, AlterTable, Comment, CommentTarget, CreateSchema, CreateSequence,
     CreateTableAs, CreateView, Drop, ObjectKind, Refresh, SchemaChange, SequenceOptions, Statement,
@@ -166,7 +166,7 @@ pub(crate) fn create_view(
     };
     p.expect_words(&["as"])?;
     let start = p.index();
-    let (mut query, mut query_text) = (query(p)?, p.text_since(start));
+    let (mut query, mut query_text) = (query_tree(p)?, p.text_since(start));
     if p.eat(&["with"]) {
         let level = if p.eat(&["local"]) {
             "local"
@@ -223,7 +223,7 @@ pub(crate) fn create_materialized(p: &mut Parser<'_>) -> Parse<Statement> {
             name,
             if_not_exists,
             columns,
-            query: query(p)?,
+            query: query_tree(p)?,
             view_text: Some(p.text_since(start)),
             with_data: with_data(p),
             select_into: false,

@@ -9,6 +9,7 @@ use super::role::role_name;
 use crate::cursor::{Parse, Parser};
 use crate::expressions::expr::expr;
 use crate::statement::{Name, SchemaChange, Statement};
+use crate::syntax::clauses::Tree;
 
 /// The commands that a policy applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,7 +51,7 @@ impl PolicyCommand {
 #[derive(Clone, Debug)]
 pub struct PolicyCondition {
     /// Its AST.
-    pub expr: Expr,
+    pub expr: Tree<Expr>,
     /// Its source text.
     pub text: String,
 }
@@ -153,7 +154,7 @@ fn change(
 pub(crate) fn condition(p: &mut Parser<'_>) -> Parse<PolicyCondition> {
     p.parens(|p| {
         let start = p.index();
-        let expr = expr(p)?;
+        let expr = expr(p).map(|root| p.tree(Box::new(root)))?;
         let text = p.text_since(start);
         Ok(PolicyCondition { expr, text })
     })

@@ -12,12 +12,13 @@ use super::tuning::{self, Tune};
 use crate::cursor::{Parse, Parser};
 use crate::expressions::expr::{b_expr, expr};
 use crate::expressions::type_name::type_name;
-use crate::queries::query::query;
+use crate::queries::query::query_tree;
 use crate::statement::{
     AlterAction, AlterSplitPoints, AlterTable, ColumnDef, CreateTable, CreateTableAs, IdentityDef,
     LikeClause, Name, ObjectKind, SchemaChange, SequenceOptions, SplitPoints, Statement,
     TableElement, Triggers,
 };
+use crate::syntax::clauses::Tree;
 
 /// Fails at the next token, reporting `what` as an unsupported feature.
 pub(crate) fn refuse<T>(p: &Parser<'_>, what: &str) -> Parse<T> {
@@ -44,7 +45,7 @@ pub(crate) fn create_table(p: &mut Parser<'_>, is_unlogged: bool) -> Parse<State
         if p.at(&["execute"]) {
             return refuse(p, "CREATE TABLE AS EXECUTE");
         }
-        let query = query(p)?;
+        let query = query_tree(p)?;
         let with_data = with_data(p);
         return Ok(Statement::Ddl(SchemaChange::CreateTableAs(Box::new(
             CreateTableAs {
@@ -316,11 +317,11 @@ pub(crate) fn alter_table(p: &mut Parser<'_>, kind: ObjectKind) -> Parse<Stateme
     let (name, only) = inheritance::table_name(p)?;
     if matches!(kind, ObjectKind::Table | ObjectKind::Index) {
         let points = if p.eat(&["split", "at"]) {
-            Some(SplitPoints::Split(query(p)?))
+            Some(SplitPoints::Split(query_tree(p)?))
         } else if p.eat(&["unsplit", "all"]) {
             Some(SplitPoints::UnsplitAll)
         } else if p.eat(&["unsplit", "at"]) {
-            Some(SplitPoints::Unsplit(query(p)?))
+            Some(SplitPoints::Unsplit(query_tree(p)?))
         } else {
             None
         };
@@ -557,7 +558,7 @@ fn alter_column(p: &mut Parser<'_>, name: Ident) -> Parse<AlterAction> {
 }
 
 /// Turns `SELECT ... INTO` into CREATE TABLE AS; a query without INTO stays a query.
-pub(crate) fn select_into(mut q: Box<sqlparser::ast::Query>) -> Parse<Statement> {
+pub(crate) fn select_into(mut q: Tree<sqlparser::ast::Query>) -> Parse<Statement> {
     fn take_leftmost_into(
         body: &mut sqlparser::ast::SetExpr,
     ) -> Option<sqlparser::ast::SelectInto> {

@@ -22,6 +22,7 @@ use super::primary::{postfix, primary};
 use crate::cursor::{Parse, Parser};
 use crate::lexer::char_position;
 use crate::queries::query::{query, starts_query};
+use crate::syntax::forms::NamedOperator;
 
 /// Binding powers, as the order of declarations in gram.y.
 pub(crate) mod power {
@@ -41,16 +42,11 @@ pub(crate) mod power {
     pub(crate) const UNARY_MINUS: u8 = 13;
 }
 
-/// The AST encoding of an operator. `position` is its character position in the query string, for errors.
-pub(crate) fn operator(name: &str, position: usize) -> BinaryOperator {
-    BinaryOperator::PGCustomBinaryOperator(vec![name.to_owned(), position.to_string()])
-}
-
 /// `left op right`
 pub(crate) fn binary(left: Expr, name: &str, position: usize, right: Expr) -> Expr {
     Expr::BinaryOp {
         left: Box::new(left),
-        op: operator(name, position),
+        op: NamedOperator { name, position }.into(),
         right: Box::new(right),
     }
 }
@@ -98,6 +94,13 @@ pub(crate) fn expr(p: &mut Parser<'_>) -> Parse<Expr> {
     subexpr(p, power::LOWEST, false)
 }
 
+/// An expression that is kept in the [`Clauses`](crate::Clauses), where [`check_copies`] cannot print it.
+pub(crate) fn clause_expr(p: &mut Parser<'_>) -> Parse<Expr> {
+    let parsed = expr(p)?;
+    p.clause_bytes += parsed.to_string().len();
+    Ok(parsed)
+}
+
 /// The narrower `b_expr`: no AND, OR, NOT, IN, LIKE, BETWEEN, IS NULL.
 pub(crate) fn b_expr(p: &mut Parser<'_>) -> Parse<Expr> {
     subexpr(p, power::LOWEST, true)
@@ -110,6 +113,7 @@ const EXPR_BYTES: usize = 2 * size_of::<Expr>();
 /// of [`b_expr`].
 pub(crate) fn subexpr(p: &mut Parser<'_>, min: u8, is_b_expr: bool) -> Parse<Expr> {
     let siblings_height = std::mem::take(&mut p.height);
+    let siblings_clause_bytes = std::mem::take(&mut p.clause_bytes);
     let parsed = with_stack(|| {
         // The syntax tree takes a hundred times the bytes of its text.
         pontoon_base::memory_limit::track_allocation(EXPR_BYTES)?;
@@ -136,6 +140,7 @@ pub(crate) fn subexpr(p: &mut Parser<'_>, min: u8, is_b_expr: bool) -> Parse<Exp
         }
     });
     p.height = p.height.max(siblings_height);
+    p.clause_bytes += siblings_clause_bytes;
     parsed
 }
 
@@ -223,7 +228,7 @@ fn quantified(p: &mut Parser<'_>, left: &Expr, name: &str, position: usize) -> P
     let (left, right, op) = (
         Box::new(left.clone()),
         Box::new(right),
-        operator(name, position),
+        NamedOperator { name, position }.into(),
     );
     Ok(Some(if all {
         Expr::AllOp {
@@ -414,8 +419,14 @@ fn between(p: &mut Parser<'_>, left: Expr, negated: bool) -> Parse<Expr> {
             high: Box::new(high),
         });
     }
-    check_copies([&left, &low, &high], p.position().max(position))
-        .map_err(|error| error.at(position))?;
+    check_copies(
+        [&left, &low, &high],
+        p.clause_bytes,
+        p.position().max(position),
+    )
+    .map_err(|error| error.at(position))?;
+    // An operand is bound up to four times.
+    p.clause_bytes *= 4;
     let side = |a: &Expr, b: &Expr| Expr::BinaryOp {
         left: Box::new(binary(left.clone(), ">=", position, a.clone())),
         op: BinaryOperator::And,
@@ -439,11 +450,15 @@ fn between(p: &mut Parser<'_>, left: Expr, negated: bool) -> Parse<Expr> {
 /// Bounds the expansion of BETWEEN SYMMETRIC, which copies its operands and so grows exponentially if nested.
 /// `position` is the number of characters parsed so far. Operands whose printed form far exceeds 8 bytes for
 /// each of those must contain copies already, and are rejected.
-fn check_copies(operands: [&Expr; 3], position: usize) -> Result<(), SqlError> {
+fn check_copies(
+    operands: [&Expr; 3],
+    clause_bytes: usize,
+    position: usize,
+) -> Result<(), SqlError> {
     /// Operands up to this length may always be copied.
     const COPIED_LENGTH_MAX: usize = 64 << 10;
     let text_bytes: usize = operands.iter().map(|e| e.to_string().len()).sum();
-    let copied = text_bytes.saturating_sub(position.saturating_mul(8));
+    let copied = (text_bytes + clause_bytes).saturating_sub(position.saturating_mul(8));
     if copied > COPIED_LENGTH_MAX {
         return Err(crate::depth::too_repetitive());
     }

@@ -17,6 +17,7 @@ use super::special;
 use super::type_name::{interval_fields, type_name};
 use crate::cursor::{Parse, Parser};
 use crate::queries::query::{order_by_list, query, window_spec};
+use crate::syntax::node::SyntaxNode;
 
 /// Parses casts, subscripts and fields after a primary expression.
 pub(crate) fn postfix(p: &mut Parser<'_>, mut root: Expr) -> Parse<Expr> {
@@ -340,7 +341,7 @@ pub(crate) fn call(p: &mut Parser<'_>, name: ObjectName) -> Parse<Function> {
         })?));
     }
     if p.eat(&["over"]) {
-        out.over = Some(window_spec(p)?);
+        out.over = Some(window_spec(p, out.name.id())?);
     }
     Ok(out)
 }

@@ -98,7 +98,7 @@ pub(crate) fn insert(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement>
         None
     };
     let returning = returning(p)?;
-    Ok(Statement::Insert(Box::new(Insert {
+    Ok(Statement::Insert(p.tree(Box::new(Insert {
         with,
         table,
         alias,
@@ -107,7 +107,7 @@ pub(crate) fn insert(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement>
         source,
         on_conflict,
         returning,
-    })))
+    }))))
 }
 
 /// Parses the optional column list and OVERRIDING of INSERT.
@@ -222,7 +222,7 @@ pub(crate) fn update(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement>
     };
     let filter = where_clause(p)?;
     let returning = returning(p)?;
-    Ok(Statement::Update(Box::new(Update {
+    Ok(Statement::Update(p.tree(Box::new(Update {
         with,
         table,
         alias,
@@ -231,7 +231,7 @@ pub(crate) fn update(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement>
         from,
         filter,
         returning,
-    })))
+    }))))
 }
 
 /// Parses DELETE after its WITH clause.
@@ -245,7 +245,7 @@ pub(crate) fn delete(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement>
     };
     let filter = where_clause(p)?;
     let returning = returning(p)?;
-    Ok(Statement::Delete(Box::new(Delete {
+    Ok(Statement::Delete(p.tree(Box::new(Delete {
         with,
         table,
         alias,
@@ -253,5 +253,5 @@ pub(crate) fn delete(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement>
         using,
         filter,
         returning,
-    })))
+    }))))
 }

@@ -1,35 +1,46 @@
 //! FROM: tables, functions, subqueries and joins, as sqlparser syntax.
 
-use pontoon_base::error::SqlError;
+use std::sync::Arc;
+
+use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::stack::with_stack;
 use sqlparser::ast::{
-    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Join, JoinConstraint,
-    JoinOperator, ObjectName, ObjectNamePart, TableAlias, TableFactor, TableWithJoins,
+    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Join, JoinConstraint, JoinOperator,
+    ObjectName, ObjectNamePart, TableAlias, TableFactor, TableSampleMethod, TableWithJoins,
 };
 use sqlparser::tokenizer::Token;
 
 use super::query::{paren_is_query, query, table_alias};
 use crate::cursor::{Parse, Parser};
-use crate::expressions::expr::expr;
+use crate::expressions::expr::{clause_expr, expr};
 use crate::expressions::primary::{call, primary};
 use crate::expressions::special;
 use crate::lexer::char_position;
-use crate::marker::TableHints;
+use crate::syntax::clauses::Sample;
+use crate::syntax::node::SyntaxNode;
 
 /// A table by name, without an alias.
-pub(crate) fn plain_table(name: ObjectName, only: bool) -> TableWithJoins {
+pub(crate) fn plain_table(p: &mut Parser<'_>, name: ObjectName, only: bool) -> TableWithJoins {
     TableWithJoins {
-        relation: table(name, only, None),
+        relation: table(p, name, only, None),
         joins: Vec::new(),
     }
 }
 
-fn table(name: ObjectName, only: bool, alias: Option<TableAlias>) -> TableFactor {
+fn table(
+    p: &mut Parser<'_>,
+    name: ObjectName,
+    only: bool,
+    alias: Option<TableAlias>,
+) -> TableFactor {
+    if only {
+        p.clauses().only.insert(name.id());
+    }
     TableFactor::Table {
         name,
         alias,
         args: None,
-        with_hints: Vec::from_iter(only.then(TableHints::only)),
+        with_hints: Vec::new(),
         version: None,
         with_ordinality: false,
         partitions: Vec::new(),
@@ -120,14 +131,16 @@ pub(crate) fn join(p: &mut Parser<'_>) -> Parse<Option<Join>> {
         JoinConstraint::On(expr(p)?)
     } else {
         p.expect_words(&["using"])?;
-        let mut names = Vec::from_iter(
+        let names = Vec::from_iter(
             p.column_list()?
                 .into_iter()
                 .map(|c| ObjectName::from(vec![c])),
         );
-        // sqlparser's AST has no alias for USING, so the alias is appended to the columns as `as.alias`.
-        if p.eat(&["as"]) {
-            names.push(ObjectName::from(vec![Ident::new("as"), p.column_id()?]));
+        if let Some(first) = names.first()
+            && p.eat(&["as"])
+        {
+            let alias = p.column_id()?;
+            p.clauses().using_aliases.insert(first.id(), alias);
         }
         JoinConstraint::Using(names)
     };
@@ -143,7 +156,7 @@ fn factor(p: &mut Parser<'_>) -> Parse<TableFactor> {
             let alias = table_alias(p, false)?;
             if alias.is_none() {
                 let e = SqlError::new(
-                    pontoon_base::error::SqlState::SYNTAX_ERROR,
+                    SqlState::SYNTAX_ERROR,
                     "subquery in FROM must have an alias",
                 )
                 .with_hint("For example, FROM (SELECT ...) [AS] foo.");
@@ -201,11 +214,45 @@ fn factor(p: &mut Parser<'_>) -> Parse<TableFactor> {
 }
 
 fn after_table_name(p: &mut Parser<'_>, name: ObjectName, only: bool) -> Parse<TableFactor> {
-    let mut factor = table(name, only, table_alias(p, false)?);
-    if let TableFactor::Table { with_hints, .. } = &mut factor {
-        with_hints.extend(TableHints::parse_sample(p)?);
+    let alias = table_alias(p, false)?;
+    if p.eat(&["tablesample"]) {
+        let sample = Arc::new(sample(p)?);
+        p.clauses().samples.insert(name.id(), sample);
     }
-    Ok(factor)
+    Ok(table(p, name, only, alias))
+}
+
+/// Parses the rest of TABLESAMPLE.
+fn sample(p: &mut Parser<'_>) -> Parse<Sample> {
+    let written = p.column_id()?;
+    let arguments = p.parens(|p| p.commas(clause_expr))?;
+    let (name, count) = (&written.value, arguments.len());
+    let refuse = |state, message| {
+        Err(SqlError::new(state, message)
+            .at(char_position(written.span.start))
+            .into())
+    };
+    let method = match name.as_str() {
+        "bernoulli" => TableSampleMethod::Bernoulli,
+        "system" => TableSampleMethod::System,
+        _ => {
+            let message = format!("tablesample method {name} does not exist");
+            return refuse(SqlState::UNDEFINED_OBJECT, message);
+        }
+    };
+    let Ok([percent]) = <[Expr; 1]>::try_from(arguments) else {
+        let message = format!("tablesample method {name} requires 1 argument, not {count}");
+        return refuse(SqlState::INVALID_TABLESAMPLE_ARGUMENT, message);
+    };
+    let seed = p
+        .eat(&["repeatable"])
+        .then(|| p.parens(clause_expr))
+        .transpose()?;
+    Ok(Sample {
+        method,
+        percent,
+        seed,
+    })
 }
 
 /// Parses the rest of ROWS FROM, which sqlparser's syntax has only for `unnest`.

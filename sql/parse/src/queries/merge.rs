@@ -62,7 +62,7 @@ pub(crate) fn merge(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement> 
         }
         clauses.push(clause);
     }
-    Ok(Statement::Merge(Box::new(Merge {
+    Ok(Statement::Merge(p.tree(Box::new(Merge {
         with,
         table,
         only,
@@ -70,7 +70,7 @@ pub(crate) fn merge(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement> 
         source,
         on,
         clauses,
-    })))
+    }))))
 }
 
 fn when_clause(p: &mut Parser<'_>) -> Parse<WhenClause> {

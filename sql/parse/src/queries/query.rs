@@ -1,27 +1,27 @@
 //! Parses queries by PostgreSQL's grammar (select_no_parens and below) into sqlparser's AST. Syntax that the
-//! AST cannot represent is rejected here.
+//! AST cannot represent is recorded in the [`Clauses`](crate::Clauses), or rejected here.
 
 use pontoon_base::error::SqlError;
 use pontoon_base::keywords;
 use pontoon_base::stack::with_stack;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
-    AccessExpr, Distinct, Expr, Fetch, GroupByExpr, GroupByWithModifier, Ident, LimitClause,
-    LockClause, LockType, NamedWindowDefinition, NamedWindowExpr, NonBlock, ObjectName,
-    ObjectNamePart, Offset, OffsetRows, OrderBy, OrderByExpr, OrderByKind, OrderByOptions, Parens,
-    Query, Select, SelectFlavor, SelectInto, SelectItem, SelectItemQualifiedWildcardKind, SetExpr,
-    SetOperator, SetQuantifier, TableAlias, TableAliasColumnDef, Values, WildcardAdditionalOptions,
-    WindowFrame, WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType, With,
+    AccessExpr, Distinct, Expr, Fetch, GroupByExpr, Ident, LimitClause, LockClause, LockType,
+    NamedWindowDefinition, NamedWindowExpr, NonBlock, ObjectName, ObjectNamePart, Offset,
+    OffsetRows, OrderBy, OrderByExpr, OrderByKind, OrderByOptions, Parens, Query, Select,
+    SelectFlavor, SelectInto, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, SetOperator,
+    SetQuantifier, TableAlias, TableAliasColumnDef, Values, WildcardAdditionalOptions, WindowFrame,
+    WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType, With,
 };
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::from::table_list;
 use super::with::with_clause;
-use crate::LockTarget;
 use crate::cursor::{Parse, Parser};
 use crate::expressions::expr::expr;
 use crate::expressions::type_name;
-use crate::marker::Exclusion;
+use crate::syntax::clauses::{Exclusion, LockClauseId, Tree};
+use crate::syntax::node::{NodeId, SyntaxNode};
 
 /// Whether a query starts at the next token (in parentheses or not).
 pub(crate) fn starts_query(p: &Parser<'_>) -> bool {
@@ -119,6 +119,11 @@ pub(crate) fn query(p: &mut Parser<'_>) -> Parse<Box<Query>> {
     })
 }
 
+/// Parses a query that is not a part of another, or of a write.
+pub(crate) fn query_tree(p: &mut Parser<'_>) -> Parse<Tree<Query>> {
+    query(p).map(|root| p.tree(root))
+}
+
 /// The rest of a query whose WITH has been read.
 pub(crate) fn query_after_with(p: &mut Parser<'_>, with: Option<With>) -> Parse<Box<Query>> {
     let body = set_operations(p, 0)?;
@@ -172,7 +177,7 @@ pub(crate) fn query_after_with(p: &mut Parser<'_>, with: Option<With>) -> Parse<
                 if p.eat(&["read", "only"]) {
                     continue;
                 }
-                lock(p, &mut out.locks)?;
+                lock(p, &mut out)?;
             }
             _ => break,
         }
@@ -211,7 +216,7 @@ fn fetch(p: &mut Parser<'_>) -> Parse<Fetch> {
     })
 }
 
-fn lock(p: &mut Parser<'_>, locks: &mut Vec<LockClause>) -> Parse<()> {
+fn lock(p: &mut Parser<'_>, query: &mut Query) -> Parse<()> {
     let is_weak = matches!(p.word(), Some("no" | "key"));
     // NO KEY UPDATE and KEY SHARE are taken as the stronger UPDATE and SHARE.
     let lock_type = if p.eat(&["update"]) || p.eat(&["no", "key", "update"]) {
@@ -233,20 +238,19 @@ fn lock(p: &mut Parser<'_>, locks: &mut Vec<LockClause>) -> Parse<()> {
     } else {
         None
     };
-    if of.is_empty() {
-        locks.push(LockClause {
-            lock_type,
-            of: LockTarget::encoded(is_weak, None),
-            nonblock,
-        });
-    } else {
-        for name in of {
-            locks.push(LockClause {
-                lock_type,
-                of: LockTarget::encoded(is_weak, Some(name)),
-                nonblock,
+    let all_items = of.is_empty().then_some(None);
+    for of in of.into_iter().map(Some).chain(all_items) {
+        if is_weak {
+            p.clauses().weak_locks.insert(LockClauseId {
+                query: query.id(),
+                index: query.locks.len(),
             });
         }
+        query.locks.push(LockClause {
+            lock_type,
+            of,
+            nonblock,
+        });
     }
     Ok(())
 }
@@ -304,7 +308,7 @@ fn simple_query(p: &mut Parser<'_>) -> Parse<SetExpr> {
             let (name, only) = crate::ddl::inheritance::table_name(p)?;
             let mut out = bare_select(AttachedToken::empty());
             out.projection = vec![SelectItem::Wildcard(wildcard)];
-            out.from = vec![super::from::plain_table(name, only)];
+            out.from = vec![super::from::plain_table(p, name, only)];
             Ok(SetExpr::Select(Box::new(out)))
         }
         _ if matches!(p.peek().token, Token::LParen) => Ok(SetExpr::Query(p.parens(query)?)),
@@ -378,10 +382,10 @@ fn select(p: &mut Parser<'_>) -> Parse<Select> {
         out.selection = Some(expr(p)?);
     }
     if p.eat(&["group", "by"]) {
-        // sqlparser's AST has no GROUP BY DISTINCT, so the otherwise unused modifier `Totals` stands for it.
-        let is_distinct = !p.eat(&["all"]) && p.eat(&["distinct"]);
-        let modifiers = Vec::from_iter(is_distinct.then_some(GroupByWithModifier::Totals));
-        out.group_by = GroupByExpr::Expressions(p.commas(group_item)?, modifiers);
+        if !p.eat(&["all"]) && p.eat(&["distinct"]) {
+            p.clauses().distinct_groupings.insert(out.id());
+        }
+        out.group_by = GroupByExpr::Expressions(p.commas(group_item)?, Vec::new());
     }
     if p.eat(&["having"]) {
         out.having = Some(expr(p)?);
@@ -397,7 +401,7 @@ fn select(p: &mut Parser<'_>) -> Parse<Select> {
 fn named_window(p: &mut Parser<'_>) -> Parse<NamedWindowDefinition> {
     let name = p.column_id()?;
     p.expect_words(&["as"])?;
-    let spec = NamedWindowExpr::WindowSpec(p.parens(window_body)?);
+    let spec = NamedWindowExpr::WindowSpec(p.parens(|p| window_body(p, name.id()))?);
     Ok(NamedWindowDefinition(name, spec))
 }
 
@@ -546,15 +550,15 @@ pub(crate) fn nulls_first(p: &mut Parser<'_>) -> Option<bool> {
     (is_first || p.eat(&["nulls", "last"])).then_some(is_first)
 }
 
-/// Parses the window name or definition after OVER.
-pub(crate) fn window_spec(p: &mut Parser<'_>) -> Parse<WindowType> {
+/// Parses the window name or definition after OVER. `owner` is the id of the function's name.
+pub(crate) fn window_spec(p: &mut Parser<'_>, owner: NodeId) -> Parse<WindowType> {
     if matches!(p.peek().token, Token::LParen) {
-        return Ok(WindowType::WindowSpec(p.parens(window_body)?));
+        return Ok(WindowType::WindowSpec(p.parens(|p| window_body(p, owner))?));
     }
     Ok(WindowType::NamedWindow(p.column_id()?))
 }
 
-fn window_body(p: &mut Parser<'_>) -> Parse<WindowSpec> {
+fn window_body(p: &mut Parser<'_>, owner: NodeId) -> Parse<WindowSpec> {
     let window_name = match &p.peek().token {
         Token::Word(w) if w.quote_style.is_some() => Some(p.label()?),
         Token::Word(w)
@@ -565,7 +569,7 @@ fn window_body(p: &mut Parser<'_>) -> Parse<WindowSpec> {
         }
         _ => None,
     };
-    let mut partition_by = if p.eat(&["partition", "by"]) {
+    let partition_by = if p.eat(&["partition", "by"]) {
         p.commas(expr)?
     } else {
         Vec::new()
@@ -594,7 +598,9 @@ fn window_body(p: &mut Parser<'_>) -> Parse<WindowSpec> {
             } else {
                 (frame_bound(p)?, None)
             };
-            partition_by.extend(Exclusion::parse(p)?);
+            if let Some(exclusion) = exclusion(p)? {
+                p.clauses().exclusions.insert(owner, exclusion);
+            }
             Some(WindowFrame {
                 units,
                 start_bound,
@@ -608,6 +614,21 @@ fn window_body(p: &mut Parser<'_>) -> Parse<WindowSpec> {
         order_by,
         window_frame,
     })
+}
+
+/// Parses an optional EXCLUDE.
+fn exclusion(p: &mut Parser<'_>) -> Parse<Option<Exclusion>> {
+    if !p.eat(&["exclude"]) || p.eat(&["no", "others"]) {
+        Ok(None)
+    } else if p.eat(&["current", "row"]) {
+        Ok(Some(Exclusion::CurrentRow))
+    } else if p.eat(&["group"]) {
+        Ok(Some(Exclusion::Group))
+    } else if p.eat(&["ties"]) {
+        Ok(Some(Exclusion::Ties))
+    } else {
+        p.unexpected()
+    }
 }
 
 fn frame_bound(p: &mut Parser<'_>) -> Parse<WindowFrameBound> {

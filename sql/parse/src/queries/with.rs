@@ -1,16 +1,21 @@
 //! Parses WITH clauses. Only the clause of a top-level statement may contain INSERT, UPDATE or DELETE.
 
+use std::sync::Arc;
+
 use pontoon_base::error::{SqlError, SqlState};
 use sqlparser::ast::helpers::attached_token::AttachedToken;
-use sqlparser::ast::{Cte, CteAsMaterialized, TableAlias, TableAliasColumnDef, With};
+use sqlparser::ast::{Cte, CteAsMaterialized, Expr, TableAlias, TableAliasColumnDef, Value, With};
 use sqlparser::tokenizer::Token;
 
 use super::query::{query, query_after_with};
 use super::{dml, merge};
 use crate::cursor::{Parse, Parser};
 use crate::ddl::table::select_into;
+use crate::expressions::expr::clause_expr;
 use crate::lexer::char_position;
 use crate::statement::Statement;
+use crate::syntax::clauses::{Cycle, Search, Traversal};
+use crate::syntax::node::SyntaxNode;
 
 /// A statement whose WITH clause has a data-modifying statement.
 #[derive(Debug, Clone)]
@@ -43,19 +48,19 @@ pub(crate) fn top_statement(p: &mut Parser<'_>) -> Parse<Statement> {
     }
     let with_token = AttachedToken(p.next_token());
     let recursive = p.eat(&["recursive"]);
-    let items = p.commas(|p| item(p, true))?;
+    let items = p.commas(|p| p.subtree(|p| item(p, true)))?;
     if items.iter().all(|item| matches!(item, WithItem::Query(_))) {
         return body(p, Some(of_queries(with_token, recursive, items)));
     }
-    match body(p, None)? {
+    match p.subtree(|p| body(p, None))? {
         Statement::Ddl(_) => {
             Err(SqlError::unsupported("SELECT INTO with a data-modifying statement in WITH").into())
         }
-        body => Ok(Statement::WithWrites(Box::new(WithWrites {
+        body => Ok(Statement::WithWrites(p.tree(Box::new(WithWrites {
             recursive,
             items,
             body,
-        }))),
+        })))),
     }
 }
 
@@ -65,7 +70,7 @@ fn body(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement> {
         Some("update") => dml::update(p, with),
         Some("delete") => dml::delete(p, with),
         Some("merge") => merge::merge(p, with),
-        _ => select_into(query_after_with(p, with)?),
+        _ => query_after_with(p, with).and_then(|query| select_into(p.tree(query))),
     }
 }
 
@@ -128,29 +133,72 @@ fn item(p: &mut Parser<'_>, may_write: bool) -> Parse<WithItem> {
             .at(position)
             .into())
     };
-    let mut statement = p.parens(|p| {
+    let item = p.parens(|p| {
         let with = if may_write { with_clause(p)? } else { None };
-        match p.word() {
-            Some("insert" | "update" | "delete") if may_write => body(p, with),
+        let query = match p.word() {
+            Some("insert" | "update" | "delete") if may_write => {
+                return Ok(WithItem::Write(Box::new(alias), Box::new(body(p, with)?)));
+            }
             Some("insert" | "update" | "delete") => {
                 refuse("WITH clause containing a data-modifying statement must be at the top level")
             }
             Some("merge") => refuse("MERGE not supported in WITH query"),
-            _ if with.is_some() => query_after_with(p, with).map(Statement::Query),
-            _ => query(p).map(Statement::Query),
-        }
-    })?;
-    if let Statement::Query(query) = &mut statement {
-        crate::traversal::parse(p, query)?;
-    }
-    Ok(match statement {
-        Statement::Query(query) => WithItem::Query(Box::new(Cte {
+            _ if with.is_some() => query_after_with(p, with),
+            _ => query(p),
+        }?;
+        Ok(WithItem::Query(Box::new(Cte {
             alias,
             query,
             from: None,
             materialized,
             closing_paren_token: AttachedToken::empty(),
-        })),
-        write => WithItem::Write(Box::new(alias), Box::new(write)),
+        })))
+    })?;
+    if let WithItem::Query(cte) = &item
+        && matches!(p.word(), Some("search" | "cycle"))
+    {
+        let traversal = Arc::new(Traversal {
+            search: p.eat(&["search"]).then(|| search(p)).transpose()?,
+            cycle: p.eat(&["cycle"]).then(|| cycle(p)).transpose()?,
+        });
+        p.clauses()
+            .traversals
+            .insert(cte.alias.name.id(), traversal);
+    }
+    Ok(item)
+}
+
+/// Parses the rest of SEARCH.
+fn search(p: &mut Parser<'_>) -> Parse<Search> {
+    let is_breadth_first = p.at(&["breadth"]);
+    let order = if is_breadth_first { "breadth" } else { "depth" };
+    p.expect_words(&[order, "first", "by"])?;
+    let columns = p.commas(Parser::column_id)?;
+    p.expect_words(&["set"])?;
+    Ok(Search {
+        is_breadth_first,
+        columns,
+        sequence: p.column_id()?,
+    })
+}
+
+/// Parses the rest of CYCLE.
+fn cycle(p: &mut Parser<'_>) -> Parse<Cycle> {
+    let columns = p.commas(Parser::column_id)?;
+    p.expect_words(&["set"])?;
+    let mark = p.column_id()?;
+    let values = if p.eat(&["to"]) {
+        let of_cycle = clause_expr(p)?;
+        p.expect_words(&["default"])?;
+        [of_cycle, clause_expr(p)?]
+    } else {
+        [true, false].map(|value| Expr::value(Value::Boolean(value)))
+    };
+    p.expect_words(&["using"])?;
+    Ok(Cycle {
+        columns,
+        mark,
+        values,
+        path: p.column_id()?,
     })
 }

@@ -12,6 +12,7 @@ use pontoon_catalog::relations::tuning::TableTuning;
 use pontoon_catalog::stored_sql::defined_names::StoredQuery;
 use pontoon_exec as exec;
 use pontoon_parse::Statement;
+use pontoon_parse::Tree;
 use pontoon_parse::statement::{CreateTableAs, Refresh};
 use pontoon_plan::result::CommandTag;
 use pontoon_types::defined::composite::has_domain;
@@ -30,7 +31,7 @@ type QuerySource = (Runner, Arc<CatalogSnapshot>);
 
 /// The query that fills a table: the client's, or that of a materialized view.
 enum FillQuery<'a> {
-    Written(Box<Query>),
+    Written(Tree<Query>),
     Stored(StoredQuery<'a>),
 }
 

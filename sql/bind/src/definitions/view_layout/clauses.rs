@@ -2,7 +2,7 @@
 
 use pontoon_base::stack::with_stack;
 use pontoon_catalog::names::parts;
-use pontoon_parse::{LockTarget, Sample, TableHints};
+use pontoon_parse::{LockClauseId, Sample, SyntaxNode};
 use pontoon_types::defined::catalog_text::type_name;
 use sqlparser::ast::{
     Distinct, Expr as Ast, FunctionArg, GroupByExpr, Ident, JoinConstraint, JoinOperator,
@@ -12,7 +12,6 @@ use sqlparser::ast::{
 };
 
 use super::expression::{BREAK, QueryPrinter, append, indented, joined};
-use super::record::address;
 use crate::context::Binder;
 use crate::definitions::deparse::identifier;
 use crate::definitions::spelling::{label, named_value};
@@ -115,8 +114,8 @@ fn set_keywords(body: &SetExpr) -> Option<String> {
 }
 
 /// The line of a locking clause for one item of FROM.
-pub(super) fn lock_text(clause: &LockClause, item: &str) -> String {
-    let strength = match (clause.lock_type, LockTarget::of(clause).is_weak) {
+pub(super) fn lock_text(clause: &LockClause, is_weak: bool, item: &str) -> String {
+    let strength = match (clause.lock_type, is_weak) {
         (LockType::Update, false) => "UPDATE",
         (LockType::Update, true) => "NO KEY UPDATE",
         (LockType::Share, false) => "SHARE",
@@ -133,9 +132,6 @@ pub(super) fn lock_text(clause: &LockClause, item: &str) -> String {
 impl QueryPrinter<'_> {
     /// `names` replace those of the first output columns.
     pub(super) fn query(&self, query: &Query, names: &[&str]) -> Option<String> {
-        if query.settings.is_some() {
-            return None;
-        }
         let mut out = query
             .with
             .as_ref()
@@ -172,8 +168,9 @@ impl QueryPrinter<'_> {
                 false => add_clause(&mut out, " LIMIT", &count),
             }
         }
-        for clause in &query.locks {
-            out.push_str(self.layout.items.get(&address(clause))?);
+        for index in 0..query.locks.len() {
+            let query = query.id();
+            out.push_str(self.layout.locks.get(&LockClauseId { query, index })?);
         }
         Some(out)
     }
@@ -184,6 +181,9 @@ impl QueryPrinter<'_> {
             ..*self
         };
         let queries = joined(&with.cte_tables, ", ", |cte| {
+            if self.clauses.traversal(cte).is_some() {
+                return None;
+            }
             let query = indented(
                 &format!("({BREAK}{}{BREAK})", inner.query(&cte.query, &[])?),
                 8,
@@ -267,13 +267,13 @@ impl QueryPrinter<'_> {
         if let Some(condition) = &select.selection {
             add_clause(&mut out, "  WHERE", &self.expr(condition)?);
         }
-        if let GroupByExpr::Expressions(keys, modifiers) = &select.group_by
+        if let GroupByExpr::Expressions(keys, _) = &select.group_by
             && !keys.is_empty()
         {
-            let keywords = if modifiers.is_empty() {
-                "  GROUP BY"
-            } else {
+            let keywords = if self.clauses.has_distinct_grouping(select) {
                 "  GROUP BY DISTINCT"
+            } else {
+                "  GROUP BY"
             };
             add_clause(
                 &mut out,
@@ -292,7 +292,7 @@ impl QueryPrinter<'_> {
                     NamedWindowExpr::WindowSpec(window) => Some(format!(
                         "{} AS {}",
                         identifier(&name.value),
-                        self.window(window)?
+                        self.window(name.id(), window)?
                     )),
                     NamedWindowExpr::NamedWindow(_) => None,
                 },
@@ -371,7 +371,7 @@ impl QueryPrinter<'_> {
     }
 
     fn joins(&self, item: &TableWithJoins) -> Option<String> {
-        let text_of = |item: &TableFactor| self.layout.items.get(&address(item));
+        let text_of = |item: &TableFactor| self.layout.items.get(&item.id());
         let mut out = match &item.relation {
             TableFactor::NestedJoin {
                 table_with_joins,
@@ -395,12 +395,10 @@ impl QueryPrinter<'_> {
                     out.extend([" ON ", &self.enclosed(self.expr(condition)?)])
                 }
                 JoinConstraint::Using(names) => {
-                    let (columns, alias): (Vec<_>, Vec<_>) =
-                        names.iter().partition(|name| name.0.len() == 1);
-                    let columns = joined(columns, ", ", |name| Some(qualified(name)))?;
+                    let columns = joined(names, ", ", |name| Some(qualified(name)))?;
                     out.extend([" USING (", &columns, ")"]);
-                    if let Some(alias) = alias.first() {
-                        out.extend([" AS ", &identifier(&alias.0.last()?.as_ident()?.value)]);
+                    if let Some(alias) = self.clauses.using_alias(names) {
+                        out.extend([" AS ", &identifier(&alias.value)]);
                     }
                 }
                 JoinConstraint::Natural => return None,
@@ -414,17 +412,14 @@ impl QueryPrinter<'_> {
     pub(super) fn item(&self, item: &TableFactor, names: &Namespace) -> Option<String> {
         let mut sample = String::new();
         let (text, alias) = match item {
-            TableFactor::Table {
-                name,
-                alias,
-                with_hints,
-                ..
-            } => {
-                let hints = TableHints::of(with_hints);
-                if let Some(own) = &hints.sample {
+            TableFactor::Table { name, alias, .. } => {
+                if let Some(own) = &self.clauses.sample(name) {
                     sample = self.sample(own)?;
                 }
-                (prefixed(hints.only, "ONLY", self.relation(name)?), alias)
+                (
+                    prefixed(self.clauses.is_only(name), "ONLY", self.relation(name)?),
+                    alias,
+                )
             }
             TableFactor::Derived {
                 lateral,
@@ -477,13 +472,13 @@ impl QueryPrinter<'_> {
         )
     }
 
-    fn sample(&self, sample: &Sample<'_>) -> Option<String> {
+    fn sample(&self, sample: &Sample) -> Option<String> {
         let mut out = format!(
             " TABLESAMPLE {} ({})",
-            sample.method,
-            self.expr(sample.percent)?
+            sample.method.to_string().to_lowercase(),
+            self.expr(&sample.percent)?
         );
-        if let Some(seed) = sample.seed {
+        if let Some(seed) = &sample.seed {
             out.extend([" REPEATABLE (", &self.expr(seed)?, ")"]);
         }
         Some(out)

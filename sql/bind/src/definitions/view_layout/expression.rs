@@ -4,17 +4,18 @@ use std::cell::RefCell;
 
 use pontoon_base::error::SqlError;
 use pontoon_catalog::stored_sql::pretty::pretty;
-use pontoon_parse::Exclusion;
+use pontoon_parse::forms::NamedOperator;
 use pontoon_parse::lexer::lex_beginning;
+use pontoon_parse::{Clauses, Exclusion, NodeId, SyntaxNode};
 use pontoon_types::defined::catalog_text;
 use pontoon_types::{Datum, PgType};
 use sqlparser::ast::{
-    BinaryOperator, Expr as Ast, Function, FunctionArguments, Ident, OrderByExpr, Query,
-    WindowFrameBound, WindowSpec, WindowType,
+    Expr as Ast, Function, FunctionArguments, Ident, OrderByExpr, Query, WindowFrameBound,
+    WindowSpec, WindowType,
 };
 
 use super::clauses::qualified;
-use super::record::{ViewLayout, address};
+use super::record::ViewLayout;
 use crate::context::BindContext;
 use crate::definitions::deparse::{Deparser, identifier};
 use crate::definitions::spelling::{Spelling, named_values};
@@ -23,7 +24,7 @@ use crate::expressions::call::{CallParts, split_among};
 use crate::expressions::expr::row_items;
 use crate::routines::user_function::{as_user_call, is_user_call};
 use crate::scope::names::Level;
-use crate::syntax::position::{of_operator, strip_parens};
+use crate::syntax::position::strip_parens;
 use crate::tree::{CastKind, ColId, Expr};
 
 /// A line break of the layout, unlike one in a string constant. No SQL text has a NUL.
@@ -52,6 +53,7 @@ pub(super) fn joined<T>(
 pub(super) struct QueryPrinter<'a> {
     pub(super) layout: &'a ViewLayout,
     pub(super) cx: &'a BindContext<'a>,
+    pub(super) clauses: &'a Clauses,
     pub(super) spellings: &'a [(Expr, Spelling)],
     /// Columns are printed without their table, as in a policy outside its subqueries.
     pub(super) has_bare_columns: bool,
@@ -61,7 +63,7 @@ pub(super) struct QueryPrinter<'a> {
 
 impl QueryPrinter<'_> {
     pub(super) fn bound(&self, written: &Ast) -> Option<&Expr> {
-        self.layout.bound.get(&address(written))
+        self.layout.bound.get(&written.id())
     }
 
     pub(super) fn expr(&self, written: &Ast) -> Option<String> {
@@ -166,7 +168,7 @@ impl QueryPrinter<'_> {
     pub(super) fn row_type(&self, written: &Ast) -> Option<PgType> {
         self.layout
             .row_types
-            .get(&address(strip_parens(written)))
+            .get(&strip_parens(written).id())
             .copied()
     }
 
@@ -210,11 +212,11 @@ impl QueryPrinter<'_> {
                 left,
                 compare_op,
                 right,
-            } if let (Ast::Subquery(query), BinaryOperator::PGCustomBinaryOperator(parts)) =
-                (strip_parens(right), compare_op) =>
+            } if let (Ast::Subquery(query), Some(operator)) =
+                (strip_parens(right), NamedOperator::of(compare_op)) =>
             {
-                let operator = match (of_operator(parts).0, matches!(written, Ast::AllOp { .. })) {
-                    (name, false) if name == "=" => "IN".to_owned(),
+                let operator = match (operator.name, matches!(written, Ast::AllOp { .. })) {
+                    ("=", false) => "IN".to_owned(),
                     (name, is_all) => format!("{name} {}", if is_all { "ALL" } else { "ANY" }),
                 };
                 self.comparison(left, &operator, query)?
@@ -391,7 +393,9 @@ impl QueryPrinter<'_> {
             Some(WindowType::NamedWindow(name)) => {
                 format!("{out} OVER {}", identifier(&name.value))
             }
-            Some(WindowType::WindowSpec(window)) => format!("{out} OVER {}", self.window(window)?),
+            Some(WindowType::WindowSpec(window)) => {
+                format!("{out} OVER {}", self.window(parts.name_id, window)?)
+            }
             None => out,
         })
     }
@@ -437,14 +441,14 @@ impl QueryPrinter<'_> {
         })
     }
 
-    pub(super) fn window(&self, window: &WindowSpec) -> Option<String> {
+    pub(super) fn window(&self, owner: NodeId, window: &WindowSpec) -> Option<String> {
         let mut words = Vec::from_iter(
             window
                 .window_name
                 .iter()
                 .map(|name| identifier(&name.value)),
         );
-        let (partition, exclusion) = Exclusion::split(&window.partition_by);
+        let (partition, exclusion) = (&window.partition_by, self.clauses.exclusion(owner));
         if !partition.is_empty() {
             words.push(format!(
                 "PARTITION BY {}",

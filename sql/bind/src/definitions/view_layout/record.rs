@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use pontoon_catalog::stored_sql::defined_names::StoredQuery;
-use pontoon_parse::parse_query;
+use pontoon_parse::{LockClauseId, NodeId, SyntaxNode, parse_query};
 use pontoon_types::{Datum, PgType};
 use sqlparser::ast::{Expr as Ast, LockClause, Query, SetExpr, TableFactor};
 
@@ -17,20 +17,22 @@ use crate::queries::query::BoundSubquery;
 use crate::scope::names::{Level, NamedTable, Namespace};
 use crate::tree::{BoundQuery, ColId, Expr, Rel};
 
-/// The recorded parts of a query. Syntax nodes are identified by their addresses.
+/// The recorded parts of a query.
 #[derive(Default)]
 pub(crate) struct ViewLayout {
     /// Whether redundant parentheses are omitted.
     pub(super) is_pretty: bool,
     /// Whether the query is that of a policy.
     is_policy: bool,
-    pub(super) bound: BTreeMap<usize, Expr>,
-    /// The text of each item in FROM, and of each locking clause.
-    pub(super) items: BTreeMap<usize, String>,
+    pub(super) bound: BTreeMap<NodeId, Expr>,
+    /// The text of each locking clause.
+    pub(super) locks: BTreeMap<LockClauseId, String>,
+    /// The text of each item in FROM.
+    pub(super) items: BTreeMap<NodeId, String>,
     /// The text of each expression that its bound form does not determine, such as a column or a subquery.
     forms: BTreeMap<Vec<FormId>, Vec<(Expr, String)>>,
     /// The row type of each reference to a whole row.
-    pub(super) row_types: BTreeMap<usize, PgType>,
+    pub(super) row_types: BTreeMap<NodeId, PgType>,
     /// The columns that stand for calls, such as those of aggregates.
     pub(super) call_results: BTreeSet<ColId>,
     /// Whether a join has an alias, which hides its tables from a locking clause.
@@ -67,15 +69,12 @@ impl ViewLayout {
     }
 }
 
-pub(super) fn address<T>(node: &T) -> usize {
-    std::ptr::from_ref(node).addr()
-}
-
 impl Binder<'_> {
     fn printer<'p>(&'p self, layout: &'p ViewLayout) -> QueryPrinter<'p> {
         QueryPrinter {
             layout,
             cx: &self.cx,
+            clauses: &self.clauses,
             spellings: &self.spellings,
             has_bare_columns: false,
             has_visible_names: true,
@@ -92,11 +91,11 @@ impl Binder<'_> {
     pub(crate) fn record_expression(&mut self, written: &Ast, bound: &Expr, level: &Level<'_>) {
         self.record(|binder, layout| {
             let copy = binder.clone_within_limit(bound).ok()?;
-            layout.bound.insert(address(written), copy);
+            layout.bound.insert(written.id(), copy);
             match (written, bound) {
                 (Ast::Identifier(_), Expr::Row(..) | Expr::Case { .. }) => {
                     let row = binder.with_row_type(written, bound.clone(), level).ok()?;
-                    layout.row_types.insert(address(written), row.ty());
+                    layout.row_types.insert(written.id(), row.ty());
                 }
                 (Ast::Function(_), Expr::Column(id, _)) => {
                     layout.call_results.insert(*id);
@@ -131,7 +130,7 @@ impl Binder<'_> {
     /// Records the type that a literal in a select list or in VALUES has received.
     pub(crate) fn record_target(&mut self, written: &Ast, bound: &Expr) {
         if let (Some(layout), Expr::Const(..)) = (&mut self.view_layout, bound) {
-            layout.bound.insert(address(written), bound.clone());
+            layout.bound.insert(written.id(), bound.clone());
         }
     }
 
@@ -162,18 +161,26 @@ impl Binder<'_> {
         if let Some(layout) = &mut self.view_layout {
             layout
                 .bound
-                .extend(written.map(address).zip(bound.iter().cloned()));
+                .extend(written.map(Ast::id).zip(bound.iter().cloned()));
         }
     }
 
-    pub(crate) fn record_lock(&mut self, clause: &LockClause, covered: &[&NamedTable]) {
-        self.record(|_, layout| {
+    pub(crate) fn record_lock(
+        &mut self,
+        id: LockClauseId,
+        clause: &LockClause,
+        covered: &[&NamedTable],
+    ) {
+        self.record(|binder, layout| {
+            let is_weak = binder.clauses.is_weak_lock(id);
             let locked = covered.iter().filter(|item| !item.lockable_keys.is_empty());
-            let text: String = locked.map(|item| lock_text(clause, &item.alias)).collect();
+            let text: String = locked
+                .map(|item| lock_text(clause, is_weak, &item.alias))
+                .collect();
             if text.is_empty() || layout.has_join_alias {
                 return None;
             }
-            layout.items.insert(address(clause), text);
+            layout.locks.insert(id, text);
             Some(())
         });
     }
@@ -182,7 +189,7 @@ impl Binder<'_> {
         self.record(|binder, layout| {
             let text = binder.printer(layout).item(item, names)?;
             layout.has_join_alias |= matches!(item, TableFactor::NestedJoin { alias: Some(_), .. });
-            layout.items.insert(address(item), text);
+            layout.items.insert(item.id(), text);
             Some(())
         });
     }
@@ -248,7 +255,7 @@ pub(crate) fn laid_out_condition(cx: &BindContext<'_>, sql: &str) -> Option<Stri
         let table = printer
             .layout
             .items
-            .get(&address(&select.from.first()?.relation))?;
+            .get(&select.from.first()?.relation.id())?;
         condition = QueryPrinter {
             has_bare_columns: true,
             ..printer
