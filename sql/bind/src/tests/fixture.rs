@@ -1,15 +1,14 @@
-//! Binds test statements against an in-memory catalog that supports simple DDL.
+//! Binds test statements against an in-memory catalog of tables and views.
 
 use std::sync::Arc;
 
-use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::error::SqlError;
 use pontoon_catalog::desc::{
     CatalogSnapshot, ColumnDesc, INFORMATION_SCHEMA, Identity, IndexColumn, IndexDesc, IndexKind,
-    PG_CATALOG, PUBLIC, RelationKind, SchemaDesc, SequenceDesc, TableDesc,
+    PG_CATALOG, PUBLIC, RelationKind, SchemaDesc, TableDesc,
 };
 use pontoon_parse::statement::{
-    AlterAction, ConstraintKind, CopySubject, CreateTable, CreateView, Name, ObjectKind,
-    SchemaChange, Statement, TableElement,
+    ConstraintKind, CreateTable, CreateView, Name, SchemaChange, Statement, TableElement,
 };
 use pontoon_types::testing::FixedContext;
 use pontoon_types::{NoUserTypes, Oid, PgType};
@@ -59,7 +58,7 @@ impl Fixture {
             last_oid: 16_384,
         };
         for statement in pontoon_parse::split(ddl).expect("fixture parses") {
-            out.run(&statement.statement).expect("fixture binds");
+            out.define(&statement.statement).expect("fixture binds");
         }
         out
     }
@@ -85,166 +84,17 @@ impl Fixture {
         Ok(out)
     }
 
-    fn schema_of(&self, name: &Name) -> Oid {
-        let parts: Vec<_> = name.0.iter().filter_map(|p| p.as_ident()).collect();
-        match parts.as_slice() {
-            [s, _] => self.catalog.schema_named(&s.value).unwrap_or(PUBLIC),
-            _ => PUBLIC,
-        }
-    }
-
     fn next_oid(&mut self) -> Oid {
         self.last_oid += 1;
         Oid(self.last_oid)
     }
 
-    /// Binds a query or DML statement; applies DDL.
-    pub(crate) fn run(&mut self, s: &Statement) -> Result<(), SqlError> {
+    fn define(&mut self, s: &Statement) -> Result<(), SqlError> {
         match s {
-            Statement::Query(_)
-            | Statement::Insert(_)
-            | Statement::Update(_)
-            | Statement::Delete(_) => {
-                let cx = self.context();
-                let mut binder = Binder::new(&cx);
-                binder.statement(s)?;
-                binder.parameter_types()?;
-                Ok(())
-            }
             Statement::Ddl(SchemaChange::CreateTable(c)) => self.create_table(c),
-            Statement::Ddl(SchemaChange::CreateTableAs(c)) => {
-                let cx = self.context();
-                let bound = Binder::new(&cx).query(&c.query)?;
-                let columns: Vec<(String, PgType)> = bound
-                    .columns
-                    .iter()
-                    .enumerate()
-                    .map(|(i, col)| match c.columns.get(i) {
-                        Some(n) => (n.value.clone(), col.ty),
-                        None => (col.name.to_string(), col.ty),
-                    })
-                    .collect();
-                self.add_relation(&c.name, RelationKind::Table, columns, None)
-            }
             Statement::Ddl(SchemaChange::CreateView(v)) => self.create_view(v),
-            Statement::Ddl(SchemaChange::CreateSequence(q)) => {
-                let oid = self.next_oid();
-                let name = unqualified(&q.name);
-                self.catalog.names.insert((PUBLIC, name.clone()), oid);
-                let desc = SequenceDesc {
-                    grants: pontoon_types::acl::Grants::default(),
-                    oid,
-                    name,
-                    schema: PUBLIC,
-                    schema_name: "public".into(),
-                    ty: Oid::INT8,
-                    start: 1,
-                    increment: 1,
-                    min: 1,
-                    max: i64::MAX,
-                    cache: 1,
-                    cycle: false,
-                    owned_by: None,
-                    owner: Oid(10),
-                    storage: oid.0,
-                    comment: None,
-                };
-                self.catalog.sequences.insert(oid, Arc::new(desc));
-                Ok(())
-            }
-            Statement::Ddl(SchemaChange::CreateSchema(c)) => {
-                let oid = self.next_oid();
-                let name = c.name.clone().unwrap();
-                let schema = SchemaDesc {
-                    grants: pontoon_types::acl::Grants::default(),
-                    oid,
-                    name,
-                    owner: Oid(10),
-                    comment: None,
-                };
-                self.catalog.schemas.insert(oid, Arc::new(schema));
-                Ok(())
-            }
-            Statement::Ddl(SchemaChange::Drop(d)) if d.kind != ObjectKind::Schema => {
-                for n in &d.names {
-                    if let Some(oid) = self
-                        .catalog
-                        .names
-                        .remove(&(self.schema_of(n), unqualified(n)))
-                    {
-                        self.catalog.tables.remove(&oid);
-                        self.catalog.sequences.remove(&oid);
-                    }
-                }
-                Ok(())
-            }
-            Statement::Ddl(SchemaChange::AlterTable(a)) => {
-                for action in &a.actions {
-                    self.alter(self.schema_of(&a.name), &unqualified(&a.name), action)?;
-                }
-                Ok(())
-            }
-            Statement::Explain(e) => self.run(&e.statement),
-            Statement::Copy(c) => match &c.subject {
-                CopySubject::Query(q) => self.run(q),
-                CopySubject::Table(..) => Ok(()),
-            },
-            Statement::Declare(d) => {
-                let cx = self.context();
-                Binder::new(&cx).query(&d.query).map(|_| ())
-            }
-            Statement::Unsupported(what) => Err(SqlError::unsupported(what)),
-            _ => Ok(()),
+            other => panic!("the fixture cannot define {other:?}"),
         }
-    }
-
-    fn alter(&mut self, schema: Oid, table: &str, action: &AlterAction) -> Result<(), SqlError> {
-        let Some(oid) = self.catalog.names.get(&(schema, table.to_owned())).copied() else {
-            return Err(SqlError::new(SqlState::UNDEFINED_TABLE, "no such table"));
-        };
-        let Some(desc) = self.catalog.tables.get(&oid) else {
-            return Ok(());
-        };
-        let mut desc = (**desc).clone();
-        match action {
-            AlterAction::AddColumn { column, .. } => {
-                let n = i16::try_from(desc.columns.len()).unwrap_or(0) + 1;
-                desc.columns.push(plain_column(
-                    n,
-                    &column.name.value,
-                    resolve_type(&column.ty, &NoUserTypes)?,
-                ));
-            }
-            AlterAction::DropColumn { name, .. } => {
-                for c in &mut desc.columns {
-                    if c.name == name.value {
-                        c.dropped = true;
-                    }
-                }
-            }
-            AlterAction::RenameColumn(from, to) => {
-                for c in &mut desc.columns {
-                    if c.name == from.value {
-                        c.name.clone_from(&to.value);
-                    }
-                }
-            }
-            AlterAction::SetType { name, ty, .. } => {
-                for c in &mut desc.columns {
-                    if c.name == name.value {
-                        c.ty = resolve_type(ty, &NoUserTypes)?;
-                    }
-                }
-            }
-            AlterAction::Rename(to) => {
-                self.catalog.names.remove(&(schema, table.to_owned()));
-                self.catalog.names.insert((schema, to.value.clone()), oid);
-                desc.name.clone_from(&to.value);
-            }
-            _ => {}
-        }
-        self.catalog.tables.insert(oid, Arc::new(desc));
-        Ok(())
     }
 
     fn create_view(&mut self, v: &CreateView) -> Result<(), SqlError> {
@@ -275,12 +125,7 @@ impl Fixture {
         view: Option<String>,
     ) -> Result<(), SqlError> {
         let oid = self.next_oid();
-        let schema = self.schema_of(name);
-        let schema_name = self
-            .catalog
-            .schemas
-            .get(&schema)
-            .map_or_else(String::new, |s| s.name.clone());
+        let (schema, schema_name) = (PUBLIC, "public".to_owned());
         let name = unqualified(name);
         let mut columns: Vec<ColumnDesc> = columns
             .into_iter()
@@ -321,24 +166,13 @@ impl Fixture {
         let mut columns = Vec::new();
         let mut keys: Vec<(IndexKind, Vec<String>, Option<String>)> = Vec::new();
         let mut defaults = Vec::new();
-        let mut unsupported = None;
         let mut constraint = |k: &ConstraintKind, name: Option<String>| match k {
             ConstraintKind::PrimaryKey { columns, .. } => keys.push((
                 IndexKind::Primary,
                 columns.iter().map(|i| i.value.clone()).collect(),
                 name,
             )),
-            ConstraintKind::Unique { columns, .. } => keys.push((
-                IndexKind::UniqueConstraint,
-                columns.iter().map(|i| i.value.clone()).collect(),
-                name,
-            )),
-            ConstraintKind::ForeignKey { .. }
-            | ConstraintKind::Check(_)
-            | ConstraintKind::Exclude(_) => {}
-            ConstraintKind::UsingIndex { .. } => {
-                unsupported = Some("USING INDEX");
-            }
+            other => panic!("the fixture cannot define {other:?}"),
         };
         for e in &c.elements {
             match e {
@@ -366,14 +200,8 @@ impl Fixture {
                         constraint(&k.kind, k.name.as_ref().map(|i| i.value.clone()));
                     }
                 }
-                TableElement::Constraint(k) => {
-                    constraint(&k.kind, k.name.as_ref().map(|i| i.value.clone()));
-                }
-                TableElement::Like(_) => {}
+                other => panic!("the fixture cannot define {other:?}"),
             }
-        }
-        if let Some(what) = unsupported {
-            return Err(SqlError::unsupported(what));
         }
         let numbered: Vec<Column> = columns
             .iter()
@@ -402,14 +230,8 @@ impl Fixture {
         }
         let pairs = columns.iter().map(|d| (d.name.clone(), d.ty)).collect();
         self.add_relation(&c.name, RelationKind::Table, pairs, None)?;
-        let schema = self.schema_of(&c.name);
-        let Some(oid) = self.catalog.names.get(&(schema, table.clone())).copied() else {
-            return Ok(());
-        };
-        let Some(old) = self.catalog.tables.get(&oid) else {
-            return Ok(());
-        };
-        let mut desc = (**old).clone();
+        let oid = self.catalog.relation_in(PUBLIC, &table).unwrap();
+        let mut desc = (**self.catalog.tables.get(&oid).unwrap()).clone();
         for (slot, new) in desc.columns.iter_mut().zip(columns) {
             *slot = new;
         }
@@ -429,13 +251,7 @@ impl Fixture {
             desc.indexes.push(Arc::new(IndexDesc {
                 oid: Oid(oid.0 + 1_000_000),
                 id: u32::try_from(n).unwrap_or(0) + 1,
-                name: name.unwrap_or_else(|| {
-                    if kind == IndexKind::Primary {
-                        format!("{table}_pkey")
-                    } else {
-                        format!("{table}_{}_key", names.join("_"))
-                    }
-                }),
+                name: name.unwrap_or_else(|| format!("{table}_pkey")),
                 columns: key,
                 kind,
                 constraint: Some(Oid(1)),
