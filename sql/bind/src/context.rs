@@ -1,7 +1,6 @@
 //! The binder's inputs, per-statement state and entry points.
 
-use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
@@ -14,23 +13,29 @@ use pontoon_types::defined::domain::base_of;
 use pontoon_types::registry::EvalContext;
 use pontoon_types::{Oid, PgType};
 use sqlparser::ast;
-use sqlparser::tokenizer::Span;
 
-use crate::definitions::view_text::ViewEdits;
+use crate::analysis::size::TreeSize;
+use crate::definitions::spelling::Spelling;
 use crate::expressions::coerce::{Assignee, Context};
-use crate::expressions::extension::MemberUse;
-use crate::queries::lock::LockedItems;
+use crate::expressions::composite::UntypedFields;
+use crate::expressions::domain::BoundDomain;
+use crate::queries::cte::CteScope;
+use crate::queries::lock::LockState;
 use crate::queries::match_marker::MatchMarkers;
-use crate::routines::user_function::FunctionCalls;
+use crate::rights::access::OpenRequirements;
+use crate::rights::policy::{PolicyScope, PolicyState};
+use crate::routines::inlining::InliningState;
+use crate::routines::variable::Variables;
 use crate::scope::names::{Level, Namespace};
 use crate::scope::table_oid::TableOids;
-use crate::tree::{BoundStatement, ColId, Column, Derivation, Expr, SubqueryId};
-
-/// The names and types of the fields of a record.
-pub(crate) type RecordFields = Arc<[(Arc<str>, PgType)]>;
-
-/// Highest number of a parameter.
-const PARAMETERS_MAX: usize = 65_535;
+use crate::state::columns::ColumnFacts;
+use crate::state::ids::IdAllocator;
+use crate::state::parameters::ParameterTypes;
+use crate::state::recording::Recording;
+use crate::state::text::TextOrigin;
+use crate::state::uses::StatementUses;
+use crate::syntax::traversal::CarriedColumns;
+use crate::tree::{BoundStatement, Column, Derivation, Expr};
 
 /// The environment for resolving names and constants.
 #[derive(Clone, Copy)]
@@ -48,98 +53,51 @@ pub struct BindContext<'a> {
     pub virtual_table: fn(&str, &str) -> Option<&'static VirtualTable>,
 }
 
-/// Binds one statement.
+/// Binds one statement. Its methods are the rules of the language, by subject; its fields keep their own invariants.
 pub struct Binder<'a> {
-    pub cx: BindContext<'a>,
+    pub(crate) cx: BindContext<'a>,
+    /// Whether constants are folded.
+    folds: bool,
+    /// For a statement of a function, its variables.
+    variables: Option<Arc<Variables>>,
+
+    // What the part that is being bound sees. Each is restored after a nested part.
+    pub(crate) text: TextOrigin,
+    pub(crate) ctes: CteScope,
+    pub(crate) carried: CarriedColumns,
+    pub(crate) recording: Recording,
+
+    // What accumulates over the statement.
     /// The clauses of the statement, and of the stored SQL that it has expanded.
     pub(crate) clauses: Clauses,
-    next_column: u32,
-    next_subquery: u32,
-    next_cte: u32,
-    /// Types of the parameters as far as known.
-    pub(crate) params: Vec<Option<Oid>>,
-    /// Common table expressions in scope, innermost last.
-    pub(crate) ctes: Vec<crate::queries::cte::CteEntry>,
-    /// Whether constant folding is enabled.
-    pub(crate) fold: bool,
-    /// The items of the current FROM whose rows are locked.
-    pub(crate) locked: LockedItems,
-    /// The statement locks rows somewhere.
-    pub(crate) takes_locks: bool,
-    /// Id of the most recent FROM clause. The ids tell apart the LATERAL scopes of nested FROM clauses.
-    pub(crate) last_from_id: u32,
-    /// For CREATE VIEW, the edits that turn the written query into the text that the catalog stores. `None` in
-    /// other statements, and within the views that the new view reads.
-    pub(crate) view_edits: Option<Box<ViewEdits>>,
-    /// Set while the query of a view is bound in order to print it.
-    pub(crate) view_layout: Option<Box<crate::definitions::view_layout::ViewLayout>>,
+    pub(crate) ids: IdAllocator,
+    pub(crate) params: ParameterTypes,
+    pub(crate) columns: ColumnFacts,
+    pub(crate) table_oids: TableOids,
+    pub(crate) match_markers: MatchMarkers,
+    pub(crate) untyped_fields: UntypedFields,
+    pub(crate) locks: LockState,
+    pub(crate) requirements: OpenRequirements,
+    pub(crate) policies: PolicyState,
+    pub(crate) inlining: InliningState,
+    pub(crate) uses: StatementUses,
+    /// The bound constraints of each domain that the statement casts to.
+    pub(crate) domains: BTreeMap<Oid, Arc<BoundDomain>>,
+    /// Without folding, the expressions that are printed with special syntax.
+    pub(crate) spellings: Vec<(Expr, Spelling)>,
+
+    // Limits.
     /// Checks for cancellation periodically during binding.
     pub(crate) steps: InterruptCounter,
-    /// The statement has an unfolded call of a long-running function (`Function::is_long`).
-    pub has_long_call: Cell<bool>,
-    pub inlining: crate::routines::inlining::InliningState,
-    /// How many views are being expanded.
-    pub(crate) view_depth: usize,
     /// Limits the growth of the bound tree through repeated operands (as in BETWEEN) and expanded views.
-    pub(crate) size: crate::analysis::size::TreeSize,
-    /// Names and types of the fields of columns that are records.
-    pub(crate) records: HashMap<ColId, RecordFields>,
-    /// The collations of the columns that do not have the default.
-    pub(crate) collations: HashMap<ColId, Derivation>,
-    /// The SELECT that is the recursive term of a query with SEARCH or CYCLE, while that is bound.
-    pub(crate) carrying_select: Option<pontoon_parse::NodeId>,
-    /// The columns that this SELECT outputs in addition to its own.
-    pub(crate) carried: Vec<Column>,
-    /// The items of row constructors that had no type: each as text, and as it was written.
-    pub(crate) untyped_fields: Vec<(Expr, Expr)>,
-    /// A `tableoid` column for each scan; only those that the statement references are added to the tree.
-    pub(crate) table_oids: TableOids,
-    /// Marker columns that show whether an outer join matched a row.
-    pub(crate) match_markers: MatchMarkers,
-    /// Tables and views referenced, directly or indirectly.
-    pub referenced_tables: RefCell<BTreeSet<Oid>>,
-    /// The privileges that the statement needs.
-    pub(crate) requirements: Vec<crate::rights::access::OpenRequirement>,
-    /// Within a view, the role that needs them; `None` for the one that runs the statement.
-    pub(crate) view_role: Option<Oid>,
-    /// Whether row-level security applies.
-    pub applies_policies: bool,
-    /// Set if the statement uses a table with row-level security.
-    pub policy_scope: Option<crate::rights::policy::PolicyScope>,
-    /// The tables whose policies are being bound, innermost last.
-    pub(crate) expanded_policies: Vec<Oid>,
-    /// The OIDs of the primary key indexes that let a column stay out of GROUP BY. A view depends on them.
-    pub(crate) grouped_primary_keys: BTreeSet<Oid>,
-    /// The user-defined types of the statement's casts.
-    pub named_types: BTreeSet<Oid>,
-    /// The bound constraints of each domain that the statement casts to.
-    pub(crate) domains: BTreeMap<Oid, Arc<crate::expressions::domain::BoundDomain>>,
-    /// The types, functions and operators of extensions that the statement uses.
-    pub member_uses: RefCell<Vec<MemberUse>>,
-    /// The SQL that is being bound comes from the catalog: a view, a default or the like.
-    pub(crate) is_in_stored_sql: bool,
-    /// Within a stored query, what its names stand for.
-    pub(crate) defined_names: Option<pontoon_catalog::stored_sql::defined_names::DefinedNames>,
-    /// The names that stored queries have for the columns of changed relations; `None` for a later column.
-    pub(crate) defined_columns: BTreeMap<ColId, Option<Arc<str>>>,
-    /// Without folding, the expressions that are printed with special syntax.
-    pub(crate) spellings: Vec<(Expr, crate::definitions::spelling::Spelling)>,
-    /// The calls of user-defined functions whose bodies are being bound, innermost last.
-    pub(crate) calls: Vec<crate::routines::inlining::CallFrame>,
-    pub function_calls: FunctionCalls,
-    /// For a statement of a function, its variables.
-    pub variables: Option<Arc<crate::routines::variable::Variables>>,
-    /// The statement writes rows.
-    pub(crate) is_in_write: bool,
-    /// The string literals of a view's query, with their positions.
-    pub(crate) strings: Vec<(Arc<str>, Span)>,
+    pub(crate) size: TreeSize,
 }
 
 pontoon_catalog::user_types_by_scope!(Binder<'_>);
 
 impl TypeScope for Binder<'_> {
     fn lookup_role(&self) -> Option<Oid> {
-        (!self.is_in_stored_sql).then(|| self.cx.eval.current_role())
+        (!self.text.is_stored()).then(|| self.cx.eval.current_role())
     }
 
     fn scope(&self) -> (&CatalogSnapshot, &[String]) {
@@ -156,64 +114,96 @@ impl<'a> Binder<'a> {
         };
         Self {
             cx: *cx,
-            clauses: Clauses::default(),
-            next_column: 0,
-            next_subquery: 0,
-            next_cte: 0,
-            requirements: Vec::new(),
-            view_role: None,
-            applies_policies: true,
-            policy_scope: None,
-            expanded_policies: Vec::new(),
-            grouped_primary_keys: BTreeSet::new(),
-            named_types: BTreeSet::new(),
-            domains: BTreeMap::new(),
-            strings: Vec::new(),
-            untyped_fields: Vec::new(),
-            carrying_select: None,
-            carried: Vec::new(),
-            member_uses: RefCell::default(),
-            is_in_stored_sql: false,
-            defined_names: None,
-            defined_columns: BTreeMap::new(),
-            spellings: Vec::new(),
-            calls: Vec::new(),
-            function_calls: FunctionCalls::None,
+            folds: true,
             variables: None,
-            is_in_write: false,
-            params: cx.params.iter().map(known).collect(),
-            ctes: Vec::new(),
-            fold: true,
-            locked: LockedItems::default(),
-            takes_locks: false,
-            last_from_id: 0,
-            view_edits: None,
-            view_layout: None,
-            steps: InterruptCounter::default(),
-            has_long_call: Cell::new(false),
-            inlining: crate::routines::inlining::InliningState::default(),
-            view_depth: 0,
-            size: crate::analysis::size::TreeSize::default(),
-            records: HashMap::new(),
-            collations: HashMap::new(),
+            params: ParameterTypes::new(cx.params.iter().map(known)),
+            text: TextOrigin::default(),
+            ctes: CteScope::default(),
+            carried: CarriedColumns::default(),
+            recording: Recording::default(),
+            clauses: Clauses::default(),
+            ids: IdAllocator::default(),
+            columns: ColumnFacts::default(),
             table_oids: TableOids::default(),
             match_markers: MatchMarkers::default(),
-            referenced_tables: RefCell::default(),
+            untyped_fields: UntypedFields::default(),
+            locks: LockState::default(),
+            requirements: OpenRequirements::default(),
+            policies: PolicyState::default(),
+            inlining: InliningState::default(),
+            uses: StatementUses::default(),
+            domains: BTreeMap::default(),
+            spellings: Vec::default(),
+            steps: InterruptCounter::default(),
+            size: TreeSize::default(),
         }
+    }
+
+    /// The environment that the binder was created in.
+    pub fn context(&self) -> &BindContext<'a> {
+        &self.cx
+    }
+
+    /// What has been used by the SQL bound so far.
+    pub fn uses(&self) -> &StatementUses {
+        &self.uses
+    }
+
+    /// Set if the statement uses a table with row-level security.
+    pub fn policy_scope(&self) -> Option<PolicyScope> {
+        self.policies.scope()
+    }
+
+    /// Makes the variables of a function visible to its statement.
+    pub fn set_variables(&mut self, variables: Option<Arc<Variables>>) {
+        self.variables = variables;
+    }
+
+    pub(crate) fn variables(&self) -> Option<&Variables> {
+        self.variables.as_deref()
+    }
+
+    pub(crate) fn folds(&self) -> bool {
+        self.folds
+    }
+
+    /// Runs `bind` for SQL of another origin.
+    pub(crate) fn in_text<T>(
+        &mut self,
+        origin: TextOrigin,
+        bind: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        let outer = std::mem::replace(&mut self.text, origin);
+        let bound = bind(self);
+        self.text = outer;
+        bound
+    }
+
+    /// Runs `bind` for SQL that is not part of the text that is being recorded.
+    pub(crate) fn unrecorded<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
+        let recording = std::mem::take(&mut self.recording);
+        let bound = bind(self);
+        self.recording = recording;
+        bound
     }
 
     /// Disables constant folding, for expressions that are stored as text.
     #[must_use]
     pub fn without_folding(mut self) -> Self {
-        self.fold = false;
+        self.folds = false;
         self
     }
 
     /// Disables row-level security and the expansion of user-defined functions, for SQL that is only analyzed, or
     /// that runs on behalf of a schema change.
+    pub fn waive_policies(&mut self) {
+        self.policies.waive();
+    }
+
+    /// A binder after [`Self::waive_policies`].
     #[must_use]
     pub(crate) fn without_policies(mut self) -> Self {
-        self.applies_policies = false;
+        self.waive_policies();
         self
     }
 
@@ -228,10 +218,10 @@ impl<'a> Binder<'a> {
         if let Statement::Do(body) = statement {
             return self.code_block(body).map(BoundStatement::Query);
         }
-        self.is_in_write = true;
+        self.inlining.note_write();
         pontoon_base::stack::with_stack(|| {
             let mut bound = self.write_statement(statement)?;
-            if self.fold {
+            if self.folds {
                 crate::expressions::fold::statement(&mut bound);
             }
             Ok(bound)
@@ -244,7 +234,7 @@ impl<'a> Binder<'a> {
             let mut bound = self.top_query(query)?;
             crate::analysis::size::check_depth(&bound.rel)?;
             self.add_reserved_columns(&mut bound.rel);
-            if self.fold {
+            if self.folds {
                 crate::expressions::fold::rel(&mut bound.rel);
             }
             Ok(bound)
@@ -253,18 +243,7 @@ impl<'a> Binder<'a> {
 
     /// Types of the parameters, after a statement was bound.
     pub fn parameter_types(&self) -> Result<Vec<Oid>, SqlError> {
-        self.params
-            .iter()
-            .enumerate()
-            .map(|(i, t)| {
-                t.ok_or_else(|| {
-                    SqlError::new(
-                        SqlState::INDETERMINATE_DATATYPE,
-                        format!("could not determine data type of parameter ${}", i + 1),
-                    )
-                })
-            })
-            .collect()
+        self.params.resolved()
     }
 
     /// Binds an expression without column references (EXECUTE arguments, DEFAULT). `target` is the type to
@@ -322,11 +301,10 @@ impl<'a> Binder<'a> {
         clause: &'static str,
     ) -> Result<Expr, SqlError> {
         pontoon_base::stack::with_stack(|| {
-            let next = columns.iter().map(|c| c.id.0 + 1).max().unwrap_or(0);
-            self.next_column = self.next_column.max(next);
-            columns
-                .iter()
-                .for_each(|column| self.declare_collation(column));
+            for column in columns {
+                self.ids.reserve(column);
+                self.columns.declare_collation(column);
+            }
             let ns = Namespace::of_columns(table, columns);
             let level = Level::new(ns, None);
             level.clause.set(crate::scope::names::Clause::Plain(clause));
@@ -358,34 +336,14 @@ impl<'a> Binder<'a> {
         self.coerce(e, PgType::new(Oid::BOOL), Context::Assignment, position)
     }
 
-    /// Allocates a column id.
-    pub(crate) fn new_id(&mut self) -> ColId {
-        let id = ColId(self.next_column);
-        self.next_column += 1;
-        id
-    }
-
     /// A new column.
     pub(crate) fn new_column(&mut self, name: impl Into<Arc<str>>, ty: PgType) -> Column {
         Column {
-            id: self.new_id(),
+            id: self.ids.column(),
             name: name.into(),
             ty,
             collation: Derivation::Default,
         }
-    }
-
-    /// Allocates a CTE id.
-    pub(crate) fn new_cte(&mut self) -> u32 {
-        self.next_cte += 1;
-        self.next_cte - 1
-    }
-
-    /// Allocates a subquery id.
-    pub(crate) fn new_subquery(&mut self) -> SubqueryId {
-        let id = SubqueryId(self.next_subquery);
-        self.next_subquery += 1;
-        id
     }
 
     /// Parameter `$n`.
@@ -397,22 +355,13 @@ impl<'a> Binder<'a> {
         if let Some((variable, _)) = self.variable_at(position, text) {
             return Ok(variable);
         }
-        if number == 0 || number > PARAMETERS_MAX || self.variables.is_some() {
-            return Err(SqlError::new(
-                SqlState::UNDEFINED_PARAMETER,
-                format!("there is no parameter {text}"),
-            )
-            .at(position));
-        }
-        if self.params.len() < number {
-            self.params.resize(number, None);
-        }
-        let ty = self
-            .params
-            .get(number - 1)
-            .copied()
-            .flatten()
-            .unwrap_or(Oid::UNKNOWN);
-        Ok(Expr::Param(number - 1, PgType::new(ty)))
+        let reference = match self.variables {
+            Some(_) => None,
+            None => self.params.reference(number),
+        };
+        reference.ok_or_else(|| {
+            let message = format!("there is no parameter {text}");
+            SqlError::new(SqlState::UNDEFINED_PARAMETER, message).at(position)
+        })
     }
 }

@@ -30,7 +30,7 @@ impl<'a> BindContext<'a> {
         let mut binder = Binder::new(self);
         let bound = bind(&mut binder)?;
         check(
-            &binder.take_requirements(),
+            &binder.requirements.take(),
             self.catalog,
             self.eval.current_role(),
         )?;
@@ -46,7 +46,7 @@ impl<'a> BindContext<'a> {
     ) -> Result<T, SqlError> {
         let mut binder = Binder::new(self);
         let statement = bind(&mut binder)?;
-        let requirements = binder.take_requirements();
+        let requirements = binder.requirements.take();
         finish(
             GuardedStatement {
                 statement,
@@ -64,7 +64,7 @@ impl<'a> BindContext<'a> {
         variables: Option<Arc<Variables>>,
     ) -> Result<Option<Arc<[OutputColumn]>>, SqlError> {
         let mut binder = Binder::new(self).without_policies().without_folding();
-        binder.variables = variables;
+        binder.set_variables(variables);
         let bound = binder.statement(statement)?;
         binder.check_lookups()?;
         Ok(bound.output().cloned())

@@ -2,6 +2,7 @@
 //! [`tree`]. A clause that parses but is not supported must be rejected, not ignored.
 //!
 //! * `entry`: how other modules bind SQL. `Assignee`: the target of an assignment, named in type errors.
+//! * `context`: the `Binder`. `state`: the parts of its state.
 
 #![allow(
     missing_docs,
@@ -25,6 +26,7 @@ pub mod queries;
 pub mod rights;
 pub mod routines;
 mod scope;
+mod state;
 pub mod syntax;
 #[cfg(test)]
 mod tests;
@@ -46,6 +48,7 @@ pub use expressions::fold::constant_error;
 pub use expressions::resolve::type_list;
 pub use expressions::type_name::{resolve_type, resolve_with_domain, type_named};
 pub use queries::split_points::KeyColumn;
+pub use state::uses::StatementUses;
 pub use writes::merge::MERGE;
 pub use writes::view_write::updatable_columns;
 

@@ -126,8 +126,10 @@ impl Runner {
         let needs_calls = Cell::new(false);
         let bind = |excludes_readers| {
             self.bind_with(catalog, params, |binder| {
-                binder.variables.clone_from(&self.variables);
-                binder.inlining.excludes_readers = excludes_readers;
+                binder.set_variables(self.variables.clone());
+                if excludes_readers {
+                    binder.exclude_inlined_readers();
+                }
                 let bound = binder.statement(statement)?;
                 needs_calls.set(binder.has_inlined_under_changing_role());
                 if let Some(when) = as_of {
@@ -159,7 +161,7 @@ impl Runner {
         statement: &Statement,
     ) -> Result<BoundExecutable, SqlError> {
         self.bind_with(catalog, &[], |binder| {
-            binder.applies_policies = false;
+            binder.waive_policies();
             binder.statement(statement)
         })
     }
@@ -216,7 +218,7 @@ impl Runner {
             return Err(SqlError::internal("empty internal statement"));
         };
         let bound = self.bind_with(catalog, &[], |binder| {
-            binder.applies_policies = false;
+            binder.waive_policies();
             let bound = binder.in_stored_sql(|binder| binder.statement(&first.statement))?;
             binder.waive_relation_privileges();
             Ok(bound)
@@ -312,29 +314,21 @@ pub(crate) struct BoundExecutable {
 impl BoundExecutable {
     /// A statement with what its binder has collected.
     fn new(bound: GuardedStatement, binder: &Binder<'_>) -> Result<Self, SqlError> {
-        let mut types = binder.named_types.clone();
-        types.extend(
-            binder
-                .member_uses
-                .borrow()
-                .iter()
-                .map(|used| used.extension),
-        );
-        let (named, catalog) = (binder.referenced_tables.take(), binder.cx.catalog);
+        let (uses, cx) = (binder.uses(), binder.context());
         let mut executable = Executable::new(bound);
         executable.constant_error = executable
             .statement
             .source_mut()
-            .and_then(|source| pontoon_bind::constant_error(source, binder.cx.eval));
+            .and_then(|source| pontoon_bind::constant_error(source, cx.eval));
         Ok(Self {
-            is_long: binder.has_long_call.get(),
-            calls: binder.function_calls,
+            is_long: uses.has_long_call(),
+            calls: uses.function_calls(),
             params: binder.parameter_types()?,
-            policy_scope: binder.policy_scope,
+            policy_scope: binder.policy_scope(),
             dependencies: Arc::new(Dependencies::of_statement(
-                catalog,
+                cx.catalog,
                 (&executable.statement, executable.requirements()),
-                (named, types),
+                (uses.tables(), uses.types_and_extensions()),
             )),
             statement: Arc::new(executable),
         })

@@ -15,9 +15,10 @@ use pontoon_parse::parse_query;
 use pontoon_types::Oid;
 use sqlparser::ast::{Ident, TableAlias};
 
-use crate::context::{Binder, RecordFields};
+use crate::context::Binder;
 use crate::queries::from::aliased_namespace;
 use crate::scope::names::{Level, NamedColumn, Namespace};
+use crate::state::columns::RecordFields;
 use crate::tree::{BoundQuery, Expr};
 
 impl<'a> Binder<'a> {
@@ -27,10 +28,7 @@ impl<'a> Binder<'a> {
         names: Option<&DefinedNames>,
         bind: impl FnOnce(&mut Self) -> T,
     ) -> T {
-        self.in_stored_sql(|binder| {
-            binder.defined_names = names.cloned();
-            bind(binder)
-        })
+        self.in_text(self.text.stored(names), bind)
     }
 
     /// Binds a stored query as a statement.
@@ -41,13 +39,13 @@ impl<'a> Binder<'a> {
     }
 
     fn defined(&self, relation: Oid) -> Option<&DefinedRelation> {
-        self.defined_names.as_ref()?.relation(relation)
+        self.text.names()?.relation(relation)
     }
 
     /// The relation that a qualified name stands for.
     pub(crate) fn relation_oid(&self, schema: &str, name: &str) -> Option<Oid> {
         let catalog = self.cx.catalog;
-        match &self.defined_names {
+        match self.text.names() {
             Some(names) => names
                 .oid_of(schema, name)
                 .filter(|oid| catalog.has_object(*oid)),
@@ -76,7 +74,7 @@ impl<'a> Binder<'a> {
         alias: Option<&TableAlias>,
     ) -> Result<Namespace, SqlError> {
         self.note_relation(relation, &columns);
-        let names = self.defined_names.as_ref();
+        let names = self.text.names();
         let defined = names.and_then(|names| names.relation(relation.oid));
         let changed = defined.filter(|defined| !defined.has_columns_of(relation));
         let has_other_names = changed.is_some() || alias.is_some_and(|own| !own.columns.is_empty());
@@ -86,7 +84,7 @@ impl<'a> Binder<'a> {
             columns.retain_mut(|column| {
                 let name = column.origin.and_then(|(_, attnum)| defined.column(attnum));
                 if let Expr::Column(id, _) = column.expr {
-                    self.defined_columns.insert(id, name.cloned());
+                    self.columns.declare_defined_name(id, name.cloned());
                 }
                 name.inspect(|name| column.name.clone_from(name)).is_some()
             });
@@ -127,9 +125,7 @@ impl<'a> Binder<'a> {
     pub(crate) fn whole_row_fields(&mut self, items: &[Expr], names: &[Arc<str>]) -> RecordFields {
         let field = |(item, name): (&Expr, &Arc<str>)| {
             let name = match item {
-                Expr::Column(id, _) if let Some(then) = self.defined_columns.get(id) => {
-                    then.clone()?
-                }
+                Expr::Column(id, _) => self.columns.defined_name(*id, name)?,
                 _ => Arc::clone(name),
             };
             self.note_row_field(item, &name);
@@ -143,7 +139,7 @@ impl<'a> Binder<'a> {
         let relation = self.relation_of_type(ty)?;
         let defined = self.defined(relation.oid);
         let reference =
-            parse_field(name).filter(|key| self.is_in_stored_sql && key.0 == relation.oid);
+            parse_field(name).filter(|key| self.text.is_stored() && key.0 == relation.oid);
         let mut columns = relation.live_columns().map(|(_, c)| c).enumerate();
         let (index, column) = columns.find(|(_, column)| match (defined, reference) {
             (Some(defined), _) => defined
@@ -161,7 +157,7 @@ impl<'a> Binder<'a> {
         parts: &[Ident],
         level: &Level<'_>,
     ) -> Option<Result<Expr, SqlError>> {
-        let ([qualifier, number], true, None) = (parts, self.is_in_stored_sql, &self.defined_names)
+        let ([qualifier, number], true, None) = (parts, self.text.is_stored(), self.text.names())
         else {
             return None;
         };

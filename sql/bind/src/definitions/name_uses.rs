@@ -150,7 +150,7 @@ impl NameUses {
 
 impl Binder<'_> {
     fn name_uses(&mut self) -> Option<&mut NameUses> {
-        self.view_edits.as_mut().map(|edits| &mut edits.uses)
+        self.recording.edits().map(|edits| &mut edits.uses)
     }
 
     /// Runs `bind` for a SELECT, or for its WITH queries.

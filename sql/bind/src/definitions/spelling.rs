@@ -185,8 +185,8 @@ impl Binder<'_> {
 
     /// Records the spelling of an expression that may be printed, and so is not folded.
     pub(crate) fn note_spelling(&mut self, written: &Ast, bound: &Expr) -> Result<(), SqlError> {
-        if !self.fold
-            && self.view_depth == 0
+        if !self.folds()
+            && self.text.depth() == 0
             && let Some(spelling) = self
                 .argument_spelling(written, bound)
                 .or_else(|| spelling_of(written, bound))

@@ -13,6 +13,7 @@ use super::deparse::{deparse, deparse_spelled, identifier};
 use super::view_text::{TextEdits, ViewEdits};
 use crate::context::{BindContext, Binder};
 use crate::expressions::coerce::Assignee;
+use crate::state::recording::Recording;
 use crate::tree::{ColId, Column, Derivation, Expr};
 
 /// Binds a stored expression (a check, a generated column) against the columns of its table. The caller
@@ -37,7 +38,7 @@ pub fn with_references(
     columns: &[ColumnDesc],
 ) -> Result<String, SqlError> {
     let mut binder = Binder::new(cx).without_folding();
-    binder.view_edits = Some(ViewEdits::of(sql));
+    binder.recording = Recording::Edits(ViewEdits::of(sql));
     binder.over_columns(
         &pontoon_parse::stored_expression(sql)?,
         "",
@@ -45,7 +46,8 @@ pub fn with_references(
         "stored expressions",
     )?;
     let uses = binder
-        .view_edits
+        .recording
+        .take_edits()
         .map(|edits| edits.uses)
         .unwrap_or_default();
     let mut text = TextEdits::of(sql);

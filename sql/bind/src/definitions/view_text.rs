@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::Arc;
 
 use pontoon_base::error::SqlError;
 use pontoon_catalog::desc::Relation;
@@ -17,14 +18,17 @@ use pontoon_parse::lexer::char_position;
 use pontoon_parse::{natural_joins, parse_query};
 use pontoon_types::Oid;
 use sqlparser::ast::{Ident, ObjectName, TableFactor};
+use sqlparser::tokenizer::Span;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::deparse::identifier;
 use super::name_uses::NameUses;
 use crate::analysis::same::same;
-use crate::context::{BindContext, Binder, RecordFields};
+use crate::context::{BindContext, Binder};
 use crate::position_of;
 use crate::scope::names::{Level, NamedColumn, NamedTable};
+use crate::state::columns::RecordFields;
+use crate::state::recording::Recording;
 use crate::tree::Expr;
 
 /// The stored form of a view's query.
@@ -61,6 +65,8 @@ pub(crate) struct ViewEdits {
     /// Each `(row).*` that contains no other, with its fields.
     row_stars: Vec<(Range<usize>, RecordFields)>,
     pub(crate) uses: NameUses,
+    /// The string literals, with their positions.
+    pub(crate) strings: Vec<(Arc<str>, Span)>,
 }
 
 impl ViewEdits {
@@ -70,6 +76,7 @@ impl ViewEdits {
             named_relations: BTreeSet::new(),
             natural_joins: Vec::new(),
             row_stars: Vec::new(),
+            strings: Vec::new(),
             uses: NameUses::default(),
         })
     }
@@ -324,15 +331,14 @@ fn edited<'a>(
     is_stored: bool,
 ) -> Result<(Box<ViewEdits>, Binder<'a>), SqlError> {
     let mut binder = Binder::new(cx).without_policies();
-    binder
-        .view_edits
-        .insert(ViewEdits::of(query.sql))
-        .natural_joins = natural_joins(query.sql)?;
+    let mut edits = ViewEdits::of(query.sql);
+    edits.natural_joins = natural_joins(query.sql)?;
+    binder.recording = Recording::Edits(edits);
     match is_stored {
         true => binder.stored_query(query)?,
         false => binder.query(&parse_query(query.sql)?)?,
     };
-    let edits = binder.view_edits.take();
+    let edits = binder.recording.take_edits();
     Ok((
         edits.ok_or_else(|| SqlError::internal("the edits of a view are lost"))?,
         binder,
@@ -372,7 +378,7 @@ fn analyzed(
             let unqualified = edits.text.apply();
             let changes_precedence = edits
                 .text
-                .qualify_members(query.sql, &binder.member_uses.borrow())?;
+                .qualify_members(query.sql, &binder.uses.members())?;
             let mut sql = edits.text.apply();
             if changes_precedence {
                 check_same_meaning(cx, &unqualified, &sql)?;
@@ -391,7 +397,7 @@ fn analyzed(
         }
     };
     let reads = BTreeSet::from_iter(edits.uses.relation_names.values().copied());
-    let mut depends = &reads | &binder.grouped_primary_keys;
+    let mut depends = &reads | binder.uses.grouped_keys();
     let named = edits
         .named_relations
         .iter()

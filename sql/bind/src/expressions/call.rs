@@ -18,11 +18,12 @@ use sqlparser::ast::{
 use super::coerce::{Context, is_polymorphic};
 use super::named_argument::WrittenArguments;
 use super::resolve::{ResolvedCall, undefined_function};
-use crate::context::{Binder, RecordFields};
+use crate::context::Binder;
 use crate::position_of;
 use crate::queries::from::name_parts;
 use crate::scope::names::{Clause, Level};
 use crate::scope::system_column::check_age;
+use crate::state::columns::RecordFields;
 use crate::tree::Expr;
 
 /// The syntax of a call, split into its name, arguments and clauses.
@@ -360,8 +361,7 @@ impl Binder<'_> {
         if let Some((_, _, column)) = same {
             return Ok(Expr::Column(column.id, column.ty));
         }
-        self.records
-            .extend(fields.map(|fields| (column.id, fields)));
+        self.columns.declare_fields(column.id, fields);
         let value = Expr::Column(column.id, ty);
         calls.push((function, args, column));
         Ok(value)

@@ -93,7 +93,7 @@ impl Binder<'_> {
             Expr::Const(Datum::Text(text), _) if is_stored_constant_cast(ty) => {
                 let value = catalog_text::parse_value(&text, target, self.cx.eval)?;
                 // A stored value was checked when it was defined; the check looks names up as the session does.
-                if !self.is_in_stored_sql {
+                if !self.text.is_stored() {
                     catalog_text::check_value(&value, target.oid, self.cx.eval)?;
                 }
                 Ok(Expr::Const(value, target))
@@ -120,7 +120,7 @@ impl Binder<'_> {
         let (text, position) = (self.value(value)?, char_position(value.span.start));
         let value = self.coerce(text, target, Context::Explicit, position)?;
         match domain {
-            Some(_) if self.view_edits.is_some() => Err(SqlError::unsupported(
+            Some(_) if self.recording.has_edits() => Err(SqlError::unsupported(
                 "a domain name before a literal in a view",
             )
             .with_hint("Write a cast.")
@@ -148,9 +148,9 @@ impl Binder<'_> {
         let Some(element) = declared.underlying_user_type() else {
             return Ok((target, domain));
         };
-        self.named_types.insert(element);
+        self.uses.add_type(element);
         if let Some(name) =
-            written_name(ty).filter(|_| self.view_edits.is_some() && !is_stored_constant_cast(ty))
+            written_name(ty).filter(|_| self.recording.has_edits() && !is_stored_constant_cast(ty))
             && let Some(last) = name.0.last().and_then(|part| part.as_ident())
         {
             let stored = catalog_text::type_name(PgType::new(type_named(name, self)?));
@@ -168,8 +168,8 @@ impl Binder<'_> {
     /// A string literal, whose type its context determines.
     pub(crate) fn string(&mut self, text: &str, span: Span) -> Expr {
         let text: Arc<str> = text.into();
-        if self.view_edits.is_some() {
-            self.strings.push((Arc::clone(&text), span));
+        if let Some(edits) = self.recording.edits() {
+            edits.strings.push((Arc::clone(&text), span));
         }
         Expr::Const(Datum::Text(text), PgType::new(Oid::UNKNOWN))
     }
@@ -177,7 +177,7 @@ impl Binder<'_> {
     /// In a view's text, replaces a literal that was read as `value` by one that every session reads so at any time.
     /// The literal is identified by the address of `text`, which [`Self::string`] allocated.
     pub(crate) fn note_constant(&mut self, text: &Arc<str>, value: &Datum, ty: PgType) {
-        let Some(edits) = &mut self.view_edits else {
+        let Some(edits) = self.recording.edits() else {
             return;
         };
         let user_type = ty.oid.underlying_user_type();
@@ -188,7 +188,7 @@ impl Binder<'_> {
         if let (Oid::REGCLASS, Datum::Oid(relation)) = (ty.oid, value) {
             edits.named_relations.insert(*relation);
         }
-        let mut strings = self.strings.iter();
+        let mut strings = edits.strings.iter();
         let Some((_, span)) = strings.rfind(|(known, _)| Arc::ptr_eq(known, text)) else {
             return;
         };
@@ -211,7 +211,7 @@ impl Binder<'_> {
     }
 
     pub(crate) fn note_edit(&mut self, start: usize, end: usize, text: String) {
-        if let Some(edits) = &mut self.view_edits {
+        if let Some(edits) = self.recording.edits() {
             edits.text.replace(start, end, text);
         }
     }

@@ -251,7 +251,7 @@ impl Binder<'_> {
                 ty,
                 explicit,
             },
-            Expr::Const(..) if self.fold => {
+            Expr::Const(..) if self.folds() => {
                 let kind = trimming_cast(CastKind::Array(Box::new(CastKind::Binary)));
                 self.cast(array, kind, Oid::BPCHAR_ARRAY, false)
             }
@@ -306,7 +306,7 @@ impl Binder<'_> {
         if target.typmod < 0 || e.ty().typmod == target.typmod {
             return Ok(e);
         }
-        if let (Expr::Const(datum, _), true) = (&e, self.fold)
+        if let (Expr::Const(datum, _), true) = (&e, self.folds())
             && let Ok(done) = typmod::apply(datum.clone(), target, explicit)
         {
             return Ok(Expr::Const(done, target));
@@ -322,7 +322,7 @@ impl Binder<'_> {
     /// Builds a cast node, constant-folded where that is safe.
     pub(crate) fn cast(&mut self, e: Expr, kind: CastKind, to: Oid, explicit: bool) -> Expr {
         let ty = PgType::new(to);
-        if let (Expr::Const(datum, _), true) = (&e, self.fold) {
+        if let (Expr::Const(datum, _), true) = (&e, self.folds()) {
             if datum.is_null() {
                 return Expr::Const(Datum::Null, ty);
             }
@@ -375,7 +375,7 @@ impl Binder<'_> {
             Oid::INTERVAL => target,
             oid => PgType::new(oid),
         };
-        let value = match self.is_in_stored_sql {
+        let value = match self.text.is_stored() {
             true => io::in_default_styles(self.cx.eval, |cx| {
                 pontoon_types::regclass::stored_input(text, read_as, cx)
             }),
@@ -386,7 +386,7 @@ impl Binder<'_> {
         if target.typmod < 0 {
             return Ok(Expr::Const(value, target));
         }
-        if !self.fold {
+        if !self.folds() {
             // Text to be stored prints the typmod only if it is explicit, so the cast stays a node.
             let value = Expr::Const(value, PgType::new(target.oid));
             // The typmod that an interval is read with belongs to the constant.
@@ -404,24 +404,18 @@ impl Binder<'_> {
     }
 
     fn infer_parameter_type(&mut self, i: usize, ty: Oid, position: usize) -> Result<(), SqlError> {
-        match self.params.get_mut(i) {
-            Some(slot @ None) => {
-                *slot = Some(ty);
-                Ok(())
-            }
-            Some(Some(known)) if *known == ty => Ok(()),
-            Some(Some(known)) => Err(SqlError::new(
+        self.params.infer(i, ty).map_err(|known| {
+            SqlError::new(
                 SqlState::AMBIGUOUS_PARAMETER,
                 format!("inconsistent types deduced for parameter ${}", i + 1),
             )
             .with_detail(format!(
                 "{} versus {}",
-                format_type(PgType::new(*known), self),
+                format_type(PgType::new(known), self),
                 format_type(PgType::new(ty), self)
             ))
-            .at(position)),
-            None => Ok(()),
-        }
+            .at(position)
+        })
     }
 
     /// Coerces an expression of unknown type to text.

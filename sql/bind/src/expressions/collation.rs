@@ -183,7 +183,7 @@ impl Binder<'_> {
         if !is_collatable(value.ty().oid) {
             return Err(not_collatable(value.ty(), self).at(position_of(expr)));
         }
-        if let (Some(edits), Some(_)) = (&mut self.view_edits, user_defined(Some(collation)))
+        if let (Some(edits), Some(_)) = (self.recording.edits(), user_defined(Some(collation)))
             && let Some(last) = name.0.last().and_then(|part| part.as_ident())
         {
             edits.text.replace(
@@ -222,11 +222,10 @@ impl Binder<'_> {
         if !is_collatable(ty) && !element_of(ty).unwrap_or(ty).is_record() {
             return Derivation::Default;
         }
-        let of_column =
-            |column: &Column| self.collations.get(&column.id).copied().unwrap_or_default();
+        let of_column = |column: &Column| self.columns.collation(column.id);
         match e {
             _ if !is_collatable(ty) && ty.underlying_user_type().is_some() => self.of_composite(ty),
-            Expr::Column(id, _) => self.collations.get(id).copied().unwrap_or_default(),
+            Expr::Column(id, _) => self.columns.collation(*id),
             Expr::Cast {
                 kind: CastKind::Collate(derivation),
                 ..
@@ -296,13 +295,6 @@ impl Binder<'_> {
         }))
     }
 
-    /// Makes references to a column have its collation.
-    pub(crate) fn declare_collation(&mut self, column: &Column) {
-        if column.collation != Derivation::Default {
-            self.collations.insert(column.id, column.collation);
-        }
-    }
-
     /// A new column for a value within one query, such as that of an aggregate.
     pub(crate) fn collated_column(
         &mut self,
@@ -315,7 +307,7 @@ impl Binder<'_> {
         let mut column = self.new_column(name, ty);
         if has_collation {
             column.collation = collation;
-            self.declare_collation(&column);
+            self.columns.declare_collation(&column);
         }
         column
     }

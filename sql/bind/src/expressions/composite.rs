@@ -11,10 +11,11 @@ use sqlparser::ast::{AccessExpr, Expr as Ast, Ident};
 
 use super::coerce::{Context, cannot_cast};
 use super::subscript::Source;
-use crate::context::{Binder, RecordFields};
+use crate::context::Binder;
 use crate::position_of;
 use crate::routines::user_function::is_user_call;
 use crate::scope::names::{Level, NamedColumn};
+use crate::state::columns::RecordFields;
 use crate::syntax::position::strip_parens;
 use crate::tree::{CastKind, Expr, Rel};
 
@@ -35,6 +36,28 @@ fn row_of_type(items: Vec<Expr>, ty: Oid, explicit: bool) -> Expr {
     }
 }
 
+/// The items of row constructors that had no type: each as text, and as it was written.
+#[derive(Default)]
+pub(crate) struct UntypedFields(Vec<(Expr, Expr)>);
+
+impl UntypedFields {
+    fn add(&mut self, resolved: Expr, untyped: Expr) {
+        self.0.push((resolved, untyped));
+    }
+
+    /// Removes the latest item that was resolved to `item`, and returns it as it was written.
+    fn take(&mut self, item: &Expr) -> Option<Expr> {
+        let is_item = |(resolved, _): &(Expr, Expr)| match (resolved, item) {
+            (Expr::Const(Datum::Text(a), _), Expr::Const(Datum::Text(b), _)) => Arc::ptr_eq(a, b),
+            (Expr::Const(Datum::Null, a), Expr::Const(Datum::Null, b)) => a == b,
+            (Expr::Param(a, _), Expr::Param(b, _)) => a == b,
+            _ => false,
+        };
+        let at = self.0.iter().rposition(is_item)?;
+        Some(self.0.swap_remove(at).1)
+    }
+}
+
 impl Binder<'_> {
     /// The attributes of a composite type; `None` for another type.
     pub(crate) fn attributes_of(&self, ty: Oid) -> Option<Vec<Attribute>> {
@@ -50,8 +73,8 @@ impl Binder<'_> {
                     .map(|own| (Arc::clone(&own.name), own.ty))
                     .collect(),
             ),
-            Expr::Column(id, _) => self.records.get(id).cloned(),
-            Expr::Param(at, _) => self.variables.as_ref()?.types.get(*at)?.fields.clone(),
+            Expr::Column(id, _) => self.columns.fields(*id),
+            Expr::Param(at, _) => self.variables()?.types.get(*at)?.fields.clone(),
             Expr::Call { function, args, .. } if is_user_call(function.name) => {
                 self.output_fields(args)
             }
@@ -69,8 +92,9 @@ impl Binder<'_> {
             let bound = self.expr(item, level)?;
             let untyped = (bound.ty().oid == Oid::UNKNOWN).then(|| bound.clone());
             let resolved = self.resolve_unknown(bound)?;
-            self.untyped_fields
-                .extend(untyped.map(|untyped| (resolved.clone(), untyped)));
+            if let Some(untyped) = untyped {
+                self.untyped_fields.add(resolved.clone(), untyped);
+            }
             out.push(resolved);
         }
         Ok(Expr::Row(out, None))
@@ -78,20 +102,11 @@ impl Binder<'_> {
 
     /// The literal or parameter that [`Self::row`] has resolved to `item`, or else `item`.
     fn untyped(&mut self, item: Expr) -> Expr {
-        let is_item = |(resolved, _): &(Expr, Expr)| match (resolved, &item) {
-            (Expr::Const(Datum::Text(a), _), Expr::Const(Datum::Text(b), _)) => Arc::ptr_eq(a, b),
-            (Expr::Const(Datum::Null, a), Expr::Const(Datum::Null, b)) => a == b,
-            (Expr::Param(a, _), Expr::Param(b, _)) => a == b,
-            _ => false,
-        };
-        let Some(at) = self.untyped_fields.iter().rposition(is_item) else {
+        let Some(untyped) = self.untyped_fields.take(&item) else {
             return item;
         };
-        let (_, untyped) = self.untyped_fields.swap_remove(at);
-        if let Expr::Param(number, _) = &untyped
-            && let Some(inferred) = self.params.get_mut(*number)
-        {
-            *inferred = None;
+        if let Expr::Param(index, _) = &untyped {
+            self.params.forget(*index);
         }
         untyped
     }

@@ -34,9 +34,7 @@ impl Binder<'_> {
     /// Casts a value of a domain's base type to the domain.
     pub fn cast_to_domain(&mut self, value: Expr, domain: Oid) -> Result<Expr, SqlError> {
         // The checks are not part of a view's text.
-        let of_view = (self.view_edits.take(), self.view_layout.take());
-        let bound = self.in_stored_sql(|binder| binder.domain(domain));
-        (self.view_edits, self.view_layout) = of_view;
+        let bound = self.unrecorded(|binder| binder.in_stored_sql(|binder| binder.domain(domain)));
         Ok(Expr::Cast {
             ty: value.ty(),
             arg: Box::new(value),

@@ -57,7 +57,7 @@ impl Binder<'_> {
                 let inner = self.expr(expr, level)?;
                 let inner = self.coerce_to_bool(inner, "NOT", position_of(expr))?;
                 Ok(match inner {
-                    Expr::Const(Datum::Bool(b), ty) if self.fold => {
+                    Expr::Const(Datum::Bool(b), ty) if self.folds() => {
                         Expr::Const(Datum::Bool(!b), ty)
                     }
                     // The printed form of IS NOT DISTINCT FROM.
@@ -183,7 +183,7 @@ impl Binder<'_> {
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
         let bound = self.column_or_variable(std::slice::from_ref(name), || level.column(name))?;
-        if let Some(edits) = &mut self.view_edits {
+        if let Some(edits) = self.recording.edits() {
             edits.qualify_column(name, &bound, level);
         }
         self.note_reference(std::slice::from_ref(name), &bound, level);

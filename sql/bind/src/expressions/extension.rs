@@ -17,8 +17,8 @@ use crate::context::Binder;
 use crate::definitions::view_text::TextEdits;
 
 /// A place where a statement uses a type, function or operator of an extension.
-pub struct MemberUse {
-    pub extension: Oid,
+pub(crate) struct MemberUse {
+    pub(crate) extension: Oid,
     name: &'static str,
     /// Where the possibly qualified name starts in the statement; 0 in SQL from the catalog. An implicit
     /// operator, as in `IN`, has no written name, so this points at another token.
@@ -34,7 +34,7 @@ pub(crate) fn split(name: &str) -> (Option<&str>, &str) {
 impl Binder<'_> {
     /// Whether a name qualified by `schema`, or unqualified if that is `None`, can mean `member`.
     fn finds_member(&self, member: Oid, schema: Option<&str>) -> bool {
-        (schema.is_some() || !self.is_in_stored_sql) && self.finds_built_in(member, schema)
+        (schema.is_some() || !self.text.is_stored()) && self.finds_built_in(member, schema)
     }
 
     /// Fails unless the role has USAGE on the schema of a possibly qualified name.
@@ -89,8 +89,8 @@ impl Binder<'_> {
     pub(crate) fn note_member(&self, member: Oid, name: &'static str, position: usize) {
         if let Some(extension) = member.extension() {
             // Positions in stored SQL do not refer to the statement's text.
-            let position = if self.is_in_stored_sql { 0 } else { position };
-            self.member_uses.borrow_mut().push(MemberUse {
+            let position = if self.text.is_stored() { 0 } else { position };
+            self.uses.add_member(MemberUse {
                 extension,
                 name,
                 position,
@@ -100,11 +100,7 @@ impl Binder<'_> {
 
     /// Runs `bind` for SQL from the catalog.
     pub fn in_stored_sql<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
-        let outer = std::mem::replace(&mut self.is_in_stored_sql, true);
-        let names = self.defined_names.take();
-        let bound = bind(self);
-        (self.is_in_stored_sql, self.defined_names) = (outer, names);
-        bound
+        self.in_stored_query(None, bind)
     }
 }
 

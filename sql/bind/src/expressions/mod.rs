@@ -10,7 +10,7 @@ mod cast;
 pub(crate) mod coerce;
 pub(crate) mod collated;
 pub mod collation;
-mod composite;
+pub(crate) mod composite;
 pub mod domain;
 pub(crate) mod expr;
 pub(crate) mod extension;

@@ -10,8 +10,9 @@ use pontoon_types::{Datum, Oid, PgType, RangeType, UserTypes, call, format_type}
 
 use super::call::CallParts;
 use super::coerce::{Context, array_of, category, element_of, is_polymorphic, preferred};
-use crate::context::{Binder, RecordFields};
+use crate::context::Binder;
 use crate::routines::user_function::ArgumentMatch;
+use crate::state::columns::RecordFields;
 use crate::tree::{CastKind, Expr};
 
 /// A candidate function and how the arguments match it.
@@ -557,16 +558,16 @@ impl Binder<'_> {
         ty: PgType,
         comparison: Option<pontoon_types::registry::Comparison>,
     ) -> Expr {
-        if self.fold
+        if self.folds()
             && let Some(done) = self.fold_call(function, &args)
         {
             return Expr::Const(done, ty);
         }
         if function.name == "set_config" {
-            self.inlining.calls_set_config.set(true);
+            self.inlining.note_set_config();
         }
         if function.is_long {
-            self.has_long_call.set(true);
+            self.uses.add_long_call();
         }
         Expr::Call {
             function,

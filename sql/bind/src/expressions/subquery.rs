@@ -55,7 +55,7 @@ impl Binder<'_> {
     ) -> Result<Expr, SqlError> {
         let bound = self.nested_query(q, level, true)?;
         let e = Expr::Subquery(Box::new(Subquery {
-            id: self.new_subquery(),
+            id: self.ids.subquery(),
             rel: bound.rel,
             columns: bound.columns,
             kind: SubqueryKind::Exists,
@@ -79,7 +79,7 @@ impl Binder<'_> {
         };
         let ty = column.ty;
         Ok(Expr::Subquery(Box::new(Subquery {
-            id: self.new_subquery(),
+            id: self.ids.subquery(),
             rel: bound.rel,
             columns: bound.columns,
             kind: SubqueryKind::Scalar,
@@ -117,7 +117,7 @@ impl Binder<'_> {
         };
         let ty = PgType::with_padding_of(array, [column.ty]);
         Ok(Expr::Subquery(Box::new(Subquery {
-            id: self.new_subquery(),
+            id: self.ids.subquery(),
             rel: bound.rel,
             columns: bound.columns,
             kind: SubqueryKind::Array,
@@ -181,7 +181,7 @@ impl Binder<'_> {
             .at(at));
         };
         Ok(Expr::Subquery(Box::new(Subquery {
-            id: self.new_subquery(),
+            id: self.ids.subquery(),
             rel: bound.rel,
             columns: bound.columns,
             kind: SubqueryKind::Compare {
@@ -207,7 +207,7 @@ impl Binder<'_> {
         if negated {
             // For rows, NOT IN is bound as NOT (= ANY): two rows differ as soon as one pair of fields does.
             // A definition is printed in that form too.
-            if left.len() > 1 || !self.fold {
+            if left.len() > 1 || !self.folds() {
                 let any = self.compare_subquery(left, "=", q, false, at, level)?;
                 return Ok(Expr::Not(Box::new(any)));
             }
@@ -415,7 +415,7 @@ impl Binder<'_> {
     pub(crate) fn row_of(&mut self, bound: BoundSubquery) -> Result<Vec<Expr>, SqlError> {
         let types: Vec<PgType> = bound.columns.iter().map(|c| c.ty).collect();
         let row = Expr::Subquery(Box::new(Subquery {
-            id: self.new_subquery(),
+            id: self.ids.subquery(),
             rel: bound.rel,
             columns: bound.columns,
             kind: SubqueryKind::Scalar,
@@ -437,7 +437,7 @@ impl Binder<'_> {
     /// Wraps a volatile operand in a subquery, whose copies share one evaluation per row. An expression that
     /// is bound for storage in the catalog (`fold` is off) stays as written.
     pub(crate) fn computed_once(&mut self, e: Expr) -> Expr {
-        if !self.fold || !is_volatile(&e) {
+        if !self.folds() || !is_volatile(&e) {
             return e;
         }
         self.value_per_row(Rel::Unit, e)
@@ -449,7 +449,7 @@ impl Binder<'_> {
         let ty = e.ty();
         let column = self.collated_column("?column?", ty, self.derivation(&e));
         Expr::Subquery(Box::new(Subquery {
-            id: self.new_subquery(),
+            id: self.ids.subquery(),
             rel: Rel::Project {
                 input: Box::new(input),
                 exprs: vec![(e, column.clone())],

@@ -20,7 +20,7 @@ use crate::tree::{Column, Expr, OutputColumn, Rel};
 
 /// A common table expression in scope.
 #[derive(Default)]
-pub(crate) struct CteEntry {
+struct CteEntry {
     name: String,
     id: u32,
     /// Names and types; none while the non-recursive part is being bound.
@@ -39,6 +39,28 @@ pub(crate) struct CteEntry {
     materialized: bool,
     /// It is a data-modifying statement, which has no `query`, and `columns` only with RETURNING.
     is_write: bool,
+}
+
+/// The common table expressions in scope. Only this file adds or reads one.
+#[derive(Default)]
+pub(crate) struct CteScope {
+    /// Innermost last.
+    entries: Vec<CteEntry>,
+}
+
+impl CteScope {
+    /// Finds the innermost entry of a name, and counts the reference.
+    fn reference(&mut self, name: &str) -> Option<&CteEntry> {
+        let entry = self.entries.iter_mut().rfind(|entry| entry.name == name)?;
+        entry.uses += 1;
+        Some(entry)
+    }
+
+    /// Takes the `count` innermost entries out of scope without adding them to a query.
+    pub(crate) fn discard(&mut self, count: usize) {
+        self.entries
+            .truncate(self.entries.len().saturating_sub(count));
+    }
 }
 
 /// The names and types of a WITH query's columns.
@@ -76,13 +98,9 @@ impl Binder<'_> {
         name: &str,
         position: usize,
     ) -> Result<Option<(Rel, Vec<NamedColumn>)>, SqlError> {
-        let Some(i) = self.ctes.iter().rposition(|c| c.name == name) else {
+        let Some(entry) = self.ctes.reference(name) else {
             return Ok(None);
         };
-        let Some(entry) = self.ctes.get_mut(i) else {
-            return Ok(None);
-        };
-        entry.uses += 1;
         let (id, hidden) = (entry.id, entry.hidden);
         let collations = Vec::from_iter(entry.query_columns.iter().map(|c| c.collation));
         let Some(columns) = entry.columns.clone() else {
@@ -106,7 +124,7 @@ impl Binder<'_> {
             .collect();
         let (visible, carried) = columns.split_at(columns.len().saturating_sub(hidden));
         if hidden > 0 {
-            self.carried = carried.to_vec();
+            self.carried.set(carried);
         }
         let named = visible
             .iter()
@@ -138,8 +156,7 @@ impl Binder<'_> {
         check_distinct_names(cte_tables.iter().map(|cte| &cte.alias))?;
         for (i, cte) in cte_tables.iter().enumerate() {
             if let Err(e) = self.bind_cte(cte, *recursive, parent) {
-                let len = self.ctes.len().saturating_sub(i);
-                self.ctes.truncate(len);
+                self.ctes.discard(i);
                 return Err(e);
             }
         }
@@ -158,7 +175,7 @@ impl Binder<'_> {
             .map(|c| self.output_column(Arc::clone(&c.name), c.ty, c.collation))
             .collect();
         let named = returning.map(|_| named_columns(alias, &query_columns));
-        self.ctes.push(CteEntry {
+        self.ctes.entries.push(CteEntry {
             name: alias.name.value.clone(),
             id,
             columns: named.transpose()?,
@@ -171,7 +188,7 @@ impl Binder<'_> {
 
     /// The id of the last CTE in scope, and a reference to it; `None` if it is a data-modifying statement.
     pub(crate) fn innermost_with_query(&mut self) -> Option<(u32, Rel)> {
-        let entry = self.ctes.last().filter(|entry| !entry.is_write)?;
+        let entry = self.ctes.entries.last().filter(|entry| !entry.is_write)?;
         let (cte, columns) = (entry.id, entry.columns.clone()?);
         let columns = columns
             .into_iter()
@@ -202,13 +219,13 @@ impl Binder<'_> {
 
         let entry = CteEntry {
             name: name.value.clone(),
-            id: self.new_cte(),
+            id: self.ids.cte(),
             materialized: matches!(materialized, Some(CteAsMaterialized::Materialized)),
             ..CteEntry::default()
         };
         let traversal = self.clauses.traversal(cte);
         if recursive && let Some((left, right, all)) = recursive_parts(query) {
-            self.ctes.push(entry);
+            self.ctes.entries.push(entry);
             return self.bind_union((alias, traversal), [left, right], all, parent);
         }
         if traversal.is_some() {
@@ -216,10 +233,10 @@ impl Binder<'_> {
         }
         if recursive {
             // A self-reference without UNION is an error, not a table of that name.
-            self.ctes.push(entry);
+            self.ctes.entries.push(entry);
             let bound = self.bind_query(query, parent, true)?;
             let columns = named_columns(alias, &bound.columns)?;
-            if let Some(e) = self.ctes.last_mut() {
+            if let Some(e) = self.ctes.entries.last_mut() {
                 e.columns = Some(columns);
                 e.query_columns.clone_from(&bound.columns);
                 e.query = Some(with_exact_columns(bound.rel, &bound.columns));
@@ -228,7 +245,7 @@ impl Binder<'_> {
         }
         let bound = self.bind_query(query, parent, true)?;
         let columns = named_columns(alias, &bound.columns)?;
-        self.ctes.push(CteEntry {
+        self.ctes.entries.push(CteEntry {
             columns: Some(columns),
             query_columns: bound.columns.clone(),
             query: Some(with_exact_columns(bound.rel, &bound.columns)),
@@ -251,9 +268,9 @@ impl Binder<'_> {
         for (_, ty) in columns.iter_mut().filter(|(_, ty)| ty.oid == Oid::UNKNOWN) {
             *ty = PgType::new(Oid::TEXT);
         }
-        let slot = self.ctes.len() - 1;
+        let slot = self.ctes.entries.len() - 1;
         let added = self.added_columns(&traversal.unwrap_or_default(), &mut columns)?;
-        if let Some(e) = self.ctes.get_mut(slot) {
+        if let Some(e) = self.ctes.entries.get_mut(slot) {
             (e.columns, e.uses, e.hidden) = (Some(columns.clone()), 0, added.len());
             e.query_columns.clone_from(&first.columns);
         }
@@ -264,7 +281,7 @@ impl Binder<'_> {
                 "each UNION query must have the same number of columns",
             ));
         }
-        let is_recursive = self.ctes.get(slot).is_some_and(|e| e.uses > 0);
+        let is_recursive = self.ctes.entries.get(slot).is_some_and(|e| e.uses > 0);
         let own = first.columns.len();
         // A coercion may give all columns of a term new ids.
         second.columns.extend(carried);
@@ -286,7 +303,7 @@ impl Binder<'_> {
             })
             .collect();
         let second = with_exact_columns(second.rel, &second.columns);
-        if let Some(e) = self.ctes.get_mut(slot) {
+        if let Some(e) = self.ctes.entries.get_mut(slot) {
             (e.uses, e.hidden, e.columns) = (0, 0, Some(columns));
             if is_recursive {
                 e.recursive = Some((second, all));
@@ -355,7 +372,9 @@ impl Binder<'_> {
     /// where possible; an unused one is dropped.
     pub(crate) fn leave_with(&mut self, count: usize, mut rel: Rel) -> Result<Rel, SqlError> {
         for _ in 0..count {
-            let Some(entry) = self.ctes.pop() else { break };
+            let Some(entry) = self.ctes.entries.pop() else {
+                break;
+            };
             let Some(query) = entry.query else { continue };
             // Each CTE costs a pass over the tree and deepens it, so check cancellation and depth.
             pontoon_base::interrupt::check()?;

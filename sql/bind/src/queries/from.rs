@@ -83,8 +83,8 @@ impl Binder<'_> {
         items: &[TableWithJoins],
         parent: Option<&Level<'_>>,
     ) -> Result<BoundFromItem, SqlError> {
-        self.last_from_id += 1;
-        self.comma_list(self.last_from_id, items, parent)
+        let from_id = self.ids.lateral_scope();
+        self.comma_list(from_id, items, parent)
     }
 
     /// The items of `UPDATE ... FROM` or `DELETE ... USING`, joined. They may not reference `target`.
@@ -93,11 +93,11 @@ impl Binder<'_> {
         target: &Namespace,
         items: &[TableWithJoins],
     ) -> Result<BoundFromItem, SqlError> {
-        self.last_from_id += 1;
+        let from_id = self.ids.lateral_scope();
         let mut level = Level::new(target.clone(), None);
-        level.lateral_from_id = Some(self.last_from_id);
+        level.lateral_from_id = Some(from_id);
         level.forbidden = Some(Forbidden::Target);
-        self.comma_list(self.last_from_id, items, Some(&level))
+        self.comma_list(from_id, items, Some(&level))
     }
 
     /// Cross-joins `items`. `from_id` identifies their FROM clause, to tell its LATERAL scopes from outer ones.
@@ -167,7 +167,7 @@ impl Binder<'_> {
             self.record_from_item(&join.relation, &right_ns);
             let used = lateral.used.get();
             self.reserve_match_markers(kind, (&mut rel, &mut ns), (&mut right, &mut right_ns));
-            if let (JoinConstraint::Natural, Some(edits)) = (constraint, &mut self.view_edits) {
+            if let (JoinConstraint::Natural, Some(edits)) = (constraint, self.recording.edits()) {
                 edits.expand_natural(&join.relation, &common_names(&ns, &right_ns));
             }
             let (on, merged) = self.constraint(constraint, kind, &ns, right_ns, outer)?;
@@ -441,7 +441,7 @@ impl Binder<'_> {
                         SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(first_at)
                     ));
                 }
-                self.referenced_tables.borrow_mut().insert(oid);
+                self.uses.add_tables([oid]);
                 return Some(Ok(Relation::Table(Arc::clone(t))));
             }
             if let Some(sequence) = catalog.sequences.get(&oid) {
@@ -500,21 +500,21 @@ impl Binder<'_> {
                 aliased_namespace(table.value.clone(), None, columns, alias, false)?,
             ));
         }
-        if let Some(schema) = schema.filter(|_| self.applies_policies) {
+        if let Some(schema) = schema.filter(|_| self.policies.are_applied()) {
             pontoon_types::UserTypes::check_qualifier(self, schema)?;
         }
         let relation = self.relation(name)?;
         self.require_lookup(&relation);
         if let Relation::Table(t) = &relation
-            && self.locked.contains(self.item_name(t, alias))
+            && self.locks.covers(self.item_name(t, alias))
         {
             self.require_privilege(
-                (t.oid, self.view_role),
+                (t.oid, self.text.role()),
                 Privileges::UPDATE,
                 Some(Vec::new()),
             );
         }
-        if let Some(edits) = &mut self.view_edits {
+        if let Some(edits) = self.recording.edits() {
             match &relation {
                 Relation::Virtual(v) => edits.qualify_relation(name, v.schema, None),
                 Relation::Table(t) => edits.qualify_relation(name, &t.schema_name, Some(t.oid)),
@@ -565,8 +565,8 @@ impl Binder<'_> {
     ) -> Result<BoundFromItem, SqlError> {
         let tree = self.tree_below(&t, only)?;
         let (mut rel, columns) = self.scan(&t, tree.clone(), true);
-        if let Some(guarded) = self.guarded(&t, self.view_role)? {
-            let is_locked = self.locked.contains(self.item_name(&t, alias));
+        if let Some(guarded) = self.guarded(&t, self.text.role())? {
+            let is_locked = self.locks.covers(self.item_name(&t, alias));
             let commands = match is_locked {
                 true => &[PolicyCommand::Select, PolicyCommand::Update][..],
                 false => &[PolicyCommand::Select],
@@ -644,6 +644,17 @@ impl Binder<'_> {
         })
     }
 
+    /// [`Self::in_other_text`] for SQL that is kept as it was written, such as a function's body. Its names
+    /// resolve as those of the statement do, also within a view.
+    pub(crate) fn in_written_text<T>(
+        &mut self,
+        bind: impl FnOnce(&mut Self) -> Result<T, SqlError>,
+    ) -> Result<T, SqlError> {
+        self.in_text(self.text.written(), |binder| {
+            binder.in_other_text(None, bind)
+        })
+    }
+
     /// Binds SQL that is not part of the statement's text, and sees none of its WITH queries. `role` needs the
     /// privileges for it; `None` is the one that runs the statement.
     pub(crate) fn in_other_text<T>(
@@ -651,14 +662,9 @@ impl Binder<'_> {
         role: Option<Oid>,
         bind: impl FnOnce(&mut Self) -> Result<T, SqlError>,
     ) -> Result<T, SqlError> {
-        let (ctes, names) = (std::mem::take(&mut self.ctes), self.defined_names.take());
-        let (view_edits, view_layout) = (self.view_edits.take(), self.view_layout.take());
-        let outer_role = std::mem::replace(&mut self.view_role, role);
-        self.view_depth += 1;
-        let bound = bind(self);
-        (self.view_role, self.defined_names) = (outer_role, names);
-        self.view_depth -= 1;
-        (self.view_edits, self.view_layout, self.ctes) = (view_edits, view_layout, ctes);
+        let ctes = std::mem::take(&mut self.ctes);
+        let bound = self.in_text(self.text.nested(role), |binder| binder.unrecorded(bind));
+        self.ctes = ctes;
         bound.map_err(|mut e| {
             e.0.position = None;
             e
@@ -674,7 +680,7 @@ impl Binder<'_> {
         let Some(text) = &t.view else {
             return Err(SqlError::internal("a view without a query"));
         };
-        if self.view_depth >= VIEW_DEPTH_MAX {
+        if self.text.depth() >= VIEW_DEPTH_MAX {
             return Err(pontoon_base::stack::too_deep());
         }
         self.count_view()?;

@@ -298,7 +298,7 @@ impl Binder<'_> {
                 }
                 if let Some(item) = found {
                     let key = use_output(item)?;
-                    if let Some(edits) = &mut self.view_edits {
+                    if let Some(edits) = self.recording.edits() {
                         // An input column of that name may be added later.
                         edits.text.replace_name(name, (item.0 + 1).to_string());
                     }
@@ -391,8 +391,8 @@ impl Binder<'_> {
                 return Ok(());
             }
             if let Some(index) = Self::grouped_primary_key(*id, level, grouping) {
-                if self.view_depth == 0 {
-                    self.grouped_primary_keys.insert(index);
+                if self.text.depth() == 0 {
+                    self.uses.add_grouped_key(index);
                 }
                 let column = self.new_column("dependent", *ty);
                 let key = Expr::Column(*id, *ty);

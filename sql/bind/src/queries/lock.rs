@@ -60,9 +60,30 @@ impl LockedItems {
             .map(|(_, clause)| Some(name_of(clause)?.value.clone()));
         Self(named.chain(tail.is_locked.then_some(None)).collect())
     }
+}
 
-    pub(crate) fn contains(&self, item: &str) -> bool {
-        self.0
+/// The row locks of a statement.
+#[derive(Default)]
+pub(crate) struct LockState {
+    items: LockedItems,
+    takes_any: bool,
+}
+
+impl LockState {
+    /// Sets the locked items of the FROM that is being bound, and returns the previous ones.
+    pub(crate) fn replace_items(&mut self, items: LockedItems) -> LockedItems {
+        std::mem::replace(&mut self.items, items)
+    }
+
+    /// Whether the statement locks rows somewhere.
+    pub(crate) fn takes_any(&self) -> bool {
+        self.takes_any
+    }
+
+    /// Whether the rows of an item of the current FROM are locked.
+    pub(crate) fn covers(&self, item: &str) -> bool {
+        self.items
+            .0
             .iter()
             .any(|name| name.as_ref().is_none_or(|name| name == item))
     }
@@ -140,7 +161,7 @@ impl Binder<'_> {
                 });
             }
         }
-        self.takes_locks |= !locks.is_empty();
+        self.locks.takes_any |= !locks.is_empty();
         let locked = level.ns.tables.iter().filter(|_| tail.is_locked);
         Ok((locks, self.project_keys(locked.collect(), exprs)))
     }

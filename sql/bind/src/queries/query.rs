@@ -239,7 +239,7 @@ impl Binder<'_> {
             rel: bound.rel,
             columns: bound.columns,
             output,
-            takes_locks: self.takes_locks,
+            takes_locks: self.locks.takes_any(),
         })
     }
 
@@ -272,7 +272,7 @@ impl Binder<'_> {
         parent: Option<&Level<'_>>,
     ) -> Result<BoundSubquery, SqlError> {
         let tail = QueryTail {
-            is_locked: self.locked.contains(name),
+            is_locked: self.locks.covers(name),
             ..tail(q)?
         };
         self.whole_query(q, tail, parent, true)
@@ -317,8 +317,7 @@ impl Binder<'_> {
             let mut bound = match bound {
                 Ok(b) => b,
                 Err(e) => {
-                    let outer_ctes = self.ctes.len().saturating_sub(count);
-                    self.ctes.truncate(outer_ctes);
+                    self.ctes.discard(count);
                     return Err(e);
                 }
             };

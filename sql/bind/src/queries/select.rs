@@ -177,16 +177,16 @@ impl Binder<'_> {
         parent: Option<&Level<'_>>,
         resolves_unknown: bool,
     ) -> Result<BoundSubquery, SqlError> {
-        let before = std::mem::replace(&mut self.locked, LockedItems::of(tail));
+        let before = self.locks.replace_items(LockedItems::of(tail));
         let from = self.bind_from(&s.from, parent);
-        self.locked = before;
+        self.locks.replace_items(before);
         let (mut rel, ns) = from?;
         let mut level = Level::new(ns, parent);
         level.windows = &s.named_window;
         let level = level;
         // The clauses are bound in the order in which PostgreSQL reports errors.
         let mut items = self.targets(&s.projection, &level, resolves_unknown)?;
-        items.extend(self.carried_items(s, &rel)?);
+        items.extend(self.carried.items(s, &rel)?);
         if let Some(condition) = &s.selection {
             rel = self.where_clause(rel, condition, &level)?;
         }
@@ -365,7 +365,7 @@ impl Binder<'_> {
 
     /// In the query of a new view, replaces `*` by its columns, so that columns added later do not change the view.
     fn note_star(&mut self, star: &TokenWithSpan, columns: &[NamedColumn], level: &Level<'_>) {
-        if let Some(edits) = &mut self.view_edits {
+        if let Some(edits) = self.recording.edits() {
             edits.expand_star(star, columns, level);
             columns
                 .iter()
@@ -384,7 +384,7 @@ impl Binder<'_> {
             _ if record.ty().oid == Oid::RECORD => self.record_fields(record),
             _ => None,
         };
-        self.records.extend(fields.map(|fields| (column, fields)));
+        self.columns.declare_fields(column, fields);
     }
 
     /// `(row).*`
@@ -443,7 +443,7 @@ impl Binder<'_> {
         if fields.is_empty() && value.ty().oid == Oid::RECORD {
             return Err(SqlError::unsupported("the expansion of this row").at(position));
         }
-        if let Some(edits) = &mut self.view_edits {
+        if let Some(edits) = self.recording.edits() {
             edits.note_row_star(star, &fields);
         }
         for (index, (name, ty)) in fields.iter().cloned().enumerate() {

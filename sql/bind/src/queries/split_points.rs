@@ -65,7 +65,7 @@ impl Binder<'_> {
                 rel,
                 columns,
                 output,
-                takes_locks: self.takes_locks,
+                takes_locks: self.locks.takes_any(),
             })
         })
     }

@@ -185,15 +185,13 @@ impl Binder<'_> {
     /// Binds a query that sees nothing of the statement.
     fn query_rows(&mut self, sql: &str) -> Result<QueryRows, SqlError> {
         // A view stores the string as it is, so names in it are neither qualified nor required to be.
-        let uses = self.member_uses.get_mut().len();
-        let is_in_stored_sql = std::mem::take(&mut self.is_in_stored_sql);
-        let bound = self.in_other_text(None, |binder| {
+        let uses = self.uses.members().len();
+        let bound = self.in_written_text(|binder| {
             let query = pontoon_parse::parse_query(sql.trim_end().trim_end_matches(';'))?;
             let query = binder.clauses.open(&query);
             binder.bind_query(query, None, true)
         });
-        self.is_in_stored_sql = is_in_stored_sql;
-        self.member_uses.get_mut().truncate(uses);
+        self.uses.truncate_members(uses);
         let bound = bound?;
         let fields = bound.columns.iter().map(|c| Expr::Column(c.id, c.ty));
         let row = self.new_column("row", PgType::new(Oid::RECORD));
@@ -202,7 +200,7 @@ impl Binder<'_> {
             exprs: vec![(Expr::Row(fields.collect(), None), row.clone())],
         };
         let array = Expr::Subquery(Box::new(Subquery {
-            id: self.new_subquery(),
+            id: self.ids.subquery(),
             rel,
             columns: vec![row],
             kind: SubqueryKind::Array,

@@ -240,9 +240,7 @@ impl Binder<'_> {
             return Ok(None);
         }
         let tree = TableTree::of(&self.cx, table)?;
-        self.referenced_tables
-            .borrow_mut()
-            .extend(tree.numbers.keys());
+        self.uses.add_tables(tree.numbers.keys().copied());
         Ok(Some(tree))
     }
 

@@ -104,7 +104,7 @@ pub enum Protected {
 }
 
 /// A requirement whose columns are known only when the whole statement is bound.
-pub(crate) struct OpenRequirement {
+struct OpenRequirement {
     requirement: Requirement,
     reads: Option<ColumnReads>,
     /// It applies only if a column is read.
@@ -130,14 +130,56 @@ pub(crate) fn assigned_names(set: &[SetClause]) -> impl Iterator<Item = &Ident> 
     })
 }
 
+/// The privileges that the SQL bound so far needs. Only this file adds one.
+#[derive(Default)]
+pub(crate) struct OpenRequirements(Vec<OpenRequirement>);
+
+impl OpenRequirements {
+    pub(crate) fn count(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Drops the requirements after the first `count`, for SQL whose bound form is discarded.
+    pub(crate) fn truncate(&mut self, count: usize) {
+        self.0.truncate(count);
+    }
+
+    /// Whether a requirement after the first `count` is on a stored relation.
+    pub(crate) fn uses_relation_since(&self, count: usize) -> bool {
+        self.0
+            .iter()
+            .skip(count)
+            .any(|open| matches!(open.requirement.on, Protected::Relation(..)))
+    }
+
+    /// The requirements of what has been bound.
+    pub(crate) fn take(&mut self) -> Requirements {
+        let complete = |mut open: OpenRequirement| {
+            if let (Some(reads), Protected::Relation(.., columns)) =
+                (open.reads, &mut open.requirement.on)
+            {
+                let reads = reads.0.lock();
+                if open.is_conditional && reads.is_empty() {
+                    return None;
+                }
+                columns
+                    .iter_mut()
+                    .for_each(|columns| columns.extend(reads.iter()));
+            }
+            Some(open.requirement)
+        };
+        Requirements(self.0.drain(..).filter_map(complete).collect())
+    }
+}
+
 impl Binder<'_> {
     fn require(&mut self, role: Option<Oid>, on: Protected, reads: Option<(&ColumnReads, bool)>) {
-        self.requirements.push(OpenRequirement {
+        self.requirements.0.push(OpenRequirement {
             requirement: Requirement {
                 role,
                 on,
-                depth: self.view_depth,
-                policy: self.expanded_policies.last().copied(),
+                depth: self.text.depth(),
+                policy: self.policies.innermost(),
             },
             reads: reads.map(|(reads, _)| reads.clone()),
             is_conditional: reads.is_some_and(|(_, is_conditional)| is_conditional),
@@ -148,14 +190,14 @@ impl Binder<'_> {
     pub(crate) fn require_lookup(&mut self, relation: &Relation) {
         match relation {
             Relation::Virtual(table) => {
-                self.require(self.view_role, Protected::Catalog(table), None)
+                self.require(self.text.role(), Protected::Catalog(table), None)
             }
             Relation::Table(table) => self.require_name(table.schema, table.oid),
         }
     }
 
     fn require_name(&mut self, schema: Oid, object: Oid) {
-        if !self.is_in_stored_sql {
+        if !self.text.is_stored() {
             self.require(None, Protected::Name { schema, object }, None);
         }
     }
@@ -167,7 +209,8 @@ impl Binder<'_> {
             .eval
             .setting("restrict_nonsystem_relation_kind")
             .unwrap_or_default();
-        let is_run = self.applies_policies && !self.cx.catalog.sequences.contains_key(&view.oid);
+        let is_run =
+            self.policies.are_applied() && !self.cx.catalog.sequences.contains_key(&view.oid);
         if is_run && kinds.to_ascii_lowercase().contains("view") {
             let message = format!("access to non-system view \"{}\" is restricted", view.name);
             return Err(SqlError::new(
@@ -184,19 +227,11 @@ impl Binder<'_> {
         self.require(None, Protected::Function(Arc::clone(function)), None);
     }
 
-    /// Whether a requirement after the first `count` is on a stored relation.
-    pub(crate) fn uses_relation_since(&self, count: usize) -> bool {
-        self.requirements
-            .iter()
-            .skip(count)
-            .any(|open| matches!(open.requirement.on, Protected::Relation(..)))
-    }
-
     /// Requires SELECT on a relation that is scanned, or on the columns whose reads the result records.
     pub(crate) fn require_scan(&mut self, relation: &TableDesc) -> ColumnReads {
         let reads = ColumnReads::default();
         let on = Protected::Relation(relation.oid, Privileges::SELECT, Some(Vec::new()));
-        self.require(self.view_role, on, Some((&reads, false)));
+        self.require(self.text.role(), on, Some((&reads, false)));
         reads
     }
 
@@ -229,6 +264,7 @@ impl Binder<'_> {
     /// Drops the requirements on relations, for a query that a schema change runs on its own table.
     pub fn waive_relation_privileges(&mut self) {
         self.requirements
+            .0
             .retain(|open| matches!(open.requirement.on, Protected::Function(_)));
     }
 
@@ -236,26 +272,7 @@ impl Binder<'_> {
     /// needs.
     pub(crate) fn check_lookups(mut self) -> Result<(), SqlError> {
         let rights = self.cx.catalog.rights(self.cx.eval.current_role());
-        check_lookups(&self.take_requirements(), &rights)
-    }
-
-    /// The requirements of what has been bound.
-    pub(crate) fn take_requirements(&mut self) -> Requirements {
-        let complete = |mut open: OpenRequirement| {
-            if let (Some(reads), Protected::Relation(.., columns)) =
-                (open.reads, &mut open.requirement.on)
-            {
-                let reads = reads.0.lock();
-                if open.is_conditional && reads.is_empty() {
-                    return None;
-                }
-                columns
-                    .iter_mut()
-                    .for_each(|columns| columns.extend(reads.iter()));
-            }
-            Some(open.requirement)
-        };
-        Requirements(self.requirements.drain(..).filter_map(complete).collect())
+        check_lookups(&self.requirements.take(), &rights)
     }
 }
 

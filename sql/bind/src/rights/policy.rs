@@ -110,10 +110,10 @@ pub fn validate_condition(
     let mut binder = Binder::new(cx).without_policies();
     let (_, row) = binder.scan(table, None, false);
     pontoon_base::stack::with_stack(|| binder.condition_on_row(condition, table, &row))?;
-    if binder.params.is_empty() {
+    if binder.params.count() == 0 {
         return binder.check_lookups();
     }
-    let message = format!("there is no parameter ${}", binder.params.len());
+    let message = format!("there is no parameter ${}", binder.params.count());
     Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, message))
 }
 
@@ -127,6 +127,40 @@ pub fn shown_condition(
     laid_out_condition(cx, sql).map_or_else(|| Ok(format!("({})", stored_policy(sql)?.text)), Ok)
 }
 
+/// Row-level security in a statement. It applies unless it is waived.
+#[derive(Default)]
+pub(crate) struct PolicyState {
+    is_waived: bool,
+    /// Set by the first table with row-level security.
+    scope: Option<PolicyScope>,
+    /// The tables whose policies are being bound, innermost last.
+    expanded: Vec<Oid>,
+}
+
+impl PolicyState {
+    pub(crate) fn waive(&mut self) {
+        self.is_waived = true;
+    }
+
+    pub(crate) fn are_applied(&self) -> bool {
+        !self.is_waived
+    }
+
+    pub(crate) fn scope(&self) -> Option<PolicyScope> {
+        self.scope
+    }
+
+    /// The table whose policy is being bound.
+    pub(crate) fn innermost(&self) -> Option<Oid> {
+        self.expanded.last().copied()
+    }
+
+    /// How many of the policies that are being bound belong to `table`.
+    fn expansions_of(&self, table: Oid) -> usize {
+        self.expanded.iter().filter(|oid| **oid == table).count()
+    }
+}
+
 impl Binder<'_> {
     /// `Some` if the policies of a table apply to `role`; `None` is the one that runs the statement.
     pub(crate) fn guarded(
@@ -134,11 +168,11 @@ impl Binder<'_> {
         table: &Arc<TableDesc>,
         role: Option<Oid>,
     ) -> Result<Option<GuardedTable>, SqlError> {
-        if !table.row_security.is_enabled || !self.applies_policies {
+        if !table.row_security.is_enabled || !self.policies.are_applied() {
             return Ok(None);
         }
         let scope = PolicyScope::of(self.cx.catalog, self.cx.eval);
-        self.policy_scope = Some(scope);
+        self.policies.scope = Some(scope);
         let rights = self.cx.catalog.rights(role.unwrap_or(scope.role));
         if !rights.is_subject_to_policies(table) {
             return Ok(None);
@@ -182,13 +216,7 @@ impl Binder<'_> {
         row: &[(usize, Column)],
     ) -> Result<Expr, SqlError> {
         // Once is no cycle: a policy for writes may read its table through those for SELECT.
-        if self
-            .expanded_policies
-            .iter()
-            .filter(|oid| **oid == table.oid)
-            .count()
-            > 1
-        {
+        if self.policies.expansions_of(table.oid) > 1 {
             let message = format!(
                 "infinite recursion detected in policy for relation \"{}\"",
                 table.name
@@ -197,13 +225,13 @@ impl Binder<'_> {
         }
         self.count_view()?;
         let (names, condition) = (condition.names.as_ref(), stored_policy(&condition.sql)?);
-        self.expanded_policies.push(table.oid);
+        self.policies.expanded.push(table.oid);
         let bound = self.in_other_text(*role, |binder| {
             binder.in_stored_query(names, |binder| {
                 binder.condition_on_row(&condition.expr, table, row)
             })
         });
-        self.expanded_policies.pop();
+        self.policies.expanded.pop();
         bound
     }
 

@@ -21,21 +21,47 @@ use crate::queries::from::VIEW_DEPTH_MAX;
 use crate::tree::{CastKind, Expr, Rel, SubqueryKind};
 
 /// A call whose body is being bound.
-pub(crate) struct CallFrame {
+struct CallFrame {
     function: Arc<FunctionDesc>,
     /// Expressions that may be repeated.
     arguments: Vec<Expr>,
-    /// The binder's `view_depth` in the body. The views that the body reads do not see the parameters.
+    /// The depth of the body's text. The views that the body reads do not see the parameters.
     depth: usize,
 }
 
-/// Decides whether the functions that read tables stay inlined in a statement.
+/// The calls that are being inlined, and what decides whether functions that read tables stay inlined.
 #[derive(Default)]
-pub struct InliningState {
-    /// Such functions run as statements of their own.
-    pub excludes_readers: bool,
+pub(crate) struct InliningState {
+    /// Innermost last.
+    calls: Vec<CallFrame>,
+    /// Functions that read tables run as statements of their own.
+    excludes_readers: bool,
     has_inlined_reader: bool,
-    pub(crate) calls_set_config: Cell<bool>,
+    calls_set_config: Cell<bool>,
+    is_in_write: bool,
+}
+
+impl InliningState {
+    /// Records that the statement calls `set_config`, which can change the role.
+    pub(crate) fn note_set_config(&self) {
+        self.calls_set_config.set(true);
+    }
+
+    /// Records that the statement writes rows.
+    pub(crate) fn note_write(&mut self) {
+        self.is_in_write = true;
+    }
+
+    fn is_within(&self, function: &FunctionDesc) -> bool {
+        self.calls
+            .iter()
+            .any(|call| call.function.oid == function.oid)
+    }
+
+    /// The call whose body is the text at this depth.
+    fn call_at(&self, depth: usize) -> Option<&CallFrame> {
+        self.calls.last().filter(|call| call.depth == depth)
+    }
 }
 
 /// The query of a function that may be inlined.
@@ -60,12 +86,17 @@ fn sole_query(function: &FunctionDesc) -> Option<Tree<Query>> {
 }
 
 impl Binder<'_> {
+    /// Makes the functions that read tables run as statements of their own.
+    pub fn exclude_inlined_readers(&mut self) {
+        self.inlining.excludes_readers = true;
+    }
+
     /// Whether the statement may change the role before an inlined body reads a table with the old role's rights
-    /// and policies. It must then be bound again, with [`InliningState::excludes_readers`].
+    /// and policies. It must then be bound again, after [`Self::exclude_inlined_readers`].
     pub fn has_inlined_under_changing_role(&self) -> bool {
         self.inlining.has_inlined_reader
             && (self.inlining.calls_set_config.get()
-                || self.function_calls == FunctionCalls::Volatile)
+                || self.uses.function_calls() == FunctionCalls::Volatile)
     }
 
     /// The value of a call as its body; `None` if the body has to run as a statement of its own.
@@ -74,12 +105,11 @@ impl Binder<'_> {
         function: &Arc<FunctionDesc>,
         arguments: &[Expr],
     ) -> Result<Option<Expr>, SqlError> {
-        let is_recursive = self
-            .calls
-            .iter()
-            .any(|call| call.function.oid == function.oid);
-        let may_inline =
-            self.fold && self.applies_policies && !is_recursive && self.view_depth < VIEW_DEPTH_MAX;
+        let is_recursive = self.inlining.is_within(function);
+        let may_inline = self.folds()
+            && self.policies.are_applied()
+            && !is_recursive
+            && self.text.depth() < VIEW_DEPTH_MAX;
         let Some(query) = may_inline.then(|| sole_query(function)).flatten() else {
             return Ok(None);
         };
@@ -141,25 +171,23 @@ impl Binder<'_> {
         arguments: Vec<Expr>,
     ) -> Result<Option<Expr>, SqlError> {
         self.count_view()?;
-        let (depth, earlier) = (self.view_depth + 1, self.requirements.len());
-        self.calls.push(CallFrame {
+        let (depth, earlier) = (self.text.depth() + 1, self.requirements.count());
+        self.inlining.calls.push(CallFrame {
             function: Arc::clone(function),
             arguments,
             depth,
         });
-        let was_stored = std::mem::take(&mut self.is_in_stored_sql);
-        let value = self.in_other_text(None, |binder| binder.first_value(function, query));
-        self.is_in_stored_sql = was_stored;
-        self.calls.pop();
+        let value = self.in_written_text(|binder| binder.first_value(function, query));
+        self.inlining.calls.pop();
         // Such a function sees the rows that the statement has written so far.
-        if self.is_in_write
+        if self.inlining.is_in_write
             && function.volatility == 'v'
-            && self.uses_relation_since(earlier)
+            && self.requirements.uses_relation_since(earlier)
             && value.is_ok()
         {
             return Ok(None);
         }
-        if self.uses_relation_since(earlier) && value.is_ok() {
+        if self.requirements.uses_relation_since(earlier) && value.is_ok() {
             if self.inlining.excludes_readers {
                 self.requirements.truncate(earlier);
                 return Ok(None);
@@ -218,18 +246,12 @@ impl Binder<'_> {
             .map(Some)
     }
 
-    /// The call whose body is the text that is being bound.
-    fn current_call(&self) -> Option<&CallFrame> {
-        self.calls
-            .last()
-            .filter(|call| call.depth == self.view_depth)
-    }
-
     /// In a function's body, the argument `$number`; `None` elsewhere.
     pub(crate) fn numbered_argument(&mut self, number: usize) -> Option<Result<Expr, SqlError>> {
         Some(
             match self
-                .current_call()?
+                .inlining
+                .call_at(self.text.depth())?
                 .arguments
                 .get(number.wrapping_sub(1))
                 .cloned()
@@ -253,8 +275,11 @@ impl Binder<'_> {
             error.state,
             SqlState::UNDEFINED_COLUMN | SqlState::UNDEFINED_TABLE
         );
-        let index = self.current_call().filter(|_| is_unknown).and_then(
-            |CallFrame { function, .. }| {
+        let index = self
+            .inlining
+            .call_at(self.text.depth())
+            .filter(|_| is_unknown)
+            .and_then(|CallFrame { function, .. }| {
                 let name = match name {
                     [name] => name,
                     [qualifier, name] if qualifier.value == function.name => name,
@@ -264,8 +289,7 @@ impl Binder<'_> {
                     .parameter_names
                     .iter()
                     .position(|own| *own == name.value)
-            },
-        );
+            });
         index
             .and_then(|index| self.numbered_argument(index + 1))
             .unwrap_or(Err(error))

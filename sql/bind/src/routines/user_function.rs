@@ -16,21 +16,23 @@ use pontoon_types::registry::{Function, registry};
 use pontoon_types::{Datum, FunctionDesc, Oid, PgType};
 use sqlparser::ast::{ObjectName, TableAlias};
 
-use crate::context::{Binder, RecordFields};
+use crate::context::Binder;
 use crate::expressions::call::CallParts;
 use crate::expressions::coerce::{Assignee, Context, element_of, is_polymorphic};
 use crate::position_of;
 use crate::queries::from::{BoundFromItem, aliased_namespace, name_parts};
 use crate::queries::from_function::alias_name;
 use crate::scope::names::{Level, NamedColumn};
+use crate::state::columns::RecordFields;
 use crate::tree::{BoundQuery, Expr, Rel};
 
 /// The start of the names of the internal functions.
 const CALL: &str = "pontoon_call";
 
 /// The most that the functions which a statement calls may do, apart from inlined ones.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum FunctionCalls {
+    #[default]
     None,
     Stable,
     Volatile,
@@ -81,7 +83,7 @@ impl<'a> Binder<'a> {
     /// The user-defined functions that a name can mean. Stored SQL does not use the search path for them.
     pub(crate) fn user_functions(&self, name: &ObjectName) -> Vec<&'a Arc<FunctionDesc>> {
         let catalog = self.cx.catalog;
-        let path = if self.is_in_stored_sql {
+        let path = if self.text.is_stored() {
             &[]
         } else {
             self.cx.search_path
@@ -272,7 +274,7 @@ impl<'a> Binder<'a> {
     ) -> Result<(), SqlError> {
         self.require_call(function);
         let (_, last) = name_parts(name)?;
-        if let Some(edits) = &mut self.view_edits {
+        if let Some(edits) = self.recording.edits() {
             if function.schema == TEMPORARY {
                 return Err(SqlError::unsupported(
                     "a temporary function in a view or a policy",
@@ -298,8 +300,7 @@ impl<'a> Binder<'a> {
             'v' => (FunctionCalls::Volatile, "_volatile"),
             _ => (FunctionCalls::Stable, ""),
         };
-        self.function_calls = self.function_calls.max(calls);
-        self.has_long_call.set(true);
+        self.uses.add_user_call(calls);
         let name = match function.oid {
             Oid::INVALID => function.body.clone(),
             oid => stored_name(oid, &function.name),
@@ -416,8 +417,7 @@ impl<'a> Binder<'a> {
             None => (label, alias),
         };
         let fields = defined.or_else(|| self.output_fields(&args));
-        self.records
-            .extend(fields.map(|fields| (column.id, fields)));
+        self.columns.declare_fields(column.id, fields);
         let ordinality = ordinality.then(|| self.new_column("ordinality", PgType::new(Oid::INT8)));
         let visible = [&column].into_iter().chain(&ordinality);
         let mut visible =

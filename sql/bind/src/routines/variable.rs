@@ -13,9 +13,10 @@ use pontoon_types::defined::domain::base_of;
 use pontoon_types::{Datum, Oid, PgType, UserTypes};
 use sqlparser::ast::{Expr as Ast, Ident, ObjectName};
 
-use crate::context::{Binder, RecordFields};
+use crate::context::Binder;
 use crate::expressions::coerce::Context;
 use crate::expressions::type_name::resolve_with_domain;
+use crate::state::columns::RecordFields;
 use crate::tree::{CastKind, Expr};
 
 /// The declared type of a variable, a parameter or a field.
@@ -139,9 +140,8 @@ impl Binder<'_> {
 
     /// The variables that the current text sees. Views, policies and expanded functions see none.
     pub(crate) fn visible_variables(&self) -> Option<&Variables> {
-        self.variables
-            .as_deref()
-            .filter(|_| self.view_depth == 0 && !self.is_in_stored_sql)
+        self.variables()
+            .filter(|_| self.text.depth() == 0 && !self.text.is_stored())
     }
 
     /// The variable whose name starts at a position with the part `first`.
@@ -253,7 +253,7 @@ impl Binder<'_> {
         &self,
         items: &'q [Ast],
     ) -> Result<Cow<'q, [Ast]>, SqlError> {
-        if self.variables.is_none()
+        if self.variables().is_none()
             || !items
                 .iter()
                 .any(|item| matches!(item, Ast::QualifiedWildcard(..)))

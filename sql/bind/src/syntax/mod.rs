@@ -4,4 +4,4 @@
 
 pub mod output_name;
 pub(crate) mod position;
-mod traversal;
+pub(crate) mod traversal;

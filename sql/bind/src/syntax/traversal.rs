@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_parse::lexer::char_position;
-use pontoon_parse::{SyntaxNode, Traversal};
+use pontoon_parse::{NodeId, SyntaxNode, Traversal};
 use pontoon_types::order::elements::ElementSetCache;
 use pontoon_types::{Datum, Oid, PgType};
 use sqlparser::ast::{Ident, Select, SetExpr};
@@ -84,6 +84,41 @@ fn check_names(added: &[(&str, &Ident)], columns: &[(Arc<str>, PgType)]) -> Resu
 
 fn reference(column: &Column) -> Expr {
     Expr::Column(column.id, column.ty)
+}
+
+/// The columns that the recursive term of a query with SEARCH or CYCLE outputs in addition to its own.
+#[derive(Default)]
+pub(crate) struct CarriedColumns {
+    /// The SELECT of that term, while it is bound.
+    select: Option<NodeId>,
+    columns: Vec<Column>,
+}
+
+impl CarriedColumns {
+    /// Records the columns that the recursive reference hides.
+    pub(crate) fn set(&mut self, columns: &[Column]) {
+        self.columns = columns.to_vec();
+    }
+
+    /// The outputs that `select`, whose FROM is `from`, carries.
+    pub(crate) fn items(&self, select: &Select, from: &Rel) -> Result<Vec<TargetEntry>, SqlError> {
+        if self.select != Some(select.id()) {
+            return Ok(Vec::new());
+        }
+        let output = from.output();
+        if self.columns.iter().any(|column| !output.contains(column)) {
+            let message = "with a SEARCH or CYCLE clause, the recursive reference to the WITH query must be at \
+                           the top level of its right-hand SELECT";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        let item = |column: &Column| TargetEntry {
+            expr: reference(column),
+            name: Arc::clone(&column.name),
+            origin: None,
+            position: 0,
+        };
+        Ok(self.columns.iter().map(item).collect())
+    }
 }
 
 impl Binder<'_> {
@@ -196,30 +231,6 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// The outputs that `select`, whose FROM is `from`, carries.
-    pub(crate) fn carried_items(
-        &self,
-        select: &Select,
-        from: &Rel,
-    ) -> Result<Vec<TargetEntry>, SqlError> {
-        if self.carrying_select != Some(select.id()) {
-            return Ok(Vec::new());
-        }
-        let output = from.output();
-        if self.carried.iter().any(|column| !output.contains(column)) {
-            let message = "with a SEARCH or CYCLE clause, the recursive reference to the WITH query must be at \
-                           the top level of its right-hand SELECT";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
-        }
-        let item = |column: &Column| TargetEntry {
-            expr: reference(column),
-            name: Arc::clone(&column.name),
-            origin: None,
-            position: 0,
-        };
-        Ok(self.carried.iter().map(item).collect())
-    }
-
     /// Binds the recursive term, which carries `count` columns. Returns it without them in its `columns`, and them.
     pub(crate) fn carrying_term(
         &mut self,
@@ -239,14 +250,14 @@ impl Binder<'_> {
                 "with a SEARCH or CYCLE clause, the right side of the UNION must be a SELECT";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         };
-        let outer_select = self.carrying_select.replace(select.id());
-        let outer_carried = std::mem::take(&mut self.carried);
+        let own = CarriedColumns {
+            select: Some(select.id()),
+            columns: Vec::new(),
+        };
+        let outer = std::mem::replace(&mut self.carried, own);
         let bound = self.bind_set_operand(whole, parent);
-        self.carrying_select = outer_select;
-        let (mut bound, count) = (
-            bound?,
-            std::mem::replace(&mut self.carried, outer_carried).len(),
-        );
+        let count = std::mem::replace(&mut self.carried, outer).columns.len();
+        let mut bound = bound?;
         let carried = bound
             .columns
             .split_off(bound.columns.len().saturating_sub(count));

@@ -23,7 +23,7 @@ fn long_and_unfolded(sql: &str, place: Place) -> (bool, bool) {
         panic!("nothing waits")
     };
     let has_call = format!("{statement:?}").contains("Call {");
-    (binder.has_long_call.get(), has_call)
+    (binder.uses().has_long_call(), has_call)
 }
 
 #[test]

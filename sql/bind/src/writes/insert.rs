@@ -307,8 +307,8 @@ impl Binder<'_> {
             for (position, column) in &mut columns {
                 let mut value = Expr::Column(column.id, column.ty);
                 if let Some((_, computed)) = generated.next_if(|(next, _)| next == position) {
-                    (value, column.id) = (computed, self.new_id());
-                    self.declare_collation(column);
+                    (value, column.id) = (computed, self.ids.column());
+                    self.columns.declare_collation(column);
                 }
                 exprs.push((value, column.clone()));
             }

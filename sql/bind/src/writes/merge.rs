@@ -55,7 +55,7 @@ impl Binder<'_> {
             input: Box::new(join),
             exprs,
         };
-        let (cte, mut steps) = (self.new_cte(), Vec::new());
+        let (cte, mut steps) = (self.ids.cte(), Vec::new());
         for (own, clause) in (1..).zip(&merge.clauses) {
             let Some(action) = &clause.action else {
                 continue;

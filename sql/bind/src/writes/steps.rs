@@ -145,7 +145,7 @@ impl Binder<'_> {
             match item {
                 WithItem::Query(cte) => self.bind_cte(cte, with.recursive, None)?,
                 WithItem::Write(alias, write) => {
-                    let id = self.new_cte();
+                    let id = self.ids.cte();
                     steps.extend(self.steps_of(write, Some(id))?.steps);
                     let own = steps.iter().rfind(|step| step.cte == Some(id));
                     self.enter_write(id, alias, own.and_then(|step| step.statement.output()))?;
@@ -168,7 +168,7 @@ impl Binder<'_> {
             rel,
             output: output_of(&columns),
             columns,
-            takes_locks: self.takes_locks,
+            takes_locks: self.locks.takes_any(),
         };
         Step {
             cte: Some(cte),
@@ -186,7 +186,7 @@ impl Binder<'_> {
         for _ in 0..count {
             interrupt::check()?;
             let Some((cte, reference)) = self.innermost_with_query() else {
-                self.ctes.pop();
+                self.ctes.discard(1);
                 continue;
             };
             let mut uses = 0;
@@ -248,14 +248,14 @@ impl Binder<'_> {
             exprs,
             output: output_of(&inputs),
         });
-        let cte = self.new_cte();
+        let cte = self.ids.cte();
         if let Rel::Project { input, .. } = &mut rel {
             **input = Rel::CteRef {
                 cte,
                 columns: inputs,
             };
         }
-        let takes_locks = self.takes_locks;
+        let takes_locks = self.locks.takes_any();
         Some((
             cte,
             BoundStatement::Query(BoundQuery {

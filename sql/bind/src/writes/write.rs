@@ -94,9 +94,7 @@ impl Binder<'_> {
             }
             Relation::Table(t) if t.kind == RelationKind::Table => {
                 if t.has_checks_after_write() || t.is_in_tree() {
-                    self.referenced_tables
-                        .borrow_mut()
-                        .extend(self.cx.catalog.tables_of_write(&t));
+                    self.uses.add_tables(self.cx.catalog.tables_of_write(&t));
                 }
                 Ok(t)
             }
@@ -166,7 +164,7 @@ impl Binder<'_> {
         let columns: Vec<Column> = columns.iter().map(|(_, c)| c.clone()).collect();
         columns
             .iter()
-            .for_each(|column| self.declare_collation(column));
+            .for_each(|column| self.columns.declare_collation(column));
         let level = Level::new(Namespace::of_columns(&t.name, &columns), None);
         level
             .clause

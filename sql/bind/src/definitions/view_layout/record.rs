@@ -15,6 +15,7 @@ use crate::analysis::walk::any_expr;
 use crate::context::{BindContext, Binder};
 use crate::queries::query::BoundSubquery;
 use crate::scope::names::{Level, NamedTable, Namespace};
+use crate::state::recording::Recording;
 use crate::tree::{BoundQuery, ColId, Expr, Rel};
 
 /// The recorded parts of a query.
@@ -83,8 +84,10 @@ impl Binder<'_> {
 
     /// Runs `record` if a query is to be printed. If that fails, the recording ends.
     fn record(&mut self, record: impl FnOnce(&mut Self, &mut ViewLayout) -> Option<()>) {
-        if let Some(mut layout) = self.view_layout.take() {
-            self.view_layout = record(self, &mut layout).map(|()| layout);
+        if let Some(mut layout) = self.recording.take_layout()
+            && record(self, &mut layout).is_some()
+        {
+            self.recording = Recording::Layout(layout);
         }
     }
 
@@ -129,7 +132,7 @@ impl Binder<'_> {
 
     /// Records the type that a literal in a select list or in VALUES has received.
     pub(crate) fn record_target(&mut self, written: &Ast, bound: &Expr) {
-        if let (Some(layout), Expr::Const(..)) = (&mut self.view_layout, bound) {
+        if let (Some(layout), Expr::Const(..)) = (self.recording.layout(), bound) {
             layout.bound.insert(written.id(), bound.clone());
         }
     }
@@ -141,7 +144,7 @@ impl Binder<'_> {
         bound: [&BoundSubquery; 2],
     ) {
         for (written, bound) in written.into_iter().zip(bound) {
-            if self.view_layout.is_some()
+            if self.recording.layout().is_some()
                 && let (SetExpr::Select(_), Rel::Project { exprs, .. }) =
                     (unwrapped(written), &bound.rel)
             {
@@ -158,7 +161,7 @@ impl Binder<'_> {
         written: impl Iterator<Item = &'q Ast>,
         bound: &[Expr],
     ) {
-        if let Some(layout) = &mut self.view_layout {
+        if let Some(layout) = self.recording.layout() {
             layout
                 .bound
                 .extend(written.map(Ast::id).zip(bound.iter().cloned()));
@@ -204,12 +207,13 @@ fn printed(
 ) -> Option<(String, BoundQuery)> {
     let new_binder = || Binder::new(cx).without_policies().without_folding();
     let (query, mut binder) = (parse_query(sql).ok()?, new_binder());
-    binder.view_layout = Some(Box::new(ViewLayout {
+    binder.recording = Recording::Layout(Box::new(ViewLayout {
         cte_names: pontoon_parse::cte_names(sql),
         ..layout
     }));
     let stored = binder.in_stored_sql(|binder| binder.query(&query)).ok()?;
-    let text = print(binder.printer(binder.view_layout.as_ref()?), &query)?.replace(BREAK, "\n");
+    let layout = binder.recording.take_layout()?;
+    let text = print(binder.printer(&layout), &query)?.replace(BREAK, "\n");
     // A dump restores the definition from this text, and a written cast does not always equal an implicit one.
     let shown = new_binder()
         .stored_query(StoredQuery {

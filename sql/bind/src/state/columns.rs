@@ -1,0 +1,54 @@
+//! [`ColumnFacts`]: what a reference to a column, which has only an id and a type, does not say about it.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use pontoon_types::PgType;
+
+use crate::tree::{ColId, Column, Derivation};
+
+/// The names and types of the fields of a record.
+pub(crate) type RecordFields = Arc<[(Arc<str>, PgType)]>;
+
+/// Holds only the exceptions, so an ordinary column has no entry.
+#[derive(Default)]
+pub(crate) struct ColumnFacts {
+    records: HashMap<ColId, RecordFields>,
+    collations: HashMap<ColId, Derivation>,
+    defined_names: BTreeMap<ColId, Option<Arc<str>>>,
+}
+
+impl ColumnFacts {
+    pub(crate) fn declare_fields(&mut self, id: ColId, fields: Option<RecordFields>) {
+        self.records.extend(fields.map(|fields| (id, fields)));
+    }
+
+    /// The fields of a column that is a record.
+    pub(crate) fn fields(&self, id: ColId) -> Option<RecordFields> {
+        self.records.get(&id).cloned()
+    }
+
+    /// Makes the references to a column have its collation.
+    pub(crate) fn declare_collation(&mut self, column: &Column) {
+        if column.collation != Derivation::Default {
+            self.collations.insert(column.id, column.collation);
+        }
+    }
+
+    pub(crate) fn collation(&self, id: ColId) -> Derivation {
+        self.collations.get(&id).copied().unwrap_or_default()
+    }
+
+    /// Records the name that a stored query has for a column of a changed relation; `None` for a later column.
+    pub(crate) fn declare_defined_name(&mut self, id: ColId, name: Option<Arc<str>>) {
+        self.defined_names.insert(id, name);
+    }
+
+    /// The name that the text has for the column that is now called `current`, if it knows the column.
+    pub(crate) fn defined_name(&self, id: ColId, current: &Arc<str>) -> Option<Arc<str>> {
+        self.defined_names
+            .get(&id)
+            .map_or(Some(current), Option::as_ref)
+            .cloned()
+    }
+}
