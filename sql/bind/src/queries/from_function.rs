@@ -148,6 +148,10 @@ impl Binder<'_> {
             .iter()
             .any(|f| matches!(f.body, FunctionBody::Set { .. }));
         if !is_set {
+            if !args.is_empty() {
+                // The layout lacks the casts of these arguments and would quote COALESCE, so a view keeps its text.
+                self.recording.take_layout();
+            }
             let call = Ast::Function(plain_call(name, &function_name, args));
             let bound = self.expr(&call, outer)?;
             let bound = self.resolve_unknown(bound)?;
