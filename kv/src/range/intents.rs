@@ -609,7 +609,8 @@ impl Intents {
                     .get(&start)
                     .is_some_and(|runs| runs.around(&key).is_some());
             are_indexed
-        })?;
+        })
+        .map_err(|_| Violation("the store is readable"))?;
         ensure(are_indexed, "every stored intent is indexed")?;
         ensure(
             [index.by_key.len() + compressed, index.len(), self.len()] == [stored; 3],

@@ -14,22 +14,23 @@ use crate::sim::cluster::Cluster;
 use crate::storage::{Engine, Space};
 
 /// An error while reading or decoding the store counts as a violated invariant.
-impl From<Error> for Violation {
-    fn from(_: Error) -> Self {
-        Self("the store is readable")
-    }
+fn unreadable(_: Error) -> Violation {
+    Violation("the store is readable")
 }
 
 fn check_versions(engine: &dyn Engine, span: &Span) -> Result<(), Violation> {
     let (from, to) = (history_bound(&span.start), history_bound(&span.end));
     let mut history = engine.snapshot().scan(Space::History, &from, &to, false);
-    while let Some((key, stored)) = history.next()? {
-        let ((key, commit), header) = (decode_history_key(&key)?, Header::decode(&stored)?);
+    while let Some((key, stored)) = history.next().map_err(unreadable)? {
+        let ((key, commit), header) = (
+            decode_history_key(&key).map_err(unreadable)?,
+            Header::decode(&stored).map_err(unreadable)?,
+        );
         ensure(
             commit == header.commit,
             "history is keyed by commit timestamp",
         )?;
-        let newest = mvcc::newest(engine, &key)?;
+        let newest = mvcc::newest(engine, &key).map_err(unreadable)?;
         // A GC marker is not a version: it leads garbage collection to a key whose newest version is a
         // tombstone, and has that tombstone's timestamp.
         ensure(
@@ -54,16 +55,18 @@ fn check_replica(replica: &Replica, with_rows: bool) -> Result<(), Violation> {
     }
     let Some(stored) = state
         .engine
-        .get(Space::Meta, &meta::descriptor(state.range))?
+        .get(Space::Meta, &meta::descriptor(state.range))
+        .map_err(unreadable)?
     else {
         return Ok(());
     };
     ensure(
-        Descriptor::decode(&stored)? == descriptor,
+        Descriptor::decode(&stored).map_err(unreadable)? == descriptor,
         "the bounds in memory are the stored ones",
     )?;
     ensure(
-        replica.records(usize::MAX)?.len() == state.records.load(Ordering::Acquire),
+        replica.records(usize::MAX).map_err(unreadable)?.len()
+            == state.records.load(Ordering::Acquire),
         "the count of transaction records is exact",
     )?;
     state.intents.check(&descriptor.span)?;

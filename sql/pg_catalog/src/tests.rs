@@ -11,6 +11,7 @@ use pontoon_types::context::catalog::CatalogFunction;
 use pontoon_types::context::services::{ClusterAccess, SequenceAccess, Services};
 use pontoon_types::context::statistics::{StatementFilter, StatementStatistics};
 use pontoon_types::context::stored::StoredObject;
+use pontoon_types::defined::domain::CheckDesc;
 use pontoon_types::testing::FixedContext;
 use pontoon_types::{Datum, Oid, PgType};
 

@@ -72,6 +72,8 @@ fn park_until_ready<F: Future>(future: F) -> F::Output {
 
 #[cfg(test)]
 mod tests {
+    use pontoon_base::interrupt::CancelHandle;
+
     use std::time::Instant;
 
     use super::*;

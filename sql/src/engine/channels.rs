@@ -260,7 +260,7 @@ impl SharedSession {
             !batch.messages.is_empty() && txn.has_writes() && !txn.options().read_only
         });
         if let (Some(txn), None) = (txn, carrier) {
-            await_commit(&interrupts, txn).await?;
+            await_commit(interrupts, txn).await?;
         }
         let commit = match carrier {
             _ if batch.messages.is_empty() => None,

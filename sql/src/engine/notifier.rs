@@ -147,7 +147,7 @@ impl Notifier {
             keys::notification_key(self.db.node().id().0, slot).into(),
             value.into(),
         )?;
-        let committed = await_commit(&interrupts, txn).await;
+        let committed = await_commit(interrupts, txn).await;
         let written = match &committed {
             Ok(commit) => Some(*commit),
             // The slot may still be written, so it stays out of use.

@@ -12,6 +12,7 @@ use crate::datetime::{
 };
 use crate::datum::{Datum, Interval};
 use crate::defined::user::UserTypes;
+use crate::defined::{composite, enumeration};
 use crate::io;
 use crate::numeric::Numeric;
 use crate::oid::{Oid, PgType};
@@ -174,14 +175,10 @@ pub fn receive(bytes: &[u8], ty: Oid, cx: &dyn EvalContext) -> Result<Datum, Sql
         Oid::UUID => Datum::Uuid(fixed(bytes)?),
         Oid::TSVECTOR | Oid::TSQUERY => crate::search::receive(bytes, ty)?,
         Oid::VOID => Datum::void(),
-        other if other.is_composite() => crate::defined::composite::receive(bytes, other, cx)?,
+        other if other.is_composite() => composite::receive(bytes, other, cx)?,
         other if other.is_enum() => {
             let label = receive(bytes, Oid::TEXT, cx)?;
-            crate::defined::enumeration::input(
-                label.as_str().unwrap_or_default(),
-                other,
-                cx.types(),
-            )?
+            enumeration::input(label.as_str().unwrap_or_default(), other, cx.types())?
         }
         other if let Some(ops) = TypeOps::of(other) => (ops.receive)(bytes)?,
         other if let Some(types) = RangeType::of(other) => types.receive(bytes, other, cx)?,
@@ -320,8 +317,7 @@ pub fn send(value: &Datum, ty: Oid, types: &dyn UserTypes, out: &mut Vec<u8>) {
         Datum::Record(fields) => {
             out.extend_from_slice(&(fields.len() as i32).to_be_bytes());
             // Clients compare the types with those of `pg_attribute`, which has an attribute's domain.
-            let attributes =
-                crate::defined::composite::attributes(fields.ty(), types).unwrap_or_default();
+            let attributes = composite::attributes(fields.ty(), types).unwrap_or_default();
             for (at, (ty, value)) in fields.iter().enumerate() {
                 let declared = attributes.get(at).map_or(*ty, |own| own.declared);
                 out.extend_from_slice(&declared.0.to_be_bytes());
