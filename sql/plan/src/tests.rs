@@ -163,8 +163,15 @@ fn few_rows_are_joined_by_lookups_and_many_by_a_hash_table() {
 }
 
 #[test]
-fn subqueries_become_semi_and_anti_joins() {
-    assert_plan("t WHERE v IN (SELECT v FROM u)", "SemiHash(t, u)");
+fn correlated_subqueries_become_semi_and_anti_joins() {
+    assert_plan(
+        "t WHERE v IN (SELECT v FROM u WHERE u.v = t.k)",
+        "SemiHash(t, u)",
+    );
+    assert_plan(
+        "t WHERE v NOT IN (SELECT v FROM u WHERE u.v = t.k)",
+        "Filter(t)",
+    );
     assert_plan(
         "t WHERE NOT EXISTS (SELECT FROM u WHERE u.v = t.v)",
         "AntiHash(t, u)",

@@ -101,8 +101,7 @@ proptest! {
         let bytes = old.encode(&row[..old_width]).expect("encode");
         let read = new.datums(&bytes).expect("datums");
         prop_assert_eq!(text(&read[..old_width]), text(&row[..old_width]));
-        // `text` prints NULL as "-".
-        prop_assert_eq!(text(&read[old_width..10]), vec!["-"; 10 - old_width].join("|"));
+        prop_assert!(read[old_width..10].iter().all(Datum::is_null));
         prop_assert_eq!(text(&read[10..]), text(&[Datum::Json("[1]".into())]));
     }
 
