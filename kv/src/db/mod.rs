@@ -9,7 +9,7 @@
 //! ```
 //!
 //! A cluster starts with range 1 (the cluster metadata) and range 2 (all user keys), or several user ranges
-//! ([`DbConfig::initial_splits`]). A range is found by its bounds ([`crate::range::LocalReplicas`]).
+//! (`DbConfig::initial_splits`). A range is found by its bounds ([`crate::range::LocalReplicas`]).
 //! Reads, read validation and commits may span any number of ranges.
 //!
 //! * `NodeParts`: a node's dependencies. `Bootstrap`: whether the node creates the initial ranges, waits

@@ -83,7 +83,7 @@ pub trait TimestampSource: Send + Sync + 'static {
 }
 
 impl dyn TimestampSource {
-    /// [`Self::reading`], without the cost of a boxed future where none is needed.
+    /// `Self::reading`, without the cost of a boxed future where none is needed.
     pub async fn next_reading(&self) -> Result<OracleReading, Error> {
         match self.try_reading() {
             Some(reading) => Ok(reading),
@@ -91,7 +91,7 @@ impl dyn TimestampSource {
         }
     }
 
-    /// [`Self::next_reading`], returning only the timestamp.
+    /// `Self::next_reading`, returning only the timestamp.
     pub async fn now(&self) -> Result<Timestamp, Error> {
         self.next_reading().map(|reading| Ok(reading?.at)).await
     }

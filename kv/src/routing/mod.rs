@@ -5,13 +5,13 @@
 //!                                     \--send--> Peers (network) --> serve() of another node
 //! ```
 //!
-//! A call goes directly to the local replica if that leads. Otherwise it is sent as a [`Request`] to the
+//! A call goes directly to the local replica if that leads. Otherwise it is sent as a `Request` to the
 //! presumed leader and retried until a response or its [`Deadline`]. Requests may be lost, delayed or
 //! duplicated, so all are safe to retry; those that must take effect only once are marked as retries
-//! ([`Request::mark_retry`]).
+//! (`Request::mark_retry`).
 //!
 //! A range without a usable local replica is looked up in the system range and cached until it moves
-//! ([`RangeLocation`]). The system range is range 1; the node that leads it is the *coordinator*.
+//! (`RangeLocation`). The system range is range 1; the node that leads it is the *coordinator*.
 //!
 //! Row locks are requested the same way ([`crate::range::LockRequest`]). They are an optimization: a lost
 //! lock costs at most a conflict. The leader releases a transaction's locks if the node that runs it dies.

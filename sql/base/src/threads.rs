@@ -27,7 +27,7 @@ use tokio::sync::oneshot;
 /// Maximum number of concurrently running tasks; others queue until a thread is free.
 pub const RUNNING_TASKS_MAX: usize = 1_024;
 /// Stack size of a thread that runs statements. Statement trees are cloned, evaluated and dropped
-/// recursively, and may be as deep as [`pontoon_parse::depth`] allows. Only touched pages take memory.
+/// recursively, and may be as deep as `pontoon_parse::depth` allows. Only touched pages take memory.
 pub const STACK_BYTES: usize = 32 << 20;
 /// `nice` increment: a pool thread gets a third of the CPU time of a competing normal thread.
 #[cfg(target_os = "linux")]

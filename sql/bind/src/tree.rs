@@ -108,14 +108,14 @@ pub enum Expr {
     Or(Vec<Expr>),
     /// Not.
     Not(Box<Expr>),
-    /// IS [NOT] NULL; for records: all fields.
+    /// IS `[NOT]` NULL; for records: all fields.
     IsNull {
         /// The operand.
         arg: Box<Expr>,
         /// IS NOT NULL.
         negated: bool,
     },
-    /// IS [NOT] TRUE / FALSE / UNKNOWN (`None`).
+    /// IS `[NOT]` TRUE / FALSE / UNKNOWN (`None`).
     IsBool {
         /// The operand.
         arg: Box<Expr>,
@@ -124,7 +124,7 @@ pub enum Expr {
         /// IS NOT.
         negated: bool,
     },
-    /// IS [NOT] DISTINCT FROM, on operands cast to the argument types of `equals`.
+    /// IS `[NOT]` DISTINCT FROM, on operands cast to the argument types of `equals`.
     IsDistinct {
         /// Left.
         left: Box<Expr>,

@@ -3,7 +3,7 @@
 //! [`execute`] first tries a point plan ([`point`]): the fast path that bypasses the planner for
 //! INSERT of VALUES and for reads, updates and deletes by unique key. Otherwise a query
 //! is planned ([`pontoon_plan`]) and run row by row ([`rows`]) or through DataFusion ([`vector`]),
-//! and a write is such a query whose rows are materialised first and then applied ([`write`]).
+//! and a write is such a query whose rows are materialised first and then applied (`write`).
 //! After a write, [`integrity`] checks foreign keys, deferrable unique keys and exclusion constraints against
 //! its row changes ("events"). Nothing here begins or ends transactions.
 //!

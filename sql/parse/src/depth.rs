@@ -3,7 +3,7 @@
 //! A chain of operators, such as `(a + b) + c + d`, deepens the tree above an operand whose parentheses are
 //! closed already. The token check misses that, so the expression parser also bounds the tree's [`Height`].
 //!
-//! Invariant: recursion over a syntax tree that leaves the parser fits the stack of [`with_stack`].
+//! Invariant: recursion over a syntax tree that leaves the parser fits the stack of `with_stack`.
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::stack::too_deep;

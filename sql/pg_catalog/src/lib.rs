@@ -1,6 +1,6 @@
 //! pg_catalog, information_schema and pontoon_internal: virtual tables, computed when read, and joined and
 //! filtered like any other. Most derive from the transaction's catalog snapshot; the others show live state,
-//! such as sessions, locks, sizes, and the nodes and ranges of the [`cluster`].
+//! such as sessions, locks, sizes, and the nodes and ranges of the `cluster`.
 //!
 //! `columns.tsv` holds the columns of PostgreSQL 15's catalogs and views (generated from a server of that
 //! version); [`tables`] joins it with the functions that compute rows. A table without such a function is

@@ -9,16 +9,7 @@
 //! Afterwards `empty` replaces provably empty joins by an empty result,
 //! [`prune`] removes unused columns, and [`order`] redundant sorts. A plan keeps parameters and outer
 //! references as expressions, so it can be cached and run many times. Two engines run it: `exec::rows` row by
-//! row, and [`pontoon_exec::vector`] through DataFusion.
-
-#![cfg_attr(
-    test,
-    allow(
-        clippy::cast_possible_truncation,
-        clippy::too_many_lines,
-        reason = "tests cast small numbers and list many cases"
-    )
-)]
+//! row, and `pontoon_exec::vector` through DataFusion.
 
 pub mod access;
 pub mod append;
@@ -37,9 +28,3 @@ mod postpone;
 pub mod prune;
 pub mod result;
 pub mod semi;
-
-#[cfg(test)]
-use pontoon_functions as _;
-
-#[cfg(test)]
-mod tests;

@@ -1,6 +1,6 @@
 //! Binds and prints the SQL that the catalog stores.
 //!
-//! * `stored`: expressions that the catalog stores as text, such as defaults and checks. [`canonical`] validates
+//! * `stored`: expressions that the catalog stores as text, such as defaults and checks. `canonical` validates
 //!   one and produces that text.
 //! * `index`: the expressions of an index. `view_text`: prepares a view's query for storage as text.
 //! * `defined`: resolves the names of stored SQL by identity. `name_uses`: records where a text has names.

@@ -79,7 +79,7 @@ pub use stats::{DistributionReport, FragmentReport, FragmentStats, Measured};
 
 /// The transport between the SQL layers of nodes.
 pub trait SqlTransport: Send + Sync + 'static {
-    /// Sends a request to a node's [`pontoon_sql::engine::Engine::answer`]. The error describes why there is no
+    /// Sends a request to a node's `pontoon_sql::engine::Engine::answer`. The error describes why there is no
     /// response. Dropping the future abandons the request.
     fn ask(&self, node: NodeId, peer_request: Bytes) -> BoxFuture<'static, Result<Bytes, String>>;
 }

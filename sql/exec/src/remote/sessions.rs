@@ -13,7 +13,7 @@ use super::SqlPeers;
 use super::serve::PeerRequest;
 use super::wire::{Reply, decode, encode};
 
-/// The receiving node's sessions. Implemented by [`pontoon_sql::engine::Engine`].
+/// The receiving node's sessions. Implemented by `pontoon_sql::engine::Engine`.
 pub trait LocalSessions: Sync {
     /// Counts the sessions of a database that are not terminated; terminates them first if asked.
     fn count(&self, request: DatabaseSessionsRequest) -> usize;

@@ -1,5 +1,5 @@
 //! [`TransactionLocks`]: the locks of a session's transaction on tables and other objects.
-//! [`pontoon_sql::engine`] takes those of schema changes.
+//! `pontoon_sql::engine` takes those of schema changes.
 //!
 //! A lock for each written table would cost every transaction a message. So a session only *notes* the modes up to
 //! ROW EXCLUSIVE, which do not conflict with each other. A transaction that wants a conflicting mode first marks the

@@ -48,7 +48,7 @@ pub enum FunctionOption {
     Volatility(char),
     /// STRICT, or CALLED ON NULL INPUT.
     Strict(bool),
-    /// [NOT] LEAKPROOF.
+    /// `[NOT]` LEAKPROOF.
     Leakproof(bool),
     /// PARALLEL.
     Parallel(String),

@@ -2,7 +2,7 @@
 //!
 //! Every collation is *deterministic*: texts are equal only if their bytes are. So equality, hashing, grouping
 //! and the keys of indexes ignore collations, and nothing stored depends on the version of ICU's tables. Where
-//! order matters, the binder compares [collation keys](key) in place of the texts.
+//! order matters, the binder compares collation keys in place of the texts.
 //!
 //! * `locale`: reads an ICU locale and builds its collator.
 

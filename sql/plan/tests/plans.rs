@@ -1,17 +1,19 @@
 //! The shapes of plans over a small catalog. They need neither a store nor an executor.
 
+#![cfg(test)]
+
 use std::sync::Arc;
 
 use pontoon_bind::BindContext;
 use pontoon_catalog::desc::{
     CatalogSnapshot, ColumnDesc, IndexColumn, IndexDesc, IndexKind, PUBLIC, SchemaDesc, TableDesc,
 };
+use pontoon_functions as _;
+use pontoon_plan::node::{Access, Op, Plan, TableScan};
+use pontoon_plan::{build, prune};
 use pontoon_types::acl::{Grants, POSTGRES_ROLE};
 use pontoon_types::testing::FixedContext;
 use pontoon_types::{Oid, PgType};
-
-use crate::node::{Access, Op, Plan, TableScan};
-use crate::{build, prune};
 
 fn index(id: u32, name: &str, column: usize, kind: IndexKind) -> Arc<IndexDesc> {
     let key = IndexColumn {
