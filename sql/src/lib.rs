@@ -1,15 +1,12 @@
-//! PostgreSQL's SQL over the transactional key-value store: types, catalog, binder, planning and
-//! execution with DataFusion, sessions.
+//! Sessions: PostgreSQL's SQL over the transactional key-value store. The server reaches the other SQL crates
+//! through this one.
 //!
-//! The life of a statement: `parse` builds a syntax tree, `bind` resolves names and types by PostgreSQL's
-//! rules into the tree of [`pontoon_bind::tree`], and that is run either by `pontoon_exec::point` (reads and writes by unique
-//! key, without a plan) or by `plan` and `exec` (row by row, or through DataFusion). `session` owns
-//! transactions, prepared statements and portals, and is the server's entry point.
+//! The life of a statement: `pontoon_parse` builds a syntax tree, and `pontoon_bind` resolves names and types by
+//! PostgreSQL's rules. `pontoon_exec` runs a read or write by unique key directly. It has `pontoon_plan` plan any
+//! other statement, and runs that row by row or through DataFusion.
 //!
-//! * `engine`: the state that a node's sessions share. `table`: encodes rows as keys and values.
-//! * `eval`: evaluates an expression on one row. `result`: the types that the server and a session exchange.
+//! * `session`: transactions, prepared statements and portals. `engine`: the state that a node's sessions share.
 //! * `copy`: the data formats of COPY. `ddl`: runs schema changes. `plpgsql`: runs the bodies of functions.
-//! * `threads`: the thread pool for long statements. `scheduling`: moves sessions to and from it.
 
 // Nested async state machines exceed the default recursion limit.
 #![recursion_limit = "256"]

@@ -4,7 +4,8 @@
 //! * `desc`: the descriptors and the snapshot. `advisory`: encodes the key of an advisory lock as bytes.
 //! * `names`: resolves relation names, and generates default ones. `oids`: allocates OIDs.
 //! * `virtual_tables`: tables that are computed when they are read, such as those of pg_catalog.
-//! * `locks`: the locks that they need. `object`: compares snapshots.
+//! * `locks`: the locks that schema changes need. `object`: compares snapshots.
+//! * `table`: encodes rows as keys and values. `settings`: configuration variables.
 //! * `Catalogs`: a node's catalog caches, one per database in use.
 
 // Nested async state machines exceed the default recursion limit.

@@ -8,8 +8,10 @@
 //! ORs, `leakproof` selects the conditions that may pass a barrier, and [`free`] finds outer references.
 //! Afterwards `empty` replaces provably empty joins by an empty result,
 //! [`prune`] removes unused columns, and [`order`] redundant sorts. A plan keeps parameters and outer
-//! references as expressions, so it can be cached and run many times. Two engines run it: `exec::rows` row by
+//! references as expressions, so it can be cached and run many times. Two engines run it: `pontoon_exec::rows` row by
 //! row, and `pontoon_exec::vector` through DataFusion.
+//!
+//! `eval` evaluates an expression on one row. `result` has the types that the server and a session exchange.
 
 pub mod access;
 pub mod append;

@@ -3,6 +3,7 @@
 //!
 //! A built-in type of this kind needs only its [`TypeOps`], an entry in [`TYPES`], and catalog rows from
 //! `scripts/catalog`. Storage, keys, arrays, comparisons, `min` and `max` work on the bytes alone.
+//! Its other functions are listed in `pontoon_functions`' module `library`.
 //!
 //! Invariant: if a type has an order, the bytes of two values compare as the values do in PostgreSQL. These
 //! bytes are stored in rows and keys, so their layout is part of the data format.

@@ -7,7 +7,7 @@
 //!
 //! `<storage>` is the id of a table in keys; TRUNCATE assigns a new one.
 //!
-//! `stored` encodes a value of each SQL type within a row; `damaged` builds the error for a corrupt row.
+//! `pontoon_types::io::row_format` encodes a value of each SQL type within a row.
 //! `RowView` gives access to an encoded row.
 
 pub mod columns;

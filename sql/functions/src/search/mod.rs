@@ -1,6 +1,6 @@
 //! The functions of text search.
 //!
-//! * `json`: the same for a JSON document. `web`: the query syntax of search engines.
+//! * `json`: the lexemes of a JSON document. `web`: the query syntax of search engines.
 //! * `rewrite`: changes of a query.
 
 mod functions;

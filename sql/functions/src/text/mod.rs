@@ -1,6 +1,5 @@
 //! Functions on text and bytes, pattern matching, regular expressions.
 //!
-//! `regex` is the regular expression engine, `regex_cache` caches compiled patterns and parses flags, and
 //! `regexp_functions` has the `regexp_*` SQL functions. `pattern` has LIKE, SIMILAR TO and the `~` operators.
 //! `basic` has length, substring, concatenation and the like; `bytes` has bytea, encodings, digests, quoting.
 

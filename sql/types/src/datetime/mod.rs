@@ -4,7 +4,7 @@
 //! greatest integers are the infinities. Texts are read by PostgreSQL's token rules. `output` and `interval_text`
 //! write the default styles, `style` all of them.
 //!
-//! * `Civil`: a Gregorian date and time of day.
+//! * `Civil`: a Gregorian date and time of day. A *template* is the format string of `to_char` or `to_date`.
 //! * `words`: the tokens of date and time texts, such as month names and `ordinal` suffixes.
 //! * `template_day`: combines the fields parsed with a template into a date and time.
 //! * `follows_locale`: whether a template has day or month names that depend on `lc_time`.

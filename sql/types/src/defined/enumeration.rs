@@ -1,4 +1,4 @@
-//! Enum types: their values, input, output and functions.
+//! Enum types: their values, input and output.
 //!
 //! A value is held and stored as a *key*: bytes that sort in the enum's order. The catalog maps keys to labels,
 //! so adding or renaming a value rewrites no row.

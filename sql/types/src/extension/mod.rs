@@ -7,8 +7,7 @@
 //! OID = 0x30 (8 bits) ‖ extension (8 bits) ‖ member (16 bits; 0 is the extension itself)
 //! ```
 //!
-//! `scripts/catalog` generates their catalog rows (`rows/*.tsv`). A function without an implementation here
-//! fails with `0A000`.
+//! `scripts/catalog` generates their catalog rows (`rows/*.tsv`). `pontoon_functions` has their functions.
 //!
 //! * `list`: the available extensions. `trigram`: pg_trgm. `lquery`: ltree's patterns.
 //! * `boolean_query`: the query syntax that intarray and ltree share.

@@ -1,15 +1,10 @@
-//! json and jsonb: one parser, the canonical text and the order of jsonb, and the functions and operators of
-//! both.
+//! json and jsonb: one parser, the canonical text and the order of jsonb.
 //!
 //! A json value keeps its text as written; a jsonb value is text too, in the canonical form that
 //! PostgreSQL prints (keys sorted by length and bytes, last duplicate kept, numbers as numerics).
 //!
 //! `Json` is a parsed jsonb value; `Raw` is a parsed value with its source text.
-//! `parse_structure` is `parse_raw` without decoding Unicode escapes; `key_text` formats an SQL value as the
-//! key of a JSON object.
-//!
-//! `build` converts SQL values to JSON; `record` has `json_to_record` and its family. The constants list the
-//! implementations of SQL functions, `SET_FUNCTIONS` those that return sets. `existing_keys` are the strings
+//! `parse_structure` is `parse_raw` without decoding Unicode escapes. `existing_keys` are the strings
 //! that the operator `?` finds in a value.
 
 pub mod parse;

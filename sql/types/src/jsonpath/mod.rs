@@ -1,4 +1,4 @@
-//! `jsonpath`: the SQL/JSON path language, and the functions and operators that apply a path to a `jsonb`.
+//! `jsonpath`: the SQL/JSON path language.
 //!
 //! A value is stored as its canonical text, which is parsed for each call. Paths have no order or equality.
 //!
@@ -6,7 +6,7 @@
 //! around an operation that accessors follow, also where PostgreSQL leaves them out.
 //!
 //! * `lexer`, `parser`: text to `tree`. `canonical`: the reverse. `item`: the values that a path works on.
-//! * `moment`: those that `.datetime()` makes. `evaluate`: accessors and arithmetic.
+//! * `moment`: those that `.datetime()` makes.
 
 mod canonical;
 mod formats;

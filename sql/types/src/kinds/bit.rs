@@ -1,4 +1,4 @@
-//! `bit` and `bit varying`: strings of bits. The functions work on their text, one digit for each bit.
+//! `bit` and `bit varying`: strings of bits.
 //!
 //! Both types are stored in groups of seven bits, so that the bytes sort as the strings do. The lowest bit
 //! of a byte tells a full group from the last one, which has zero to six bits and is padded with zeros:

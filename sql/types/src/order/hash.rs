@@ -7,7 +7,7 @@
 
 use crate::{Datum, NoUserTypes, Oid, io};
 
-/// The 64-bit hash of a value of a type in `SCALARS`, or of a `bool`, `date` or `bytea`. The 32-bit hash is
+/// The 64-bit hash of a value with a hash function in SQL, or of a `bool`, `date` or `bytea`. The 32-bit hash is
 /// the lower half of the 64-bit hash with the seed 0.
 pub fn hash_of_value(value: &Datum, ty: Oid, seed: u64) -> u64 {
     let mut bytes = Vec::new();

@@ -4,7 +4,7 @@
 //! the sort keys of `order`.
 //!
 //! * `tokens`, `configuration`: from a document to its lexemes. `vector`, `query`, `syntax`: the parsed values.
-//! * `matching`, `rank`, `headline`: a query applied to a document.
+//! * `matching`: a query applied to a document.
 //! * `term_query`: turns a `tsquery` into a search of an inverted index.
 
 pub mod configuration;
