@@ -124,9 +124,13 @@ fn class_row(c: &Class<'_>) -> Row {
             INVALID_OID
         },
         INVALID_OID,
-        // relpages and reltuples: "never analysed", because no statistics are kept. A sequence has one row.
-        Datum::Int4(i32::from(c.kind == "S")),
-        Datum::Float4(if c.kind == "S" { 1.0 } else { -1.0 }),
+        // relpages and reltuples: PostgreSQL's values before the first ANALYZE, because no statistics are kept.
+        Datum::Int4(i32::from(matches!(c.kind, "S" | "i"))),
+        Datum::Float4(match c.kind {
+            "S" => 1.0,
+            "i" => 0.0,
+            _ => -1.0,
+        }),
         Datum::Int4(0),
         INVALID_OID,
         Datum::Bool(c.has_index),
