@@ -190,7 +190,7 @@ impl Suite {
             (entry.reason.as_str(), false)
         } else if slow.contains(&place(record)) {
             result.slow.push(place(record));
-            ("too slow in an unoptimised build", false)
+            ("too slow when the list was written", false)
         } else {
             return Some(true);
         };
