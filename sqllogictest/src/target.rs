@@ -1,7 +1,8 @@
 //! The database that a suite runs against: hands out sessions, and an empty database per file.
 //!
-//! Every file gets a new database, except for our own cases on Pontoon: there the objects of the previous file
-//! are dropped. If either fails or the server died, a server that this runner started is replaced.
+//! Every file gets a new database; if that fails or the server died, a server that this runner started is
+//! replaced. Our own cases on Pontoon change roles and the cluster, so each gets a new server. On an external
+//! one, the objects of the previous file are dropped instead.
 
 use std::time::Duration;
 
@@ -128,16 +129,11 @@ impl Target {
             Engine::Postgres => self.fresh_database(),
             Engine::Pontoon => {
                 self.files += 1;
-                if self.files > 1 && self.alive() {
-                    match drop_user_objects(&self.address) {
-                        Ok(()) => return Ok(Client::connect(&self.address)?),
-                        Err(error) if self.server.is_none() => return Err(error),
-                        Err(_) => {}
-                    }
-                } else if self.files == 1 {
-                    return Ok(Client::connect(&self.address)?);
+                match (self.files, &self.server) {
+                    (1, _) => {}
+                    (_, Some(_)) => self.replace()?,
+                    (_, None) => drop_user_objects(&self.address)?,
                 }
-                self.replace()?;
                 Ok(Client::connect(&self.address)?)
             }
         }
@@ -278,7 +274,8 @@ fn leftovers(client: &mut Client) -> Result<Vec<(&'static str, String)>, WireErr
         }
     }
     let types = "SELECT oid::regtype FROM pg_catalog.pg_type \
-                 WHERE typtype IN ('d', 'e') OR typrelid IN (SELECT oid FROM pg_catalog.pg_class WHERE relkind = 'c')";
+                 WHERE typtype IN ('d', 'e') AND typnamespace <> 'information_schema'::regnamespace \
+                 OR typrelid IN (SELECT oid FROM pg_catalog.pg_class WHERE relkind = 'c')";
     let extensions = "SELECT quote_ident(extname) FROM pg_catalog.pg_extension WHERE oid >= 16384";
     let functions =
         "SELECT oid::regprocedure FROM pg_catalog.pg_proc WHERE oid >= 16384 AND prolang = 14";
