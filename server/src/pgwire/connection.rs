@@ -71,6 +71,8 @@ pub(crate) struct Connection<S> {
     pub(crate) last_bind: Option<(String, OutputMark)>,
     /// When the idle timeout of the current wait expires. Notifications do not renew it.
     idle_until: Option<Instant>,
+    /// The next frame is a Sync whose implicit transaction has already ended.
+    pub(crate) is_finished_early: bool,
     /// Frames are dropped up to the next Sync.
     skipping: bool,
     /// Shutdown or termination has interrupted the statement: only the FATAL error remains to be sent.
@@ -106,6 +108,7 @@ impl<S: Stream> Connection<S> {
             portals: HashMap::new(),
             last_bind: None,
             idle_until: None,
+            is_finished_early: false,
             skipping: false,
             ending: false,
         }
@@ -366,7 +369,9 @@ impl<S: Stream> Connection<S> {
 
     async fn sync(&mut self) {
         self.skipping = false;
-        if let Err(e) = self.session.finish().await {
+        if !std::mem::take(&mut self.is_finished_early)
+            && let Err(e) = self.session.finish().await
+        {
             self.report(e);
         }
         self.ready().await;

@@ -276,6 +276,7 @@ impl<S: Stream> Connection<S> {
                 ..
             } = self;
             io.run_cancellable(cancel, session.finish()).await?;
+            self.is_finished_early = true;
         }
         self.write_notices_and_parameters();
         out::complete(&mut self.io.out, tag);

@@ -177,7 +177,7 @@ fn connection_lost() -> SqlError {
 /// The command tag for a result of `rows` rows.
 pub(crate) fn rows_tag(tag: &RowsTag, rows: usize) -> String {
     match tag {
-        RowsTag::Counted(verb) => format!("{verb} {rows}"),
+        RowsTag::Counted(verb) => [verb, " ", itoa::Buffer::new().format(rows)].concat(),
         RowsTag::Fixed(tag) => (*tag).to_owned(),
     }
 }
