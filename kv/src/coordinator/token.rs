@@ -7,6 +7,7 @@
 //! The certificate authority is opaque here; the layer above encodes and decodes it.
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{CallAnswer, JoinRequest, TokenHash, decode_row, encode_row};
@@ -56,35 +57,37 @@ impl Coordinator {
     ///
     /// # Errors
     /// When the system range is unavailable.
-    pub async fn create_authority(&self, proposed: Bytes) -> Result<Bytes, Error> {
-        let key = Bytes::from(keys::authority_key());
-        for _ in 0..ATTEMPTS_MAX {
-            let txn = self.txn_context.internal_txn(TxnOptions::default()).await?;
-            let txn = txn.ok_or_else(shutting_down)?;
-            if let Some(stored) = txn.get(&key).await? {
-                txn.rollback();
-                return Ok(stored);
+    pub fn create_authority(&self, proposed: Bytes) -> BoxFuture<'_, Result<Bytes, Error>> {
+        Box::pin(async move {
+            let key = Bytes::from(keys::authority_key());
+            for _ in 0..ATTEMPTS_MAX {
+                let txn = self.txn_context.internal_txn(TxnOptions::default()).await?;
+                let txn = txn.ok_or_else(shutting_down)?;
+                if let Some(stored) = txn.get(&key).await? {
+                    txn.rollback();
+                    return Ok(stored);
+                }
+                txn.put(key.clone(), proposed.clone())?;
+                match txn.commit().await {
+                    Ok(_) => return Ok(proposed),
+                    Err(error) if error.is_retryable() => {}
+                    Err(error) => return Err(error),
+                }
             }
-            txn.put(key.clone(), proposed.clone())?;
-            match txn.commit().await {
-                Ok(_) => return Ok(proposed),
-                Err(error) if error.is_retryable() => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Err(busy())
+            Err(busy())
+        })
     }
 
     /// Admits a node that presents a join token; the caller has hashed the secret.
     ///
     /// # Errors
     /// When the system range is unavailable. An invalid token yields a denial, not an error.
-    pub async fn admit_by_token(
-        &self,
+    pub fn admit_by_token<'a>(
+        &'a self,
         candidate: JoinRequest,
-        token: &TokenHash,
-    ) -> Result<CallAnswer, Refusal> {
-        self.admit(candidate, Some(token)).await
+        token: &'a TokenHash,
+    ) -> BoxFuture<'a, Result<CallAnswer, Refusal>> {
+        Box::pin(async move { self.admit(candidate, Some(token)).await })
     }
 
     /// Stores a join token and deletes expired ones.

@@ -13,6 +13,8 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+
 use crate::cluster::{Call, CallAnswer};
 use crate::db::Db;
 use crate::error::Error;
@@ -21,8 +23,12 @@ use crate::timestamp::Timestamp;
 
 impl Db {
     /// Whether this node holds `bytes_min` bytes or more of the rows and the history of `span`.
-    pub async fn holds_bytes(&self, span: &Span, bytes_min: usize) -> Result<bool, Error> {
-        self.node().store.holds_bytes(span.clone(), bytes_min).await
+    pub fn holds_bytes<'a>(
+        &'a self,
+        span: &'a Span,
+        bytes_min: usize,
+    ) -> BoxFuture<'a, Result<bool, Error>> {
+        Box::pin(async move { self.node().store.holds_bytes(span.clone(), bytes_min).await })
     }
 
     /// Runs the steps that can run now for `span`; returns whether all nodes have finished. The
@@ -31,23 +37,30 @@ impl Db {
     ///
     /// The bounds of the span stay bounds of ranges until [`Self::unpin_splits`]: a merge would raise the
     /// safe point of the neighbour.
-    pub async fn discard(&self, span: &Span, at: Timestamp) -> Result<bool, Error> {
-        let node = self.node();
-        let answers = node.router.call_all_nodes(Call::IntentFreeSpans(at)).await;
-        let intent_free = answers.into_iter().flat_map(|answer| match answer {
-            Some(CallAnswer::Spans(spans)) => spans,
-            _ => Vec::new(),
-        });
-        if !cover_all_keys(intent_free.collect()) {
-            return Ok(false);
-        }
-        self.pin_split(&span.start).await?;
-        self.pin_split(&span.end).await?;
-        let span = span.clone();
-        let answers = node.router.call_all_nodes(Call::Discard { span, at }).await;
-        let is_done =
-            |answer: &Option<CallAnswer>| matches!(answer, Some(CallAnswer::DiscardComplete(true)));
-        Ok(answers.iter().all(is_done))
+    pub fn discard<'a>(
+        &'a self,
+        span: &'a Span,
+        at: Timestamp,
+    ) -> BoxFuture<'a, Result<bool, Error>> {
+        Box::pin(async move {
+            let node = self.node();
+            let answers = node.router.call_all_nodes(Call::IntentFreeSpans(at)).await;
+            let intent_free = answers.into_iter().flat_map(|answer| match answer {
+                Some(CallAnswer::Spans(spans)) => spans,
+                _ => Vec::new(),
+            });
+            if !cover_all_keys(intent_free.collect()) {
+                return Ok(false);
+            }
+            self.pin_split(&span.start).await?;
+            self.pin_split(&span.end).await?;
+            let span = span.clone();
+            let answers = node.router.call_all_nodes(Call::Discard { span, at }).await;
+            let is_done = |answer: &Option<CallAnswer>| {
+                matches!(answer, Some(CallAnswer::DiscardComplete(true)))
+            };
+            Ok(answers.iter().all(is_done))
+        })
     }
 
     /// How long replaced versions are kept unless a table's placement rule sets its own retention.

@@ -91,7 +91,7 @@ impl Db {
     /// version or is damaged; the message says what to do.
     pub async fn open(path: &Path, config: DbConfig) -> Result<Self, Error> {
         Ok(Self {
-            node: Box::pin(open::open(path, config, None)).await?,
+            node: open::open(path, config, None).await?,
             _runtime: None,
         })
     }
@@ -107,7 +107,7 @@ impl Db {
         cluster_options: ClusterOptions,
     ) -> Result<Self, Error> {
         Ok(Self {
-            node: Box::pin(open::open(path, config, Some(cluster_options))).await?,
+            node: open::open(path, config, Some(cluster_options)).await?,
             _runtime: None,
         })
     }

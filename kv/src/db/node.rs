@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pontoon_raft::NodeId;
 use tokio::task::JoinHandle;
@@ -113,7 +114,7 @@ impl Node {
         }
         *self.pending_upgrade.lock().await = Some(directory);
         if is_new_cluster {
-            Box::pin(self.try_upgrade()).await?;
+            self.try_upgrade().await?;
         }
         let task = self
             .router
@@ -155,30 +156,33 @@ impl Node {
 
     /// Stops the tasks and the Raft groups, and syncs the data. Acknowledged writes are durable in
     /// any case; the sync avoids a replay of the Raft log at the next start.
-    pub async fn shutdown(&self) -> Result<(), Error> {
-        let tasks = std::mem::take(&mut *self.tasks.lock());
-        for task in tasks {
-            task.abort();
-            // Until the task ends it may hold the node, and with it the directory lock.
-            let _ = task.await;
-        }
-        let host = self.store.host.clone();
-        let _ = self
-            .router
-            .runtime
-            .run(async move { host.shutdown().await })
-            .await;
-        let persisted = self.store.persist().await;
-        if persisted.is_ok() && !self.store.disk_budget.stats().refuses {
-            let engine = Arc::clone(&self.engine);
-            // Only speeds up the next start: the data is already in the Raft log and the engine's journal.
-            if let Some(Err(error)) = self.router.runtime.blocking(move || engine.flush()).await {
-                tracing::warn!(
-                    "the store was not flushed, so the next start takes longer: {error}"
-                );
+    pub fn shutdown(&self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            let tasks = std::mem::take(&mut *self.tasks.lock());
+            for task in tasks {
+                task.abort();
+                // Until the task ends it may hold the node, and with it the directory lock.
+                let _ = task.await;
             }
-        }
-        persisted
+            let host = self.store.host.clone();
+            let _ = self
+                .router
+                .runtime
+                .run(async move { host.shutdown().await })
+                .await;
+            let persisted = self.store.persist().await;
+            if persisted.is_ok() && !self.store.disk_budget.stats().refuses {
+                let engine = Arc::clone(&self.engine);
+                // Only speeds up the next start: the data is already in the Raft log and the engine's journal.
+                if let Some(Err(error)) = self.router.runtime.blocking(move || engine.flush()).await
+                {
+                    tracing::warn!(
+                        "the store was not flushed, so the next start takes longer: {error}"
+                    );
+                }
+            }
+            persisted
+        })
     }
 }
 

@@ -410,82 +410,86 @@ fn panicked() -> Error {
 }
 
 /// Opens the store in a directory, as a cluster node or, without `cluster_options`, standalone.
-pub(super) async fn open(
+pub(super) fn open(
     path: &Path,
     config: DbConfig,
     mut cluster_options: Option<ClusterOptions>,
-) -> Result<Arc<Node>, Error> {
-    let runtime = Runtime::current()?;
-    let path = path.to_path_buf();
-    let opened = runtime.blocking(move || open_store(&path, config)).await;
-    let OpenDirectory {
-        directory,
-        engine,
-        volume,
-        volume_bytes,
-        config,
-        identity,
-    } = opened.ok_or_else(panicked)??;
-    let is_new = identity.is_none();
-    let identity = establish_identity(&runtime, &*engine, identity, &mut cluster_options).await?;
-    let node_store = identity.node_store;
-    let log = {
-        let engine = Arc::clone(&engine);
-        let log_directory = Arc::clone(&directory);
-        let segment_bytes = config.log_segment_bytes;
-        let opened = move || open_log(&log_directory, &*engine, node_store, segment_bytes);
-        runtime.blocking(opened).await.ok_or_else(panicked)??
-    };
-    let me = Peer {
-        replica: ReplicaId(1),
-        node_store,
-    };
-    let reserve = Reserve::new(volume_bytes, config.disk_reserve_bytes);
-    let spool = Arc::new(open_spool(&directory, reserve)?);
-    let scratch = Arc::new(open_scratch(&directory, reserve)?);
-    let (transport, peers, view_cache, row): (Arc<dyn Transport>, _, _, _) = match cluster_options {
-        Some(options) => (
-            options.transport,
-            Some(options.peers),
-            options.view_cache,
-            options.row,
-        ),
-        None => (
-            Arc::new(NoTransport),
-            None,
-            Arc::default(),
-            NodeRow::default(),
-        ),
-    };
-    let parts = NodeParts {
-        config,
-        engine,
-        log,
-        spool,
-        transport,
-        clock: SystemClock::new(),
-        events: Arc::new(EndProcess),
-        seed: entropy_seed(),
-        me,
-        bootstrap: if identity.creates_cluster {
-            Bootstrap::NewCluster(vec![me])
-        } else {
-            Bootstrap::Nothing
-        },
-        row: NodeRow {
-            store_nonce: identity.store_nonce,
-            ..row
-        },
-        cluster: identity.cluster,
-        view_cache,
-        peers,
-        scratch,
-        disk: Some((volume, reserve)),
-    };
-    let node = Node::start(parts).await?;
-    let is_new_cluster = is_new && identity.creates_cluster;
-    node.start_upgrade(directory, is_new_cluster).await?;
-    Ok(node)
+) -> BoxFuture<'_, Result<Arc<Node>, Error>> {
+    Box::pin(async move {
+        let runtime = Runtime::current()?;
+        let path = path.to_path_buf();
+        let opened = runtime.blocking(move || open_store(&path, config)).await;
+        let OpenDirectory {
+            directory,
+            engine,
+            volume,
+            volume_bytes,
+            config,
+            identity,
+        } = opened.ok_or_else(panicked)??;
+        let is_new = identity.is_none();
+        let identity =
+            establish_identity(&runtime, &*engine, identity, &mut cluster_options).await?;
+        let node_store = identity.node_store;
+        let log = {
+            let engine = Arc::clone(&engine);
+            let log_directory = Arc::clone(&directory);
+            let segment_bytes = config.log_segment_bytes;
+            let opened = move || open_log(&log_directory, &*engine, node_store, segment_bytes);
+            runtime.blocking(opened).await.ok_or_else(panicked)??
+        };
+        let me = Peer {
+            replica: ReplicaId(1),
+            node_store,
+        };
+        let reserve = Reserve::new(volume_bytes, config.disk_reserve_bytes);
+        let spool = Arc::new(open_spool(&directory, reserve)?);
+        let scratch = Arc::new(open_scratch(&directory, reserve)?);
+        let (transport, peers, view_cache, row): (Arc<dyn Transport>, _, _, _) =
+            match cluster_options {
+                Some(options) => (
+                    options.transport,
+                    Some(options.peers),
+                    options.view_cache,
+                    options.row,
+                ),
+                None => (
+                    Arc::new(NoTransport),
+                    None,
+                    Arc::default(),
+                    NodeRow::default(),
+                ),
+            };
+        let parts = NodeParts {
+            config,
+            engine,
+            log,
+            spool,
+            transport,
+            clock: SystemClock::new(),
+            events: Arc::new(EndProcess),
+            seed: entropy_seed(),
+            me,
+            bootstrap: if identity.creates_cluster {
+                Bootstrap::NewCluster(vec![me])
+            } else {
+                Bootstrap::Nothing
+            },
+            row: NodeRow {
+                store_nonce: identity.store_nonce,
+                ..row
+            },
+            cluster: identity.cluster,
+            view_cache,
+            peers,
+            scratch,
+            disk: Some((volume, reserve)),
+        };
+        let node = Node::start(parts).await?;
+        let is_new_cluster = is_new && identity.creates_cluster;
+        node.start_upgrade(directory, is_new_cluster).await?;
+        Ok(node)
+    })
 }
 
 /// Returns the store's identity: the stored one, or a new one from bootstrapping or joining a cluster.

@@ -1,6 +1,7 @@
 //! Explicit range splits and merges, and pins: metadata rows that protect a split from automatic merging.
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 
 use crate::cluster::{Call, ChangeKind, RangeChange};
 use crate::db::Db;
@@ -11,16 +12,18 @@ use crate::txn::{ScanOptions, Txn, TxnOptions};
 
 impl Db {
     /// Splits at `key` and pins the boundary, so that the ranges are not merged however small they are.
-    pub async fn pin_split(&self, key: &Bytes) -> Result<(), Error> {
-        self.split_at(key).await?;
-        let txn = self.begin(TxnOptions::default()).await?;
-        let pin_key = Bytes::from(keys::pinned_split_key(key));
-        // A transaction that only reads needs no commit.
-        if txn.get(&pin_key).await?.is_none() {
-            txn.put(pin_key, Bytes::from_static(b"1"))?;
-            txn.commit().await?;
-        }
-        Ok(())
+    pub fn pin_split<'a>(&'a self, key: &'a Bytes) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            self.split_at(key).await?;
+            let txn = self.begin(TxnOptions::default()).await?;
+            let pin_key = Bytes::from(keys::pinned_split_key(key));
+            // A transaction that only reads needs no commit.
+            if txn.get(&pin_key).await?.is_none() {
+                txn.put(pin_key, Bytes::from_static(b"1"))?;
+                txn.commit().await?;
+            }
+            Ok(())
+        })
     }
 
     /// Unpins the split keys within `span`, and returns them.
@@ -53,8 +56,8 @@ impl Db {
     ///
     /// # Errors
     /// [`Error::KeyTooLong`]
-    pub async fn split_at(&self, key: &Bytes) -> Result<(), Error> {
-        self.node().store.split_at(key).await
+    pub fn split_at<'a>(&'a self, key: &'a Bytes) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move { self.node().store.split_at(key).await })
     }
 
     /// Merges the range that starts at `key` into its left neighbour. Does nothing if no range
@@ -63,45 +66,47 @@ impl Db {
     /// # Errors
     /// [`Error::Unavailable`] if they cannot be merged now: their replicas are on different nodes
     /// or being moved, or their combined size is too large.
-    pub async fn merge_at(&self, key: &Bytes) -> Result<(), Error> {
-        let node = self.node();
-        let before = Span {
-            start: keys::user_span().start,
-            end: key.clone(),
-        };
-        if before.start >= before.end {
-            return Ok(());
-        }
-        let try_merge = || async {
-            let right = node.router.route(key)?;
-            if right.span().start != *key {
+    pub fn merge_at<'a>(&'a self, key: &'a Bytes) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let node = self.node();
+            let before = Span {
+                start: keys::user_span().start,
+                end: key.clone(),
+            };
+            if before.start >= before.end {
                 return Ok(());
             }
-            let (left, _) = node.router.route_part(&before, true)?;
-            let change = RangeChange {
-                range: left.range(),
-                membership: None,
-                what: ChangeKind::Merge(right.range()),
-            };
-            let leader = node.router.led_by(&left).or_else(|| left.recipient());
-            let leader = leader.unwrap_or(node.id());
-            match node
-                .router
-                .call_node(leader, Call::ChangeRange(change))
-                .await
-            {
-                Err(Refusal::NotLeader(Some(other))) => {
-                    left.try_other_node(other.node_store.node);
-                    // The retry goes to that leader.
-                    Err(Refusal::NotServed)
+            let try_merge = || async {
+                let right = node.router.route(key)?;
+                if right.span().start != *key {
+                    return Ok(());
                 }
-                done => done.map(|_| ()),
-            }
-        };
-        node.router
-            .while_ranges_move(&node.router.deadline(), try_merge)
-            .await
-            .map_err(into_error)
+                let (left, _) = node.router.route_part(&before, true)?;
+                let change = RangeChange {
+                    range: left.range(),
+                    membership: None,
+                    what: ChangeKind::Merge(right.range()),
+                };
+                let leader = node.router.led_by(&left).or_else(|| left.recipient());
+                let leader = leader.unwrap_or(node.id());
+                match node
+                    .router
+                    .call_node(leader, Call::ChangeRange(change))
+                    .await
+                {
+                    Err(Refusal::NotLeader(Some(other))) => {
+                        left.try_other_node(other.node_store.node);
+                        // The retry goes to that leader.
+                        Err(Refusal::NotServed)
+                    }
+                    done => done.map(|_| ()),
+                }
+            };
+            node.router
+                .while_ranges_move(&node.router.deadline(), try_merge)
+                .await
+                .map_err(into_error)
+        })
     }
 }
 

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use pontoon_raft::NodeId;
 
 use crate::cluster::{ClusterVersion, Feature, NodeState};
@@ -47,7 +48,7 @@ impl Db {
     /// # Errors
     /// [`Error::Unavailable`] without a majority; [`Error::NotAdmitted`] if this release is too old.
     pub async fn refresh_cluster_version(&self) -> Result<(), Error> {
-        Box::pin(self.node().try_upgrade()).await
+        self.node().try_upgrade().await
     }
 }
 
@@ -69,25 +70,27 @@ pub(super) async fn run(node: Weak<Node>) {
 impl Node {
     /// Takes the steps that are possible now. Fails only if the version stays unknown: a node with a full
     /// disk must still start.
-    pub(super) async fn try_upgrade(&self) -> Result<(), Error> {
-        let mut pending = self.pending_upgrade.lock().await;
-        let Some(directory) = pending.clone() else {
-            return Ok(());
-        };
-        for _ in 0..CONFLICTS_MAX {
-            let txn = Txn::begin(&self.txn_context, TxnOptions::default()).await?;
-            let stored = read_cluster_version(&txn).await?;
-            stored.admit(LATEST)?;
-            self.router.view_cache.learn_cluster_version(stored);
-            match self.upgrade_from(stored, txn, &directory).await {
-                Ok(true) => *pending = None,
-                Ok(false) => {}
-                Err(error) if error.is_retryable() => continue,
-                Err(error) => tracing::debug!(%error, "could not upgrade, will retry"),
+    pub(super) fn try_upgrade(&self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            let mut pending = self.pending_upgrade.lock().await;
+            let Some(directory) = pending.clone() else {
+                return Ok(());
+            };
+            for _ in 0..CONFLICTS_MAX {
+                let txn = Txn::begin(&self.txn_context, TxnOptions::default()).await?;
+                let stored = read_cluster_version(&txn).await?;
+                stored.admit(LATEST)?;
+                self.router.view_cache.learn_cluster_version(stored);
+                match self.upgrade_from(stored, txn, &directory).await {
+                    Ok(true) => *pending = None,
+                    Ok(false) => {}
+                    Err(error) if error.is_retryable() => continue,
+                    Err(error) => tracing::debug!(%error, "could not upgrade, will retry"),
+                }
+                break;
             }
-            break;
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// Steps 2 and 3, in the transaction that has read `stored`. Returns whether the upgrade is complete.

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+
 use crate::cluster::{Topic, WatchRequest, WatchResponse};
 use crate::db::Db;
 use crate::error::Error;
@@ -21,42 +23,44 @@ impl Db {
     ///
     /// # Errors
     /// [`Error::Unavailable`] if no coordinator is found within `request_timeout_ms`.
-    pub async fn watch(
-        &self,
-        topics: &[Topic],
+    pub fn watch<'a>(
+        &'a self,
+        topics: &'a [Topic],
         mut since: Timestamp,
         wait: Duration,
-    ) -> Result<WatchResponse, Error> {
-        let node = self.node();
-        let time_limit = Duration::from_millis(node.router.config.request_timeout_ms.max(1));
-        let wait_until = node.router.runtime.monotonic() + wait;
-        let mut retry_until = node.router.runtime.monotonic() + time_limit;
-        loop {
-            let left = wait_until.saturating_sub(node.router.runtime.monotonic());
-            let request = WatchRequest {
-                topics: topics.to_vec(),
-                since,
-                wait_ms: u32::try_from(left.min(WAIT_MAX).as_millis()).unwrap_or(u32::MAX),
-            };
-            match node.metadata.watch(request).await {
-                Ok(response) => {
-                    let now = node.router.runtime.monotonic();
-                    if response.has_events() || now >= wait_until {
-                        return Ok(response);
+    ) -> BoxFuture<'a, Result<WatchResponse, Error>> {
+        Box::pin(async move {
+            let node = self.node();
+            let time_limit = Duration::from_millis(node.router.config.request_timeout_ms.max(1));
+            let wait_until = node.router.runtime.monotonic() + wait;
+            let mut retry_until = node.router.runtime.monotonic() + time_limit;
+            loop {
+                let left = wait_until.saturating_sub(node.router.runtime.monotonic());
+                let request = WatchRequest {
+                    topics: topics.to_vec(),
+                    since,
+                    wait_ms: u32::try_from(left.min(WAIT_MAX).as_millis()).unwrap_or(u32::MAX),
+                };
+                match node.metadata.watch(request).await {
+                    Ok(response) => {
+                        let now = node.router.runtime.monotonic();
+                        if response.has_events() || now >= wait_until {
+                            return Ok(response);
+                        }
+                        since = response.revision;
+                        retry_until = now + time_limit;
                     }
-                    since = response.revision;
-                    retry_until = now + time_limit;
+                    Err(refusal) => match into_error(refusal) {
+                        error @ Error::Unavailable { .. }
+                            if node.router.runtime.monotonic() < retry_until =>
+                        {
+                            tracing::debug!(%error, "watch cannot reach the coordinator, will retry");
+                            node.router.runtime.sleep(RETRY_DELAY).await;
+                        }
+                        error => return Err(error),
+                    },
                 }
-                Err(refusal) => match into_error(refusal) {
-                    error @ Error::Unavailable { .. }
-                        if node.router.runtime.monotonic() < retry_until =>
-                    {
-                        tracing::debug!(%error, "watch cannot reach the coordinator, will retry");
-                        node.router.runtime.sleep(RETRY_DELAY).await;
-                    }
-                    error => return Err(error),
-                },
             }
-        }
+        })
     }
 }

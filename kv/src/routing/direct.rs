@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 use futures::FutureExt;
+use futures::future::BoxFuture;
 
 use crate::error::Error;
 use crate::keys::{Span, after};
@@ -176,33 +177,37 @@ impl Router {
     }
 
     /// Commits a single-range transaction at the range's leader.
-    pub(crate) async fn commit(
-        &self,
-        route: &Route,
-        request: &CommitRequest,
-        deadline: &Deadline,
-    ) -> Result<Committed, Refusal> {
-        if let Some(replica) = self.local_leader(route, deadline).await? {
-            let timestamp = match replica.commit(request, false, &*self.timestamps).await {
-                Err(Refusal::Error(Error::Ambiguous)) if self.remote_leader(replica).is_some() => {
-                    self.commit_at_successor(route, request, deadline)
-                        .boxed()
-                        .await?
-                }
-                committed => committed?,
+    pub(crate) fn commit<'a>(
+        &'a self,
+        route: &'a Route,
+        request: &'a CommitRequest,
+        deadline: &'a Deadline,
+    ) -> BoxFuture<'a, Result<Committed, Refusal>> {
+        Box::pin(async move {
+            if let Some(replica) = self.local_leader(route, deadline).await? {
+                let timestamp = match replica.commit(request, false, &*self.timestamps).await {
+                    Err(Refusal::Error(Error::Ambiguous))
+                        if self.remote_leader(replica).is_some() =>
+                    {
+                        self.commit_at_successor(route, request, deadline)
+                            .boxed()
+                            .await?
+                    }
+                    committed => committed?,
+                };
+                return Ok(Committed {
+                    timestamp,
+                    unlocked: false,
+                });
+            }
+            let request = CommitInRange {
+                request: request.clone(),
+                is_retry: false,
             };
-            return Ok(Committed {
-                timestamp,
-                unlocked: false,
-            });
-        }
-        let request = CommitInRange {
-            request: request.clone(),
-            is_retry: false,
-        };
-        Ok(Committed {
-            timestamp: self.send(route, request, deadline).await?,
-            unlocked: true,
+            Ok(Committed {
+                timestamp: self.send(route, request, deadline).await?,
+                unlocked: true,
+            })
         })
     }
 
@@ -226,22 +231,24 @@ impl Router {
     }
 
     /// The storage size of a span on the leaders of its ranges.
-    pub async fn stored_bytes(&self, mut remaining: Span) -> Result<StoredBytes, Error> {
-        let mut sum = StoredBytes::default();
-        while remaining.start < remaining.end {
-            let deadline = &self.deadline();
-            let measure_first_part = || async {
-                let (route, part) = self.route_part(&remaining, false)?;
-                let end = part.end.clone();
-                Ok((self.send(&route, MeasureSpan(part), deadline).await?, end))
-            };
-            let (bytes, end) = self
-                .while_ranges_move(deadline, measure_first_part)
-                .await
-                .map_err(into_error)?;
-            sum += bytes;
-            remaining.start = end;
-        }
-        Ok(sum)
+    pub fn stored_bytes(&self, mut remaining: Span) -> BoxFuture<'_, Result<StoredBytes, Error>> {
+        Box::pin(async move {
+            let mut sum = StoredBytes::default();
+            while remaining.start < remaining.end {
+                let deadline = &self.deadline();
+                let measure_first_part = || async {
+                    let (route, part) = self.route_part(&remaining, false)?;
+                    let end = part.end.clone();
+                    Ok((self.send(&route, MeasureSpan(part), deadline).await?, end))
+                };
+                let (bytes, end) = self
+                    .while_ranges_move(deadline, measure_first_part)
+                    .await
+                    .map_err(into_error)?;
+                sum += bytes;
+                remaining.start = end;
+            }
+            Ok(sum)
+        })
     }
 }

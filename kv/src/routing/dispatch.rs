@@ -133,7 +133,7 @@ impl Router {
         timeout: Duration,
     ) -> Option<R::Reply> {
         let request = request.into();
-        R::reply(self.attempt(route, &request, timeout).boxed().await.ok()?)
+        R::reply(self.attempt(route, &request, timeout).await.ok()?)
     }
 
     /// Boxed, because a range lookup within is itself a request, and so that callers' futures stay small.
@@ -210,7 +210,7 @@ impl Router {
         }
         *look_up_at = now + LOOK_UP_AFTER;
         if route.range() != SYSTEM_RANGE {
-            let lookup = self.look_up_ranges().boxed();
+            let lookup = self.look_up_ranges();
             let _ = self.runtime.timeout(LOOK_UP_AFTER, lookup).await;
         }
         let first = replica.state().descriptor().span.start;
@@ -246,7 +246,7 @@ impl Router {
         }
         self.runtime.sleep(RETRY_DELAY).await;
         // Boxed: the lookup is itself a range request and would enlarge every caller's future.
-        let lookup = self.look_up_ranges().boxed();
+        let lookup = self.look_up_ranges();
         if let Some(Err(refusal)) = self.runtime.timeout(LOOK_UP_TIMEOUT, lookup).await {
             tracing::debug!(error = %into_error(refusal), "could not look up range locations");
         }
@@ -271,58 +271,60 @@ impl Router {
     }
 
     /// Makes one local or remote attempt; `time_limit` bounds the wait for an election or a remote response.
-    async fn attempt(
-        &self,
-        route: &Route,
-        request: &Request,
+    fn attempt<'a>(
+        &'a self,
+        route: &'a Route,
+        request: &'a Request,
         time_limit: Duration,
-    ) -> Result<Response, PeerError> {
-        let (recipient, peers) = match (route, &self.peers) {
-            (Route::Local(replica), peers) => match (self.remote_leader(replica), peers) {
-                (Some(leader), Some(peers)) => {
-                    // Wake the quiescent group, so that it detects a failed leader.
-                    replica.group().wake();
-                    (leader, peers)
+    ) -> BoxFuture<'a, Result<Response, PeerError>> {
+        Box::pin(async move {
+            let (recipient, peers) = match (route, &self.peers) {
+                (Route::Local(replica), peers) => match (self.remote_leader(replica), peers) {
+                    (Some(leader), Some(peers)) => {
+                        // Wake the quiescent group, so that it detects a failed leader.
+                        replica.group().wake();
+                        (leader, peers)
+                    }
+                    _ if self.is_leaderless(replica) => {
+                        return Err(PeerError::Refused(Refusal::NotLeader(None)));
+                    }
+                    _ => {
+                        replica
+                            .await_leadership_within(time_limit)
+                            .await
+                            .map_err(PeerError::Refused)?;
+                        let served = request.clone().evaluate(self.leader(replica)).await;
+                        return served.map_err(PeerError::Refused);
+                    }
+                },
+                (Route::Remote(remote), Some(peers)) => match remote.recipient() {
+                    Some(node) => (node, peers),
+                    None => return Err(PeerError::Refused(Refusal::NotServed)),
+                },
+                (Route::Remote(_), None) => return Err(PeerError::Refused(Refusal::NotServed)),
+            };
+            let call = Call::Range {
+                range: route.range(),
+                from: self.me.node_store.node,
+                request: request.clone(),
+            };
+            let called = peers.call(Recipient::Node(recipient), call);
+            let answer = match route {
+                Route::Local(replica) => {
+                    let until = self.runtime.monotonic() + time_limit;
+                    self.while_led_by(recipient, replica, until, called).await
                 }
-                _ if self.is_leaderless(replica) => {
-                    return Err(PeerError::Refused(Refusal::NotLeader(None)));
-                }
-                _ => {
-                    replica
-                        .await_leadership_within(time_limit)
-                        .await
-                        .map_err(PeerError::Refused)?;
-                    let served = request.clone().evaluate(self.leader(replica)).await;
-                    return served.map_err(PeerError::Refused);
-                }
-            },
-            (Route::Remote(remote), Some(peers)) => match remote.recipient() {
-                Some(node) => (node, peers),
-                None => return Err(PeerError::Refused(Refusal::NotServed)),
-            },
-            (Route::Remote(_), None) => return Err(PeerError::Refused(Refusal::NotServed)),
-        };
-        let call = Call::Range {
-            range: route.range(),
-            from: self.me.node_store.node,
-            request: request.clone(),
-        };
-        let called = peers.call(Recipient::Node(recipient), call);
-        let answer = match route {
-            Route::Local(replica) => {
-                let until = self.runtime.monotonic() + time_limit;
-                self.while_led_by(recipient, replica, until, called).await
+                Route::Remote(_) => self.runtime.timeout(time_limit, called).await,
+            };
+            let answer = answer.unwrap_or(Err(PeerError::Lost));
+            if let Route::Remote(remote) = route {
+                note_response(remote, recipient, &answer);
             }
-            Route::Remote(_) => self.runtime.timeout(time_limit, called).await,
-        };
-        let answer = answer.unwrap_or(Err(PeerError::Lost));
-        if let Route::Remote(remote) = route {
-            note_response(remote, recipient, &answer);
-        }
-        match answer? {
-            CallAnswer::Range(response) => Ok(response),
-            _ => Err(PeerError::Refused(unexpected_response())),
-        }
+            match answer? {
+                CallAnswer::Range(response) => Ok(response),
+                _ => Err(PeerError::Refused(unexpected_response())),
+            }
+        })
     }
 
     /// Waits for a response only until the local replica learns of a new leader: an election is faster than

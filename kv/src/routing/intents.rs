@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
+use futures::future::BoxFuture;
 
 use crate::error::Error;
 use crate::fault::Fault;
@@ -49,39 +50,41 @@ pub(crate) struct PushPolicy {
 impl Router {
     /// Waits until an intent no longer blocks the request. Resolves the intent if its transaction
     /// has ended, and aborts the transaction if its heartbeat has expired or `policy` forces that.
-    pub(crate) async fn wait_for_intent(
-        &self,
-        foreign: &ForeignIntent,
+    pub(crate) fn wait_for_intent<'a>(
+        &'a self,
+        foreign: &'a ForeignIntent,
         policy: PushPolicy,
-    ) -> Result<(), Error> {
-        let mut backoff = RETRY_BACKOFF_FIRST;
-        loop {
-            let routed = || async { self.route(&foreign.key) };
-            let route = self
-                .while_ranges_move(&self.deadline(), routed)
-                .await
-                .map_err(into_error)?;
-            // A follower's state may be stale.
-            let leading = route
-                .local_replica()
-                .filter(|replica| replica.leadership().is_some());
-            if let Some(replica) = leading
-                && !replica.state().intents.has(&foreign.key, foreign.start)?
-            {
-                return Ok(());
-            }
-            if self.push_intent(foreign, policy, 1).await? {
-                return Ok(());
-            }
-            match leading {
-                Some(replica) => {
-                    let removal = replica.state().intents.wait_for_removal(foreign);
-                    self.runtime.timeout(backoff, removal).await;
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let mut backoff = RETRY_BACKOFF_FIRST;
+            loop {
+                let routed = || async { self.route(&foreign.key) };
+                let route = self
+                    .while_ranges_move(&self.deadline(), routed)
+                    .await
+                    .map_err(into_error)?;
+                // A follower's state may be stale.
+                let leading = route
+                    .local_replica()
+                    .filter(|replica| replica.leadership().is_some());
+                if let Some(replica) = leading
+                    && !replica.state().intents.has(&foreign.key, foreign.start)?
+                {
+                    return Ok(());
                 }
-                None => self.runtime.sleep(backoff).await,
+                if self.push_intent(foreign, policy, 1).await? {
+                    return Ok(());
+                }
+                match leading {
+                    Some(replica) => {
+                        let removal = replica.state().intents.wait_for_removal(foreign);
+                        self.runtime.timeout(backoff, removal).await;
+                    }
+                    None => self.runtime.sleep(backoff).await,
+                }
+                backoff = (backoff * 2).min(RETRY_BACKOFF_MAX);
             }
-            backoff = (backoff * 2).min(RETRY_BACKOFF_MAX);
-        }
+        })
     }
 
     /// Pushes an intent's transaction once and, if possible, unblocks the request: resolves its
@@ -313,40 +316,42 @@ impl Router {
     /// `upto`. With `force`, younger transactions that block it are aborted.
     ///
     /// Invariant: every part of every read is checked in the range that holds it.
-    pub(crate) async fn validate(
-        &self,
-        reads: &[ReadEntry],
+    pub(crate) fn validate<'a>(
+        &'a self,
+        reads: &'a [ReadEntry],
         own: Timestamp,
         upto: Timestamp,
         force: bool,
-    ) -> Result<(), Error> {
-        let mut left: Vec<ReadEntry> = reads.to_vec();
-        let deadline = &self.deadline();
-        while let Some(next) = left.first() {
-            let Ok(route) = self.route(next.span.first_key()) else {
-                self.wait_for_ranges(deadline).await?;
-                continue;
-            };
-            let (inside, elsewhere) = partition_reads(left.clone(), &route.span());
-            match self.validate_in(&route, &inside, own, upto, deadline).await {
-                Ok(()) if inside.is_empty() => self.wait_for_ranges(deadline).await?,
-                Ok(()) => {
-                    left = elsewhere;
-                    deadline.reset();
-                }
-                Err(Refusal::NotServed | Refusal::NotLeader(_)) => {
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let mut left: Vec<ReadEntry> = reads.to_vec();
+            let deadline = &self.deadline();
+            while let Some(next) = left.first() {
+                let Ok(route) = self.route(next.span.first_key()) else {
                     self.wait_for_ranges(deadline).await?;
+                    continue;
+                };
+                let (inside, elsewhere) = partition_reads(left.clone(), &route.span());
+                match self.validate_in(&route, &inside, own, upto, deadline).await {
+                    Ok(()) if inside.is_empty() => self.wait_for_ranges(deadline).await?,
+                    Ok(()) => {
+                        left = elsewhere;
+                        deadline.reset();
+                    }
+                    Err(Refusal::NotServed | Refusal::NotLeader(_)) => {
+                        self.wait_for_ranges(deadline).await?;
+                    }
+                    Err(Refusal::Intent(foreign)) => {
+                        let force = force && own < foreign.start;
+                        self.wait_for_intent(&foreign, PushPolicy { upto, force })
+                            .await?;
+                        deadline.reset();
+                    }
+                    Err(refusal) => return Err(into_error(refusal)),
                 }
-                Err(Refusal::Intent(foreign)) => {
-                    let force = force && own < foreign.start;
-                    self.wait_for_intent(&foreign, PushPolicy { upto, force })
-                        .await?;
-                    deadline.reset();
-                }
-                Err(refusal) => return Err(into_error(refusal)),
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// Cleans up after a transaction: aborts it if it is undecided, resolves its intents in `spans`

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use futures::future::BoxFuture;
 use pontoon_raft::NodeId;
 
 use crate::cluster::{RangeLocation, decode_row};
@@ -141,30 +142,33 @@ impl Router {
     }
 
     /// Reloads all range locations into the range cache.
-    pub(super) async fn look_up_ranges(&self) -> Result<(), Refusal> {
-        if self.peers.is_none() {
-            return Ok(());
-        }
-        let mut unread = keys::location_span();
-        let at = self.timestamps.now().await?;
-        while unread.start < unread.end {
-            let route = self.route(&unread.start)?;
-            let request = ScanPage {
-                span: unread.clone(),
-                reverse: false,
-                at,
-                rows_max: LOCATION_BATCH_ROWS,
-                bytes_max: usize::MAX,
-            };
-            let RowPage { rows, more, .. } = self.send(&route, request, &self.deadline()).await?;
-            for (_, stored) in &rows {
-                self.learn_location(decode_row::<RangeLocation>(stored)?);
+    pub(super) fn look_up_ranges(&self) -> BoxFuture<'_, Result<(), Refusal>> {
+        Box::pin(async move {
+            if self.peers.is_none() {
+                return Ok(());
             }
-            match rows.last() {
-                Some((last, _)) if more => unread.start = after(last),
-                _ => break,
+            let mut unread = keys::location_span();
+            let at = self.timestamps.now().await?;
+            while unread.start < unread.end {
+                let route = self.route(&unread.start)?;
+                let request = ScanPage {
+                    span: unread.clone(),
+                    reverse: false,
+                    at,
+                    rows_max: LOCATION_BATCH_ROWS,
+                    bytes_max: usize::MAX,
+                };
+                let RowPage { rows, more, .. } =
+                    self.send(&route, request, &self.deadline()).await?;
+                for (_, stored) in &rows {
+                    self.learn_location(decode_row::<RangeLocation>(stored)?);
+                }
+                match rows.last() {
+                    Some((last, _)) if more => unread.start = after(last),
+                    _ => break,
+                }
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 }

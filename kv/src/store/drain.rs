@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use pontoon_raft::{MembershipError, ReplicaId};
 
 use crate::cluster::Call;
@@ -19,31 +20,33 @@ impl Store {
     /// Transfers each range that this node leads to the most up-to-date other live voter, if there
     /// is one. Gives up after `time_limit`, and returns the number of ranges that remain to be
     /// transferred.
-    pub async fn drain(&self, time_limit: Duration) -> usize {
-        self.router.stopping.store(true, Ordering::Relaxed);
-        let until = self.runtime.monotonic() + time_limit;
-        loop {
-            let led: Vec<_> = self
-                .router
-                .replicas()
-                .into_iter()
-                .filter_map(|replica| Some((self.transfer_target(&replica)?, replica)))
-                .collect();
-            if led.is_empty() || self.runtime.monotonic() >= until {
-                return led.len();
-            }
-            let transfers = led.iter().map(|(transfer_target, replica)| async {
-                let transferred = self.transfer_leadership(replica, *transfer_target).await;
-                if let Err(error) = transferred {
-                    let range = replica.state().range;
-                    tracing::debug!(range, %error, "could not transfer range leadership");
+    pub fn drain(&self, time_limit: Duration) -> BoxFuture<'_, usize> {
+        Box::pin(async move {
+            self.router.stopping.store(true, Ordering::Relaxed);
+            let until = self.runtime.monotonic() + time_limit;
+            loop {
+                let led: Vec<_> = self
+                    .router
+                    .replicas()
+                    .into_iter()
+                    .filter_map(|replica| Some((self.transfer_target(&replica)?, replica)))
+                    .collect();
+                if led.is_empty() || self.runtime.monotonic() >= until {
+                    return led.len();
                 }
-            });
-            let transfers = futures::future::join_all(transfers);
-            let left = until.saturating_sub(self.runtime.monotonic());
-            self.runtime.timeout(left, transfers).await;
-            self.runtime.sleep(RETRY_DELAY).await;
-        }
+                let transfers = led.iter().map(|(transfer_target, replica)| async {
+                    let transferred = self.transfer_leadership(replica, *transfer_target).await;
+                    if let Err(error) = transferred {
+                        let range = replica.state().range;
+                        tracing::debug!(range, %error, "could not transfer range leadership");
+                    }
+                });
+                let transfers = futures::future::join_all(transfers);
+                let left = until.saturating_sub(self.runtime.monotonic());
+                self.runtime.timeout(left, transfers).await;
+                self.runtime.sleep(RETRY_DELAY).await;
+            }
+        })
     }
 
     /// Transfers a range's leadership and row locks to another replica. Locks acquired during the transfer

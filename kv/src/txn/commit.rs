@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use futures::FutureExt;
+use futures::future::BoxFuture;
 
 use crate::error::Error;
 use crate::keys;
@@ -107,7 +107,7 @@ impl Txn {
         if self.would_block_others() {
             // If spilling fails for lack of space, the writes stay in memory; one command may still be
             // admitted.
-            let _ = self.spill_to_disk().boxed().await;
+            let _ = self.spill_to_disk().await;
         }
         let bytes_max = self
             .inner
@@ -128,7 +128,7 @@ impl Txn {
         };
         let Some(((request, dependencies), read)) = taken else {
             let _timer = CommitTimer::start(&self.inner.txn_context);
-            return self.commit_large(locks).boxed().await;
+            return self.commit_large(locks).await;
         };
         if request.writes.is_empty() {
             return Ok(CommitInfo { timestamp: read });
@@ -146,15 +146,11 @@ impl Txn {
                 }
                 Err(Refusal::Error(error)) => return Err(error),
                 Err(refused) => {
-                    let again = self.retry_commit(request, dependencies, refused, deadline);
-                    again.boxed().await?
+                    self.retry_commit(request, dependencies, refused, deadline)
+                        .await?
                 }
             },
-            None => {
-                self.commit_multi_range(request, dependencies)
-                    .boxed()
-                    .await?
-            }
+            None => self.commit_multi_range(request, dependencies).await?,
         };
         Ok(CommitInfo { timestamp })
     }
@@ -194,87 +190,96 @@ impl Txn {
     }
 
     /// Spills the writes and commits them in batches.
-    async fn commit_large<'a>(&'a self, locks: &mut HeldLocks<'a>) -> Result<CommitInfo, Error> {
-        self.spill_to_disk().await?;
-        let (writes, (reads, dependencies)) = {
-            let mut state = self.inner.state.lock();
-            *locks = self.finish(&mut state)?;
-            let writes = state.writes.view();
-            state.writes = WriteBuffer::default();
-            // On a read error the key counts as not written, which is safe: its read is then validated.
-            let base = |key: &[u8]| Some(writes.get(key).ok()??.base);
-            let reads = state.take_reads(base);
-            (writes, reads)
-        };
-        let (txn_context, start) = (&self.inner.txn_context, self.inner.start);
-        let written = WriteSet::Large(writes);
-        let timestamp =
-            multi_range::commit(txn_context, start, &written, &reads, dependencies).await?;
-        Ok(CommitInfo { timestamp })
+    fn commit_large<'a: 'b, 'b>(
+        &'a self,
+        locks: &'b mut HeldLocks<'a>,
+    ) -> BoxFuture<'b, Result<CommitInfo, Error>> {
+        Box::pin(async move {
+            self.spill_to_disk().await?;
+            let (writes, (reads, dependencies)) = {
+                let mut state = self.inner.state.lock();
+                *locks = self.finish(&mut state)?;
+                let writes = state.writes.view();
+                state.writes = WriteBuffer::default();
+                // On a read error the key counts as not written, which is safe: its read is then validated.
+                let base = |key: &[u8]| Some(writes.get(key).ok()??.base);
+                let reads = state.take_reads(base);
+                (writes, reads)
+            };
+            let (txn_context, start) = (&self.inner.txn_context, self.inner.start);
+            let written = WriteSet::Large(writes);
+            let timestamp =
+                multi_range::commit(txn_context, start, &written, &reads, dependencies).await?;
+            Ok(CommitInfo { timestamp })
+        })
     }
 
     /// Retries a commit after a blocking intent, a moved range or a possible catalog change.
-    async fn retry_commit(
-        &self,
+    fn retry_commit<'a>(
+        &'a self,
         mut request: CommitRequest,
         mut dependencies: Option<CatalogDependencies>,
         mut refused: Refusal,
-        deadline: &Deadline,
-    ) -> Result<Timestamp, Error> {
-        let txn_context = &self.inner.txn_context;
-        loop {
-            match refused {
-                Refusal::Error(error) => return Err(error),
-                Refusal::NotServed | Refusal::NotLeader(_) => {
-                    txn_context.router.wait_for_ranges(deadline).await?
+        deadline: &'a Deadline,
+    ) -> BoxFuture<'a, Result<Timestamp, Error>> {
+        Box::pin(async move {
+            let txn_context = &self.inner.txn_context;
+            loop {
+                match refused {
+                    Refusal::Error(error) => return Err(error),
+                    Refusal::NotServed | Refusal::NotLeader(_) => {
+                        txn_context.router.wait_for_ranges(deadline).await?
+                    }
+                    Refusal::Intent(foreign) => {
+                        // Wound-wait: `force` aborts the intent's transaction if it is the younger one.
+                        let policy = PushPolicy {
+                            upto: Timestamp::MAX,
+                            force: self.inner.start < foreign.start,
+                        };
+                        txn_context.router.wait_for_intent(&foreign, policy).await?;
+                        deadline.reset();
+                    }
+                    Refusal::CatalogChange => {
+                        request.catalog_at = None;
+                        let reads = dependencies.take();
+                        request
+                            .reads
+                            .extend(reads.iter().flat_map(CatalogDependencies::reads));
+                    }
                 }
-                Refusal::Intent(foreign) => {
-                    // Wound-wait: `force` aborts the intent's transaction if it is the younger one.
-                    let policy = PushPolicy {
-                        upto: Timestamp::MAX,
-                        force: self.inner.start < foreign.start,
-                    };
-                    txn_context.router.wait_for_intent(&foreign, policy).await?;
-                    deadline.reset();
-                }
-                Refusal::CatalogChange => {
-                    request.catalog_at = None;
-                    let reads = dependencies.take();
-                    request
-                        .reads
-                        .extend(reads.iter().flat_map(CatalogDependencies::reads));
+                let Some(route) = self.sole_range(&request)? else {
+                    return self.commit_multi_range(request, dependencies).await;
+                };
+                match txn_context.router.commit(&route, &request, deadline).await {
+                    Ok(committed) => return Ok(committed.timestamp),
+                    Err(again) => refused = again,
                 }
             }
-            let Some(route) = self.sole_range(&request)? else {
-                return self.commit_multi_range(request, dependencies).await;
-            };
-            match txn_context.router.commit(&route, &request, deadline).await {
-                Ok(committed) => return Ok(committed.timestamp),
-                Err(again) => refused = again,
-            }
-        }
+        })
     }
 
-    async fn commit_multi_range(
+    fn commit_multi_range(
         &self,
         request: CommitRequest,
         dependencies: Option<CatalogDependencies>,
-    ) -> Result<Timestamp, Error> {
-        let CommitRequest {
-            start,
-            writes,
-            reads,
-            ..
-        } = request;
-        let written = WriteSet::Small(writes);
-        multi_range::commit(
-            &self.inner.txn_context,
-            start,
-            &written,
-            &reads,
-            dependencies,
-        )
-        .await
+    ) -> BoxFuture<'_, Result<Timestamp, Error>> {
+        Box::pin(async move {
+            let CommitRequest {
+                start,
+                writes,
+                reads,
+                ..
+            } = request;
+            let written = WriteSet::Small(writes);
+            multi_range::commit(
+                &self.inner.txn_context,
+                start,
+                &written,
+                &reads,
+                dependencies,
+            )
+            .await
+        })
     }
 
     /// The range that holds every key written and all that is to be validated, if there is one.

@@ -20,6 +20,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use pontoon_raft::NodeId;
 
 use crate::cluster::{Blocked, Call, CallAnswer};
@@ -183,18 +184,20 @@ impl TxnContext {
     }
 
     /// Lists all session locks, then the cluster's contended row locks, skipping unresponsive nodes.
-    pub async fn locks(self: &Arc<Self>) -> Vec<LockInfo> {
-        let mut session_locks = self.session_locks().boxed().await.unwrap_or_else(|error| {
-            tracing::warn!("pg_locks omits advisory locks: {error}");
-            Vec::new()
-        });
-        let mut locks = self.row_locks().boxed().await;
-        // A session lock is held by a row lock too, which is not listed again.
-        let held = |lock: &LockInfo| (lock.key.clone(), lock.owner.txn);
-        let listed: BTreeSet<_> = session_locks.iter().map(held).collect();
-        locks.retain(|lock| !lock.granted || !listed.contains(&held(lock)));
-        session_locks.append(&mut locks);
-        session_locks
+    pub fn locks(self: &Arc<Self>) -> BoxFuture<'_, Vec<LockInfo>> {
+        Box::pin(async move {
+            let mut session_locks = self.session_locks().boxed().await.unwrap_or_else(|error| {
+                tracing::warn!("pg_locks omits advisory locks: {error}");
+                Vec::new()
+            });
+            let mut locks = self.row_locks().boxed().await;
+            // A session lock is held by a row lock too, which is not listed again.
+            let held = |lock: &LockInfo| (lock.key.clone(), lock.owner.txn);
+            let listed: BTreeSet<_> = session_locks.iter().map(held).collect();
+            locks.retain(|lock| !lock.granted || !listed.contains(&held(lock)));
+            session_locks.append(&mut locks);
+            session_locks
+        })
     }
 
     async fn row_locks(&self) -> Vec<LockInfo> {

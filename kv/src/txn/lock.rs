@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::FutureExt;
+use futures::future::BoxFuture;
 
 use crate::concurrency::{LockOutcome, LockStrength, LockWait, Owner, RUN_MIN};
 use crate::error::{ConflictReason, Error};
@@ -233,7 +233,7 @@ impl Txn {
                 left = rest;
                 continue;
             }
-            let done = self.lock_some(left, policy, &mut held).boxed().await?;
+            let done = self.lock_some(left, policy, &mut held).await?;
             left = left.get(done..).unwrap_or_default();
         }
         held.extend(
@@ -266,7 +266,7 @@ impl Txn {
         let mut found = Vec::new();
         if !unknown.is_empty() {
             // Includes commits in flight, which may not have locked the rows.
-            found = self.last_written(&unknown).boxed().await?;
+            found = self.last_written(&unknown).await?;
         }
         let mut found = found.into_iter();
         let (mut keys, mut has_newer_version) = (Vec::with_capacity(held.len()), false);
@@ -286,7 +286,7 @@ impl Txn {
             }
         }
         if has_newer_version {
-            self.refresh().boxed().await?;
+            self.refresh().await?;
         }
         Ok(keys)
     }
@@ -323,45 +323,46 @@ impl Txn {
     }
 
     /// Locks a prefix of `keys`; returns how many were locked or skipped.
-    async fn lock_some(
-        &self,
-        keys: &[Key],
+    fn lock_some<'a>(
+        &'a self,
+        keys: &'a [Key],
         policy: LockPolicy,
-        held: &mut Vec<LockedRow>,
-    ) -> Result<usize, Error> {
-        let txn_context = self.txn_context();
-        let Some(first) = keys.first() else {
-            return Ok(0);
-        };
-        let deadline = &txn_context.router.deadline();
-        loop {
-            let locked = match txn_context.router.route(first) {
-                Err(refusal) => Err(refusal),
-                Ok(route) => match route
-                    .local_replica()
-                    .filter(|replica| txn_context.router.is_presumed_leader(replica))
-                {
-                    Some(replica) => {
-                        self.lock_local(replica, first, policy, deadline)
+        held: &'a mut Vec<LockedRow>,
+    ) -> BoxFuture<'a, Result<usize, Error>> {
+        Box::pin(async move {
+            let txn_context = self.txn_context();
+            let Some(first) = keys.first() else {
+                return Ok(0);
+            };
+            let deadline = &txn_context.router.deadline();
+            loop {
+                let locked = match txn_context.router.route(first) {
+                    Err(refusal) => Err(refusal),
+                    Ok(route) => match route
+                        .local_replica()
+                        .filter(|replica| txn_context.router.is_presumed_leader(replica))
+                    {
+                        Some(replica) => self
+                            .lock_local(replica, first, policy, deadline)
                             .await
                             .map(|locked| {
                                 held.extend(
                                     locked.then(|| (first.clone(), NewestVersion::Unknown)),
                                 );
                                 1
-                            })
+                            }),
+                        None => self.lock_remote(&route, keys, policy, held, deadline).await,
+                    },
+                };
+                match locked {
+                    Ok(done) => return Ok(done),
+                    Err(Refusal::NotServed | Refusal::NotLeader(_)) => {
+                        txn_context.router.wait_for_ranges(deadline).await?;
                     }
-                    None => self.lock_remote(&route, keys, policy, held, deadline).await,
-                },
-            };
-            match locked {
-                Ok(done) => return Ok(done),
-                Err(Refusal::NotServed | Refusal::NotLeader(_)) => {
-                    txn_context.router.wait_for_ranges(deadline).await?;
+                    Err(refusal) => return Err(into_error(refusal)),
                 }
-                Err(refusal) => return Err(into_error(refusal)),
             }
-        }
+        })
     }
 
     /// Locks a row of a range that is led here; false when it was skipped.
@@ -496,52 +497,54 @@ impl Txn {
 
     /// Moves the read timestamp to now. SERIALIZABLE first validates the reads of earlier statements;
     /// REPEATABLE READ and an imported snapshot always get a conflict.
-    pub(super) async fn refresh(&self) -> Result<(), Error> {
-        let reading = self
-            .inner
-            .txn_context
-            .router
-            .timestamps
-            .next_reading()
-            .await?;
-        let now = reading.at;
-        let options = &self.inner.options;
-        if options.isolation == IsolationLevel::RepeatableRead || options.snapshot.is_some() {
-            // The transaction guarantees a single snapshot, and without a read set a refresh cannot be shown
-            // to preserve it.
-            return Err(Error::Conflict {
-                reason: ConflictReason::ConcurrentUpdate,
-            });
-        }
-        let mut reads = ReadsInRefresh {
-            txn: self,
-            entries: Vec::new(),
-        };
-        if self.inner.validates {
-            let dependencies = {
-                let mut state = self.inner.state.lock();
-                reads.entries = state.reads.take_for_refresh();
-                state.dependencies.clone()
-            };
-            let valid = self.validate_upto(&reads.entries, dependencies, reading);
-            valid.await.map_err(|error| match error {
-                Error::Conflict { .. } => Error::Conflict {
+    pub(super) fn refresh(&self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            let reading = self
+                .inner
+                .txn_context
+                .router
+                .timestamps
+                .next_reading()
+                .await?;
+            let now = reading.at;
+            let options = &self.inner.options;
+            if options.isolation == IsolationLevel::RepeatableRead || options.snapshot.is_some() {
+                // The transaction guarantees a single snapshot, and without a read set a refresh cannot be shown
+                // to preserve it.
+                return Err(Error::Conflict {
                     reason: ConflictReason::ConcurrentUpdate,
-                },
-                other => other,
-            })?;
-        }
-        let mut state = self.inner.state.lock();
-        state
-            .reads
-            .put_back(std::mem::take(&mut reads.entries), now);
-        if let Some(dependencies) = &mut state.dependencies
-            && self.inner.validates
-        {
-            dependencies.move_to(now);
-        }
-        state.move_to(reading);
-        Ok(())
+                });
+            }
+            let mut reads = ReadsInRefresh {
+                txn: self,
+                entries: Vec::new(),
+            };
+            if self.inner.validates {
+                let dependencies = {
+                    let mut state = self.inner.state.lock();
+                    reads.entries = state.reads.take_for_refresh();
+                    state.dependencies.clone()
+                };
+                let valid = self.validate_upto(&reads.entries, dependencies, reading);
+                valid.await.map_err(|error| match error {
+                    Error::Conflict { .. } => Error::Conflict {
+                        reason: ConflictReason::ConcurrentUpdate,
+                    },
+                    other => other,
+                })?;
+            }
+            let mut state = self.inner.state.lock();
+            state
+                .reads
+                .put_back(std::mem::take(&mut reads.entries), now);
+            if let Some(dependencies) = &mut state.dependencies
+                && self.inner.validates
+            {
+                dependencies.move_to(now);
+            }
+            state.move_to(reading);
+            Ok(())
+        })
     }
 
     /// Validates the reads and catalog dependencies up to `reading`.

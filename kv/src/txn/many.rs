@@ -37,41 +37,46 @@ impl Txn {
     }
 
     /// Reads several keys without adding them to the read set.
-    pub(super) async fn read_unrecorded(&self, keys: &[Key]) -> Result<ReadValues, Error> {
-        let (read_at, own_writes, mut values) = self.known_values(keys)?;
-        let mut pending = Vec::new();
-        for (index, (key, value)) in keys.iter().zip(&mut values).enumerate() {
-            if value.is_none() {
-                match self.try_get_local(key, read_at) {
-                    Some(stored) => *value = Some(stored?),
-                    None => pending.push(index),
+    pub(super) fn read_unrecorded<'a>(
+        &'a self,
+        keys: &'a [Key],
+    ) -> BoxFuture<'a, Result<ReadValues, Error>> {
+        Box::pin(async move {
+            let (read_at, own_writes, mut values) = self.known_values(keys)?;
+            let mut pending = Vec::new();
+            for (index, (key, value)) in keys.iter().zip(&mut values).enumerate() {
+                if value.is_none() {
+                    match self.try_get_local(key, read_at) {
+                        Some(stored) => *value = Some(stored?),
+                        None => pending.push(index),
+                    }
                 }
             }
-        }
-        if !pending.is_empty() {
-            let request = |route: Route, keys: Vec<Key>, deadline: Arc<Deadline>| {
-                async move {
-                    let txn_context = self.txn_context();
-                    self.prepare_follower_read(&route, read_at, &deadline).await;
-                    let values = txn_context
-                        .router
-                        .get_many(&route, keys.clone(), read_at, &deadline)
-                        .await?;
-                    self.note_values(&keys, &values);
-                    Ok(values)
-                }
-                .boxed()
-            };
-            for (index, value) in self.request_many(keys, pending, read_at, request).await? {
-                if let Some(slot) = values.get_mut(index) {
-                    *slot = Some(value);
+            if !pending.is_empty() {
+                let request = |route: Route, keys: Vec<Key>, deadline: Arc<Deadline>| {
+                    async move {
+                        let txn_context = self.txn_context();
+                        self.prepare_follower_read(&route, read_at, &deadline).await;
+                        let values = txn_context
+                            .router
+                            .get_many(&route, keys.clone(), read_at, &deadline)
+                            .await?;
+                        self.note_values(&keys, &values);
+                        Ok(values)
+                    }
+                    .boxed()
+                };
+                for (index, value) in self.request_many(keys, pending, read_at, request).await? {
+                    if let Some(slot) = values.get_mut(index) {
+                        *slot = Some(value);
+                    }
                 }
             }
-        }
-        Ok(ReadValues {
-            at: read_at,
-            is_own_write: own_writes,
-            values: values.into_iter().map(Option::flatten).collect(),
+            Ok(ReadValues {
+                at: read_at,
+                is_own_write: own_writes,
+                values: values.into_iter().map(Option::flatten).collect(),
+            })
         })
     }
 
@@ -82,43 +87,48 @@ impl Txn {
     }
 
     /// When keys were last written, once every commit that is under way on them is applied.
-    pub(super) async fn last_written(&self, keys: &[Key]) -> Result<Vec<Option<Timestamp>>, Error> {
-        let first = keys.first().filter(|_| keys.is_sorted());
-        let replica = first.and_then(|first| self.txn_context().router.ranges.at(first));
-        if let Some(written) = replica.and_then(|replica| replica.try_last_written_of(keys)) {
-            return written;
-        }
-        let (mut found, mut pending) = (Vec::with_capacity(keys.len()), Vec::new());
-        for (index, key) in keys.iter().enumerate() {
-            let replica = self.txn_context().router.ranges.at(key);
-            let written = replica.and_then(|replica| replica.try_last_written(key));
-            if written.is_none() {
-                pending.push(index);
+    pub(super) fn last_written<'a>(
+        &'a self,
+        keys: &'a [Key],
+    ) -> BoxFuture<'a, Result<Vec<Option<Timestamp>>, Error>> {
+        Box::pin(async move {
+            let first = keys.first().filter(|_| keys.is_sorted());
+            let replica = first.and_then(|first| self.txn_context().router.ranges.at(first));
+            if let Some(written) = replica.and_then(|replica| replica.try_last_written_of(keys)) {
+                return written;
             }
-            found.push(written.transpose()?.flatten());
-        }
-        if pending.is_empty() {
-            return Ok(found);
-        }
-        let request = |route: Route, keys: Vec<Key>, deadline: Arc<Deadline>| {
-            async move {
-                let txn_context = self.txn_context();
-                txn_context
-                    .router
-                    .last_written(&route, keys, Timestamp::MAX, &deadline)
-                    .await
+            let (mut found, mut pending) = (Vec::with_capacity(keys.len()), Vec::new());
+            for (index, key) in keys.iter().enumerate() {
+                let replica = self.txn_context().router.ranges.at(key);
+                let written = replica.and_then(|replica| replica.try_last_written(key));
+                if written.is_none() {
+                    pending.push(index);
+                }
+                found.push(written.transpose()?.flatten());
             }
-            .boxed()
-        };
-        for (index, written) in self
-            .request_many(keys, pending, Timestamp::MAX, request)
-            .await?
-        {
-            if let Some(slot) = found.get_mut(index) {
-                *slot = written;
+            if pending.is_empty() {
+                return Ok(found);
             }
-        }
-        Ok(found)
+            let request = |route: Route, keys: Vec<Key>, deadline: Arc<Deadline>| {
+                async move {
+                    let txn_context = self.txn_context();
+                    txn_context
+                        .router
+                        .last_written(&route, keys, Timestamp::MAX, &deadline)
+                        .await
+                }
+                .boxed()
+            };
+            for (index, written) in self
+                .request_many(keys, pending, Timestamp::MAX, request)
+                .await?
+            {
+                if let Some(slot) = found.get_mut(index) {
+                    *slot = written;
+                }
+            }
+            Ok(found)
+        })
     }
 
     /// Requests the `keys` at the indexes in `pending` from their ranges, waiting for the intents that may

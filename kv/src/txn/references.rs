@@ -254,7 +254,7 @@ impl Txn {
     /// [`Error::Conflict`] when the isolation level forbids it, or something that was read has changed.
     pub async fn advance(&self) -> Result<(), Error> {
         self.inner.state.lock().reads.end_statement();
-        self.refresh().boxed().await
+        self.refresh().await
     }
 
     /// Whether the reads would return the same results now.

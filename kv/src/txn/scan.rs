@@ -6,7 +6,7 @@
 use std::ops::Bound;
 
 use bytes::Bytes;
-use futures::FutureExt;
+use futures::future::BoxFuture;
 
 use crate::error::Error;
 use crate::keys::{Span, after};
@@ -96,7 +96,7 @@ impl Scan {
         while !self.done && self.rows_left > 0 {
             let rows = match self.rows.take() {
                 Some(rows) => rows,
-                None => self.open_part().boxed().await?,
+                None => self.open_part().await?,
             };
             let batch = self.batch(rows)?;
             if !batch.is_empty() {
@@ -134,16 +134,18 @@ impl Scan {
     }
 
     /// Opens the scan of the next range.
-    async fn open_part(&mut self) -> Result<ScannedRows, Error> {
-        let opened = self.txn.open_scan(&self.rest, self.reverse, self.at);
-        let (rows, part) = opened.await?;
-        if self.reverse {
-            self.rest.end = part.start.clone();
-        } else {
-            self.rest.start = part.end.clone();
-        }
-        self.part = part;
-        Ok(rows)
+    fn open_part(&mut self) -> BoxFuture<'_, Result<ScannedRows, Error>> {
+        Box::pin(async move {
+            let opened = self.txn.open_scan(&self.rest, self.reverse, self.at);
+            let (rows, part) = opened.await?;
+            if self.reverse {
+                self.rest.end = part.start.clone();
+            } else {
+                self.rest.start = part.end.clone();
+            }
+            self.part = part;
+            Ok(rows)
+        })
     }
 
     /// The next rows of the range that is being scanned.

@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -110,55 +111,57 @@ impl SessionLock {
     ///
     /// # Errors
     /// [`Error::LockNotAvailable`] on timeout, [`Error::Deadlock`].
-    pub async fn take(&self, exclusive: bool, wait: LockWait) -> Result<bool, Error> {
-        let enough = |held: HeldMode| held.exclusive || !exclusive;
-        if self.held.lock().is_some_and(enough) {
-            return Ok(true);
-        }
-        let txn_context = self.txn.txn_context();
-        let began = txn_context.runtime.monotonic();
-        let row = std::slice::from_ref(&self.key);
-        match self.txn.lock(row, strength(exclusive), wait).boxed().await {
-            Ok(_) => {}
-            Err(Error::LockNotAvailable) if wait == LockWait::NoWait => return Ok(false),
-            Err(error) => return Err(error),
-        }
-        let me = Holder {
-            owner: self.txn.owner(),
-            exclusive,
-        };
-        let mut timer = self.txn.time_wait(&self.key, strength(exclusive));
-        loop {
-            let lease_epoch = txn_context.wait_for_lease().await?;
-            self.may_have_entry.store(true, Ordering::Relaxed);
-            let others = add_holder(txn_context, &self.key, me).boxed().await?;
-            if others.is_empty() {
-                *self.held.lock() = Some(HeldMode {
-                    exclusive,
-                    lease_epoch,
-                });
-                if self.is_held() {
-                    self.txn.note_granted(&timer);
-                    return Ok(true);
-                }
-                continue;
+    pub fn take(&self, exclusive: bool, wait: LockWait) -> BoxFuture<'_, Result<bool, Error>> {
+        Box::pin(async move {
+            let enough = |held: HeldMode| held.exclusive || !exclusive;
+            if self.held.lock().is_some_and(enough) {
+                return Ok(true);
             }
-            // The row lock was granted despite other holders: a leader change lost their locks.
-            match wait {
-                LockWait::Wait(None) => {}
-                LockWait::Wait(Some(ms)) => {
-                    let waited = txn_context.runtime.monotonic().saturating_sub(began);
-                    if waited >= Duration::from_millis(ms) {
-                        return Err(Error::LockNotAvailable);
+            let txn_context = self.txn.txn_context();
+            let began = txn_context.runtime.monotonic();
+            let row = std::slice::from_ref(&self.key);
+            match self.txn.lock(row, strength(exclusive), wait).boxed().await {
+                Ok(_) => {}
+                Err(Error::LockNotAvailable) if wait == LockWait::NoWait => return Ok(false),
+                Err(error) => return Err(error),
+            }
+            let me = Holder {
+                owner: self.txn.owner(),
+                exclusive,
+            };
+            let mut timer = self.txn.time_wait(&self.key, strength(exclusive));
+            loop {
+                let lease_epoch = txn_context.wait_for_lease().await?;
+                self.may_have_entry.store(true, Ordering::Relaxed);
+                let others = add_holder(txn_context, &self.key, me).boxed().await?;
+                if others.is_empty() {
+                    *self.held.lock() = Some(HeldMode {
+                        exclusive,
+                        lease_epoch,
+                    });
+                    if self.is_held() {
+                        self.txn.note_granted(&timer);
+                        return Ok(true);
                     }
+                    continue;
                 }
-                LockWait::NoWait | LockWait::SkipLocked => return Ok(false),
+                // The row lock was granted despite other holders: a leader change lost their locks.
+                match wait {
+                    LockWait::Wait(None) => {}
+                    LockWait::Wait(Some(ms)) => {
+                        let waited = txn_context.runtime.monotonic().saturating_sub(began);
+                        if waited >= Duration::from_millis(ms) {
+                            return Err(Error::LockNotAvailable);
+                        }
+                    }
+                    LockWait::NoWait | LockWait::SkipLocked => return Ok(false),
+                }
+                let _waiting = txn_context.waits.begin_for_holders(me.owner, others);
+                txn_context.detect_deadlock(me.owner).boxed().await?;
+                self.txn.note_waiting(&mut timer).await;
+                txn_context.runtime.sleep(POLL_INTERVAL).await;
             }
-            let _waiting = txn_context.waits.begin_for_holders(me.owner, others);
-            txn_context.detect_deadlock(me.owner).boxed().await?;
-            self.txn.note_waiting(&mut timer).await;
-            txn_context.runtime.sleep(POLL_INTERVAL).await;
-        }
+        })
     }
 
     /// Whether the lock is still held. False once the node's lease has lapsed, since another session may then
@@ -172,17 +175,19 @@ impl SessionLock {
 
     /// Releases the row lock at a remote leader and drops this handle. The session lock is free on return
     /// only if `self` was the last handle.
-    pub async fn unlock(self: Arc<Self>) {
-        let (txn_context, txn) = (self.txn.txn_context(), self.txn.start_timestamp());
-        for route in self.txn.remote_ranges() {
-            let what = Unlock::All;
-            let request = ReleaseLocks { txn, what };
-            // If the request is lost, the leader finds out later that the transaction has ended.
-            txn_context
-                .router
-                .send_once(&route, request, RPC_TIMEOUT)
-                .await;
-        }
+    pub fn unlock(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let (txn_context, txn) = (self.txn.txn_context(), self.txn.start_timestamp());
+            for route in self.txn.remote_ranges() {
+                let what = Unlock::All;
+                let request = ReleaseLocks { txn, what };
+                // If the request is lost, the leader finds out later that the transaction has ended.
+                txn_context
+                    .router
+                    .send_once(&route, request, RPC_TIMEOUT)
+                    .await;
+            }
+        })
     }
 }
 

@@ -9,6 +9,7 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use tokio::sync::oneshot;
 
 use crate::error::Error;
@@ -46,7 +47,7 @@ impl Txn {
             (bytes, has_grown, state.private.index_to_spill())
         };
         if let Some((index, view)) = private {
-            let run = self.write_run(&view).boxed().await?;
+            let run = self.write_run(&view).await?;
             if let Some(rows) = self.inner.state.lock().private.0.get_mut(&index) {
                 rows.replace(&view, run);
             }
@@ -56,31 +57,33 @@ impl Txn {
             waited.boxed().await;
         }
         if bytes > bytes_max {
-            self.finish_background_spill().boxed().await?;
+            self.finish_background_spill().await?;
             if self.inner.state.lock().writes.bytes() > bytes_max {
-                self.spill_to_disk().boxed().await?;
+                self.spill_to_disk().await?;
             }
         } else if bytes > bytes_max / 4 * 3 && self.advance_background_spill() {
-            self.finish_background_spill().boxed().await?;
+            self.finish_background_spill().await?;
         }
         Ok(())
     }
 
     /// Spills all buffered writes to disk.
-    pub(crate) async fn spill_to_disk(&self) -> Result<(), Error> {
-        self.finish_background_spill().await?;
-        let view = {
-            let mut state = self.inner.state.lock();
-            // Safe to drop: this cache only saves lookups of inserted keys.
-            state.absent_keys = AbsentKeys::default();
-            state.writes.view_to_spill()
-        };
-        if view.memory_layers().is_empty() {
-            return Ok(());
-        }
-        let run = self.write_run(&view).await?;
-        self.inner.state.lock().writes.replace(&view, run);
-        Ok(())
+    pub(crate) fn spill_to_disk(&self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            self.finish_background_spill().await?;
+            let view = {
+                let mut state = self.inner.state.lock();
+                // Safe to drop: this cache only saves lookups of inserted keys.
+                state.absent_keys = AbsentKeys::default();
+                state.writes.view_to_spill()
+            };
+            if view.memory_layers().is_empty() {
+                return Ok(());
+            }
+            let run = self.write_run(&view).await?;
+            self.inner.state.lock().writes.replace(&view, run);
+            Ok(())
+        })
     }
 
     /// Starts a background spill unless there is one. Returns whether that one has ended.
@@ -105,25 +108,29 @@ impl Txn {
     }
 
     /// Waits for the background spill, if there is one, and releases the memory of its writes.
-    async fn finish_background_spill(&self) -> Result<(), Error> {
-        let spill = self.inner.state.lock().background_spill.take();
-        let Some(BackgroundSpill { view, run }) = spill else {
-            return Ok(());
-        };
-        let run = run.await.map_err(|_| shutting_down())??;
-        self.inner.state.lock().writes.replace(&view, run);
-        // Freeing a million writes takes a tenth of a second.
-        let runtime = &self.inner.txn_context.runtime;
-        runtime.spawn_blocking(move || drop(view));
-        Ok(())
+    fn finish_background_spill(&self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            let spill = self.inner.state.lock().background_spill.take();
+            let Some(BackgroundSpill { view, run }) = spill else {
+                return Ok(());
+            };
+            let run = run.await.map_err(|_| shutting_down())??;
+            self.inner.state.lock().writes.replace(&view, run);
+            // Freeing a million writes takes a tenth of a second.
+            let runtime = &self.inner.txn_context.runtime;
+            runtime.spawn_blocking(move || drop(view));
+            Ok(())
+        })
     }
 
     /// Writes the in-memory layers of a view to a file.
-    async fn write_run(&self, view: &WriteView) -> Result<Arc<Run>, Error> {
-        let (scratch, written) = (Arc::clone(&self.inner.txn_context.scratch), view.clone());
-        let write = move || Run::write(&*scratch, written.memory_layers());
-        let run = self.inner.txn_context.runtime.blocking(write).await;
-        run.ok_or_else(shutting_down)?.map(Arc::new)
+    fn write_run<'a>(&'a self, view: &'a WriteView) -> BoxFuture<'a, Result<Arc<Run>, Error>> {
+        Box::pin(async move {
+            let (scratch, written) = (Arc::clone(&self.inner.txn_context.scratch), view.clone());
+            let write = move || Run::write(&*scratch, written.memory_layers());
+            let run = self.inner.txn_context.runtime.blocking(write).await;
+            run.ok_or_else(shutting_down)?.map(Arc::new)
+        })
     }
 }
 

@@ -10,6 +10,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Semaphore, oneshot};
 
@@ -245,16 +246,18 @@ impl Group {
     /// Sets the initial members of a new group. A call on one member suffices: the others learn the
     /// membership from the leader. Several may call it with the same `members`; an initialized replica
     /// refuses.
-    pub async fn initialize(&self, members: Vec<Peer>) -> Result<(), MembershipError> {
-        match self.inner.running() {
-            None => Err(MembershipError::Stopped),
-            Some(Running::SingleReplica(_)) => Err(MembershipError::already_initialized()),
-            Some(Running::OpenRaft(_)) if members == [self.inner.me] => {
-                let inner = Arc::clone(&self.inner);
-                run_to_completion(async move { inner.bootstrap_single().await }).await
+    pub fn initialize(&self, members: Vec<Peer>) -> BoxFuture<'_, Result<(), MembershipError>> {
+        Box::pin(async move {
+            match self.inner.running() {
+                None => Err(MembershipError::Stopped),
+                Some(Running::SingleReplica(_)) => Err(MembershipError::already_initialized()),
+                Some(Running::OpenRaft(_)) if members == [self.inner.me] => {
+                    let inner = Arc::clone(&self.inner);
+                    run_to_completion(async move { inner.bootstrap_single().await }).await
+                }
+                Some(Running::OpenRaft(core)) => core.initialize(&members).await,
             }
-            Some(Running::OpenRaft(core)) => core.initialize(&members).await,
-        }
+        })
     }
 
     /// Replicates a command and waits until it is applied here.
@@ -399,60 +402,66 @@ impl Group {
     /// Changes the membership, in one or two log entries, and returns when the change is committed. With
     /// `only_if`, the change is refused unless the newest membership is the one at that position, so a
     /// decision based on a stale membership has no effect.
-    pub async fn change_members(
+    pub fn change_members(
         &self,
         change: MemberChange,
         only_if: Option<LogPosition>,
-    ) -> Result<(), MembershipError> {
-        let core = match self.inner.running().ok_or(MembershipError::Stopped)? {
-            Running::OpenRaft(core) => core,
-            Running::SingleReplica(single) => {
-                let newest = single.applier().membership().position;
-                if only_if.is_some() && only_if != newest {
-                    return Err(MembershipError::Refused {
-                        reason: "the membership has since changed".to_owned(),
-                    });
+    ) -> BoxFuture<'_, Result<(), MembershipError>> {
+        Box::pin(async move {
+            let core = match self.inner.running().ok_or(MembershipError::Stopped)? {
+                Running::OpenRaft(core) => core,
+                Running::SingleReplica(single) => {
+                    let newest = single.applier().membership().position;
+                    if only_if.is_some() && only_if != newest {
+                        return Err(MembershipError::Refused {
+                            reason: "the membership has since changed".to_owned(),
+                        });
+                    }
+                    drop(single);
+                    let inner = Arc::clone(&self.inner);
+                    run_to_completion(async move { inner.switch_to_openraft().await }).await?
                 }
-                drop(single);
-                let inner = Arc::clone(&self.inner);
-                run_to_completion(async move { inner.switch_to_openraft().await }).await?
-            }
-        };
-        self.inner.note_use_and_wake(&core);
-        core.change_members(change, only_if).await
+            };
+            self.inner.note_use_and_wake(&core);
+            core.change_members(change, only_if).await
+        })
     }
 
     /// Transfers leadership to another voter and waits up to two lease durations for a new leader. If the
     /// target does not respond, the transfer is refused and this replica remains leader. Otherwise this
     /// replica stops serving reads; if the target then fails, the group has no leader until an election
     /// timeout expires.
-    pub async fn transfer_leader(&self, to: ReplicaId) -> Result<(), MembershipError> {
-        match self.inner.running().ok_or(MembershipError::Stopped)? {
-            Running::OpenRaft(core) => {
-                self.inner.note_use_and_wake(&core);
-                core.transfer_leader(&self.inner, to).await
+    pub fn transfer_leader(&self, to: ReplicaId) -> BoxFuture<'_, Result<(), MembershipError>> {
+        Box::pin(async move {
+            match self.inner.running().ok_or(MembershipError::Stopped)? {
+                Running::OpenRaft(core) => {
+                    self.inner.note_use_and_wake(&core);
+                    core.transfer_leader(&self.inner, to).await
+                }
+                Running::SingleReplica(_) => Err(MembershipError::not_a_voter(to)),
             }
-            Running::SingleReplica(_) => Err(MembershipError::not_a_voter(to)),
-        }
+        })
     }
 
     /// Campaigns without waiting for an election timeout, unless this replica or a quorum has recently heard
     /// from a leader, whose lease must be respected. Used after a split by the parent range's leader.
-    pub async fn campaign(&self) -> Result<(), BarrierError> {
-        match self.inner.running().ok_or(BarrierError::Stopped)? {
-            Running::OpenRaft(core) => {
-                core.resume_timers();
-                // The replica may have acknowledged a leader before it was reopened.
-                if core.vote_guard_holds() {
-                    return Ok(());
+    pub fn campaign(&self) -> BoxFuture<'_, Result<(), BarrierError>> {
+        Box::pin(async move {
+            match self.inner.running().ok_or(BarrierError::Stopped)? {
+                Running::OpenRaft(core) => {
+                    core.resume_timers();
+                    // The replica may have acknowledged a leader before it was reopened.
+                    if core.vote_guard_holds() {
+                        return Ok(());
+                    }
+                    // `true`: with a pre-vote.
+                    let elected = core.raft.trigger().elect(true).await;
+                    elected.map_err(|_| BarrierError::Stopped)
                 }
-                // `true`: with a pre-vote.
-                let elected = core.raft.trigger().elect(true).await;
-                elected.map_err(|_| BarrierError::Stopped)
+                // A group's only member is always the leader.
+                Running::SingleReplica(_) => Ok(()),
             }
-            // A group's only member is always the leader.
-            Running::SingleReplica(_) => Ok(()),
-        }
+        })
     }
 
     /// The current status of the replica.

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
@@ -124,37 +125,39 @@ impl Host {
             .await
     }
 
-    async fn open_with(
+    fn open_with(
         &self,
         group: GroupId,
         replica: ReplicaId,
         factory: MachineFactory,
         snapshot_filter: Option<SnapshotFilter>,
-    ) -> Result<Group, OpenError> {
-        let host_context = Arc::clone(&self.inner.host_context);
-        let opened = Arc::new(GroupInner::new(
-            group,
-            replica,
-            host_context,
-            factory,
-            snapshot_filter,
-        ));
-        {
-            let mut groups = self.inner.groups.write();
-            // Checked under the lock, so that a group is either stopped by shutdown or refused here.
-            if self.inner.stopped.load(Ordering::Acquire) {
-                return Err(OpenError::Stopped);
+    ) -> BoxFuture<'_, Result<Group, OpenError>> {
+        Box::pin(async move {
+            let host_context = Arc::clone(&self.inner.host_context);
+            let opened = Arc::new(GroupInner::new(
+                group,
+                replica,
+                host_context,
+                factory,
+                snapshot_filter,
+            ));
+            {
+                let mut groups = self.inner.groups.write();
+                // Checked under the lock, so that a group is either stopped by shutdown or refused here.
+                if self.inner.stopped.load(Ordering::Acquire) {
+                    return Err(OpenError::Stopped);
+                }
+                if groups.contains_key(&group) {
+                    return Err(OpenError::AlreadyOpen { group });
+                }
+                groups.insert(group, Arc::clone(&opened));
             }
-            if groups.contains_key(&group) {
-                return Err(OpenError::AlreadyOpen { group });
+            if let Err(error) = opened.start().await {
+                self.inner.groups.write().remove(&group);
+                return Err(error);
             }
-            groups.insert(group, Arc::clone(&opened));
-        }
-        if let Err(error) = opened.start().await {
-            self.inner.groups.write().remove(&group);
-            return Err(error);
-        }
-        Ok(Group { inner: opened })
+            Ok(Group { inner: opened })
+        })
     }
 
     /// Records in the log that a replica's state machine begins at `position` rather than empty (the new
@@ -209,50 +212,58 @@ impl Host {
     }
 
     /// Handles a message from another host.
-    pub async fn handle(&self, envelope: Envelope) -> Result<Reply, Refusal> {
-        if envelope.to.node_store != self.inner.host_context.config.node_store {
-            return Err(Refusal::OtherStore);
-        }
-        let group = self.inner.groups.read().get(&envelope.group).cloned();
-        let group = group.ok_or(Refusal::NoSuchGroup(envelope.group))?;
-        if group.me.replica != envelope.to.replica {
-            let (wanted, here) = (envelope.to.replica, group.me.replica);
-            return Err(Refusal::OtherReplica { wanted, here });
-        }
-        group.serve(envelope).await
+    pub fn handle(&self, envelope: Envelope) -> BoxFuture<'_, Result<Reply, Refusal>> {
+        Box::pin(async move {
+            if envelope.to.node_store != self.inner.host_context.config.node_store {
+                return Err(Refusal::OtherStore);
+            }
+            let group = self.inner.groups.read().get(&envelope.group).cloned();
+            let group = group.ok_or(Refusal::NoSuchGroup(envelope.group))?;
+            if group.me.replica != envelope.to.replica {
+                let (wanted, here) = (envelope.to.replica, group.me.replica);
+                return Err(Refusal::OtherReplica { wanted, here });
+            }
+            group.serve(envelope).await
+        })
     }
 
     /// Stops a replica; its log and data stay.
-    pub async fn close_group(&self, group: GroupId) {
-        let closed = self.inner.groups.write().remove(&group);
-        if let Some(closed) = closed {
-            closed.stop().await;
-        }
+    pub fn close_group(&self, group: GroupId) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let closed = self.inner.groups.write().remove(&group);
+            if let Some(closed) = closed {
+                closed.stop().await;
+            }
+        })
     }
 
     /// Stops a replica and durably removes its log. The caller deletes its data. The replica id must never be
     /// used again.
-    pub async fn destroy_group(&self, group: GroupId) -> Result<(), StorageError> {
-        self.close_group(group).await;
-        let (sender, receiver) = oneshot::channel();
-        self.inner
-            .host_context
-            .log
-            .remove_group(group, done(sender));
-        receiver
-            .await
-            .unwrap_or_else(|_| Err(StorageError::new("raft log stopped")))
+    pub fn destroy_group(&self, group: GroupId) -> BoxFuture<'_, Result<(), StorageError>> {
+        Box::pin(async move {
+            self.close_group(group).await;
+            let (sender, receiver) = oneshot::channel();
+            self.inner
+                .host_context
+                .log
+                .remove_group(group, done(sender));
+            receiver
+                .await
+                .unwrap_or_else(|_| Err(StorageError::new("raft log stopped")))
+        })
     }
 
     /// Stops every group and then the log. All acknowledged writes are durable.
-    pub async fn shutdown(&self) {
-        self.inner.stopped.store(true, Ordering::Release);
-        if let Some(supervisor) = self.inner.supervisor.lock().take() {
-            supervisor.abort();
-        }
-        let groups = std::mem::take(&mut *self.inner.groups.write());
-        futures::future::join_all(groups.values().map(|group| group.stop())).await;
-        self.inner.host_context.log.shutdown();
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.inner.stopped.store(true, Ordering::Release);
+            if let Some(supervisor) = self.inner.supervisor.lock().take() {
+                supervisor.abort();
+            }
+            let groups = std::mem::take(&mut *self.inner.groups.write());
+            futures::future::join_all(groups.values().map(|group| group.stop())).await;
+            self.inner.host_context.log.shutdown();
+        })
     }
 }
 

@@ -1,6 +1,7 @@
 //! OID allocation. A node reserves blocks of OIDs in separate transactions, so an OID is never reused, even
 //! if the requesting transaction rolls back.
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_kv::{Db, FIRST_PRIVATE_TABLE_ID, TxnOptions};
@@ -38,32 +39,34 @@ impl OidAllocator {
 
 /// Reserves the next block. OIDs also serve as table ids in keys, so they stay below
 /// `FIRST_PRIVATE_TABLE_ID`, where the ids of temporary tables start.
-async fn take_block(db: &Db) -> Result<std::ops::Range<u32>, SqlError> {
-    let key = rows::next_oid_key();
-    let mut attempt = 0;
-    loop {
-        let txn = db.begin(TxnOptions::default()).await?;
-        let start = match txn.get(&key).await? {
-            Some(bytes) => rows::decode_u32(&bytes)?,
-            None => FIRST_USER_OID,
-        };
-        let end = start
-            .checked_add(BLOCK_SIZE)
-            .filter(|end| *end < FIRST_PRIVATE_TABLE_ID)
-            .ok_or_else(|| {
-                SqlError::new(
-                    SqlState::PROGRAM_LIMIT_EXCEEDED,
-                    "no more OIDs are available",
-                )
-            })?;
-        txn.put(key.clone(), end.to_be_bytes().to_vec().into())?;
-        match txn.commit().await {
-            Ok(_) => return Ok(start..end),
-            // A block whose commit is ambiguous is abandoned.
-            Err(e) if (e.is_retryable() || e.is_ambiguous()) && attempt < RETRIES_MAX => {
-                attempt += 1;
+fn take_block(db: &Db) -> BoxFuture<'_, Result<std::ops::Range<u32>, SqlError>> {
+    Box::pin(async move {
+        let key = rows::next_oid_key();
+        let mut attempt = 0;
+        loop {
+            let txn = db.begin(TxnOptions::default()).await?;
+            let start = match txn.get(&key).await? {
+                Some(bytes) => rows::decode_u32(&bytes)?,
+                None => FIRST_USER_OID,
+            };
+            let end = start
+                .checked_add(BLOCK_SIZE)
+                .filter(|end| *end < FIRST_PRIVATE_TABLE_ID)
+                .ok_or_else(|| {
+                    SqlError::new(
+                        SqlState::PROGRAM_LIMIT_EXCEEDED,
+                        "no more OIDs are available",
+                    )
+                })?;
+            txn.put(key.clone(), end.to_be_bytes().to_vec().into())?;
+            match txn.commit().await {
+                Ok(_) => return Ok(start..end),
+                // A block whose commit is ambiguous is abandoned.
+                Err(e) if (e.is_retryable() || e.is_ambiguous()) && attempt < RETRIES_MAX => {
+                    attempt += 1;
+                }
+                Err(e) => return Err(e.into()),
             }
-            Err(e) => return Err(e.into()),
         }
-    }
+    })
 }

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::time::Instant;
 
+use futures::future::BoxFuture;
 use pontoon_base::error::SqlError;
 use pontoon_base::stack::with_ample_stack;
 use pontoon_bind::routines::user_function::as_user_call;
@@ -64,68 +65,70 @@ pub struct ExplainOptions {
 }
 
 /// The rows of EXPLAIN. `settings` is the text that the SETTINGS option adds.
-pub async fn explain(
+pub fn explain(
     executable: &Executable,
     mut cx: ExecContext,
     options: ExplainOptions,
     settings: Option<String>,
-) -> Result<Vec<String>, SqlError> {
-    executable.check_runnable(&cx.catalog, &*cx.eval)?;
-    if options.dist {
-        cx.fragment_stats = Some(FragmentStats::new(!options.analyze));
-        cx.txn.count_requests();
-    }
-    let mut out = Printer {
-        cx: &cx,
-        options,
-        names: HashMap::new(),
-        outputs: HashMap::new(),
-        scans: HashMap::new(),
-        report: ExplainReport::default(),
-    };
-    let (statement, started) = (&executable.statement, Instant::now());
-    let point = executable.point().filter(|_| cx.fast_path);
-    let plan = out.statement(statement, 0)?;
-    let planning_ms = started.elapsed().as_secs_f64() * 1_000.0;
-    if let Some(plan) = &plan {
-        out.engine(point, plan);
-    }
-    let mut report = out.report;
-    report
-        .properties
-        .extend(settings.map(|text| ("Settings", text)));
-    report
-        .times_ms
-        .extend(options.summary.then_some(("Planning Time", planning_ms)));
-    let local_reason = explain_dist::local_reason(&cx);
-    if options.analyze {
-        let started = Instant::now();
-        let rows = count_rows(crate::execute(executable, cx.clone()).await?).await?;
-        let elapsed_ms = started.elapsed().as_secs_f64() * 1_000.0;
-        let time_ms = options.timing.then_some(elapsed_ms);
-        report.measured = Some(Measured { rows, time_ms });
+) -> BoxFuture<'_, Result<Vec<String>, SqlError>> {
+    Box::pin(async move {
+        executable.check_runnable(&cx.catalog, &*cx.eval)?;
+        if options.dist {
+            cx.fragment_stats = Some(FragmentStats::new(!options.analyze));
+            cx.txn.count_requests();
+        }
+        let mut out = Printer {
+            cx: &cx,
+            options,
+            names: HashMap::new(),
+            outputs: HashMap::new(),
+            scans: HashMap::new(),
+            report: ExplainReport::default(),
+        };
+        let (statement, started) = (&executable.statement, Instant::now());
+        let point = executable.point().filter(|_| cx.fast_path);
+        let plan = out.statement(statement, 0)?;
+        let planning_ms = started.elapsed().as_secs_f64() * 1_000.0;
+        if let Some(plan) = &plan {
+            out.engine(point, plan);
+        }
+        let mut report = out.report;
+        report
+            .properties
+            .extend(settings.map(|text| ("Settings", text)));
         report
             .times_ms
-            .extend(options.summary.then_some(("Execution Time", elapsed_ms)));
-    }
-    if options.is_json {
-        // Its values nest as deeply as the plan.
-        return Ok(vec![with_ample_stack(|| report.json())]);
-    }
-    let mut lines = report.text();
-    if let Some(fragment_stats) = &cx.fragment_stats {
-        if !options.analyze
-            && let Some(plan) = &plan
-        {
-            assign_fragments(&Executor::new(cx.clone()), plan)?;
+            .extend(options.summary.then_some(("Planning Time", planning_ms)));
+        let local_reason = explain_dist::local_reason(&cx);
+        if options.analyze {
+            let started = Instant::now();
+            let rows = count_rows(crate::execute(executable, cx.clone()).await?).await?;
+            let elapsed_ms = started.elapsed().as_secs_f64() * 1_000.0;
+            let time_ms = options.timing.then_some(elapsed_ms);
+            report.measured = Some(Measured { rows, time_ms });
+            report
+                .times_ms
+                .extend(options.summary.then_some(("Execution Time", elapsed_ms)));
         }
-        lines.extend(explain_dist::lines(&DistReport::of(
-            &cx,
-            fragment_stats,
-            local_reason,
-        )));
-    }
-    Ok(lines)
+        if options.is_json {
+            // Its values nest as deeply as the plan.
+            return Ok(vec![with_ample_stack(|| report.json())]);
+        }
+        let mut lines = report.text();
+        if let Some(fragment_stats) = &cx.fragment_stats {
+            if !options.analyze
+                && let Some(plan) = &plan
+            {
+                assign_fragments(&Executor::new(cx.clone()), plan)?;
+            }
+            lines.extend(explain_dist::lines(&DistReport::of(
+                &cx,
+                fragment_stats,
+                local_reason,
+            )));
+        }
+        Ok(lines)
+    })
 }
 
 /// The number of rows that a statement returns or writes.

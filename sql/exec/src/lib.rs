@@ -79,27 +79,32 @@ pub use write::{
 ///
 /// An error for which [`is_rerun`] holds asks the caller to run the whole statement again: its
 /// transaction has moved to a newer snapshot. Nothing was written then.
-pub async fn execute(executable: &Executable, mut cx: ExecContext) -> Result<Outcome, SqlError> {
-    executable.check_runnable(&cx.catalog, &*cx.eval)?;
-    if let Some(table) = executable.target_table() {
-        cx.collect_events(table);
-    }
-    if cx.fast_path
-        && let Some(point) = executable.point()
-        && let Some(outcome) = point::run(point, &cx).await?
-    {
-        if cx.changes_to_check.is_some() {
-            integrity::run_actions_and_checks(&cx).await?;
+pub fn execute(
+    executable: &Executable,
+    mut cx: ExecContext,
+) -> BoxFuture<'_, Result<Outcome, SqlError>> {
+    Box::pin(async move {
+        executable.check_runnable(&cx.catalog, &*cx.eval)?;
+        if let Some(table) = executable.target_table() {
+            cx.collect_events(table);
         }
-        return Ok(outcome);
-    }
-    let statement = &executable.statement;
-    if let BoundStatement::Query(query) = statement {
-        return query::run(query, executable, cx).await;
-    }
-    let returned = run_to_end(executable, &cx).await?;
-    integrity::run_actions_and_checks(&cx).await?;
-    Ok(returned.into_outcome(statement.output(), statement.tag()))
+        if cx.fast_path
+            && let Some(point) = executable.point()
+            && let Some(outcome) = point::run(point, &cx).await?
+        {
+            if cx.changes_to_check.is_some() {
+                integrity::run_actions_and_checks(&cx).await?;
+            }
+            return Ok(outcome);
+        }
+        let statement = &executable.statement;
+        if let BoundStatement::Query(query) = statement {
+            return query::run(query, executable, cx).await;
+        }
+        let returned = run_to_end(executable, &cx).await?;
+        integrity::run_actions_and_checks(&cx).await?;
+        Ok(returned.into_outcome(statement.output(), statement.tag()))
+    })
 }
 
 /// Plans and runs a statement, and collects its rows.

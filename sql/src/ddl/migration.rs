@@ -6,6 +6,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use pontoon_base::error::SqlError;
 use pontoon_catalog::database::DatabaseDesc;
 use pontoon_catalog::settings::values::Settings;
@@ -27,12 +28,14 @@ const START_WAIT: Duration = Duration::from_secs(2);
 
 impl Engine {
     /// Starts the background task that migrates stored definitions. If it can run now, waits briefly for its end.
-    pub async fn start_migrating_definitions(self: &Arc<Self>) {
-        let job = tokio::spawn(run(Arc::downgrade(self)));
-        if self.db.supports(Feature::BoundDefinitions) {
-            // After a timeout the job continues beside the sessions.
-            let _ = tokio::time::timeout(START_WAIT, job).await;
-        }
+    pub fn start_migrating_definitions(self: &Arc<Self>) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let job = tokio::spawn(run(Arc::downgrade(self)));
+            if self.db.supports(Feature::BoundDefinitions) {
+                // After a timeout the job continues beside the sessions.
+                let _ = tokio::time::timeout(START_WAIT, job).await;
+            }
+        })
     }
 
     async fn migrate_definitions(self: &Arc<Self>) -> Result<(), SqlError> {

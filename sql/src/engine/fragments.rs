@@ -38,9 +38,11 @@ impl Engine {
     ///
     /// # Errors
     /// Only if the request cannot be decoded or the response cannot be encoded.
-    pub async fn answer(self: &Arc<Self>, request: Bytes) -> Result<Bytes, SqlError> {
-        let context = |fragment: &PlanFragment| self.context_of(fragment);
-        self.cursors.answer(&request, context, &**self).await
+    pub fn answer(self: &Arc<Self>, request: Bytes) -> BoxFuture<'_, Result<Bytes, SqlError>> {
+        Box::pin(async move {
+            let context = |fragment: &PlanFragment| self.context_of(fragment);
+            self.cursors.answer(&request, context, &**self).await
+        })
     }
 
     /// The execution context of a plan fragment: no session and an empty catalog. Anything that depends

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use futures::future::BoxFuture;
 use pontoon_base::error::SqlError;
 use pontoon_base::threads::LongThreads;
 use pontoon_catalog::Catalogs;
@@ -82,37 +83,39 @@ pub struct Engine {
 
 impl Engine {
     /// Opens the SQL layer over a store; a new store gets its first catalog rows.
-    pub async fn open(db: Db, config: EngineConfig) -> Result<Arc<Self>, SqlError> {
-        bootstrap(&db).await?;
-        let node_resources = exec::NodeResources::new(
-            config.memory_bytes,
-            exec::SpillFiles::in_scratch_of(&db, config.disk_bytes),
-            exec::ColumnCache::new(config.columns_bytes),
-        )?;
-        let threads = LongThreads::start().map_err(SqlError::internal)?;
-        let engine = Arc::new(Self {
-            start_time: super::context::now_micros(),
-            notifier: Notifier::new(db.clone()),
-            db,
-            catalogs: Catalogs::default(),
-            sessions: OpenSessions::default(),
-            statement_stats: StatementStatsTable::default(),
-            replays: AtomicU64::new(0),
-            oids: OidAllocator::default(),
-            sequences: Sequences::default(),
-            node_resources: Arc::new(node_resources),
-            cursors: exec::remote::Cursors::new(Arc::clone(&threads)),
-            listener: OnceLock::new(),
-            threads,
-            removal: Arc::new(Notify::new()),
-        });
-        engine.node_resources.set_store(engine.db.clone());
-        let txn = engine.begin_reading().await?;
-        engine.catalogs.of(POSTGRES_DATABASE).load(&txn).await?;
-        let wake = Arc::clone(&engine.removal);
-        tokio::spawn(super::removal::run(Arc::downgrade(&engine), wake));
-        engine.removal.notify_one();
-        Ok(engine)
+    pub fn open(db: Db, config: EngineConfig) -> BoxFuture<'static, Result<Arc<Self>, SqlError>> {
+        Box::pin(async move {
+            bootstrap(&db).await?;
+            let node_resources = exec::NodeResources::new(
+                config.memory_bytes,
+                exec::SpillFiles::in_scratch_of(&db, config.disk_bytes),
+                exec::ColumnCache::new(config.columns_bytes),
+            )?;
+            let threads = LongThreads::start().map_err(SqlError::internal)?;
+            let engine = Arc::new(Self {
+                start_time: super::context::now_micros(),
+                notifier: Notifier::new(db.clone()),
+                db,
+                catalogs: Catalogs::default(),
+                sessions: OpenSessions::default(),
+                statement_stats: StatementStatsTable::default(),
+                replays: AtomicU64::new(0),
+                oids: OidAllocator::default(),
+                sequences: Sequences::default(),
+                node_resources: Arc::new(node_resources),
+                cursors: exec::remote::Cursors::new(Arc::clone(&threads)),
+                listener: OnceLock::new(),
+                threads,
+                removal: Arc::new(Notify::new()),
+            });
+            engine.node_resources.set_store(engine.db.clone());
+            let txn = engine.begin_reading().await?;
+            engine.catalogs.of(POSTGRES_DATABASE).load(&txn).await?;
+            let wake = Arc::clone(&engine.removal);
+            tokio::spawn(super::removal::run(Arc::downgrade(&engine), wake));
+            engine.removal.notify_one();
+            Ok(engine)
+        })
     }
 
     /// The id of this engine's node.

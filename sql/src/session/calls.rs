@@ -10,7 +10,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use futures::FutureExt;
 use parking_lot::Mutex;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::threads::RUNNING_TASKS_MAX;
@@ -326,13 +325,12 @@ impl Session {
         runner.functions = Some(Arc::<Caller>::clone(&caller));
         let mut cx = runner.context(catalog, params);
         let Some(effects) = &caller.effects else {
-            return exec::execute(&bound.statement, cx).boxed().await;
+            return exec::execute(&bound.statement, cx).await;
         };
         // The fast path reads through the transaction itself, and a query starts again if it loses a fragment.
         (cx.reader, cx.fast_path, cx.distribute) = (caller.reader.clone(), false, false);
         let before = runner.txn.savepoint();
-        let outcome =
-            async { completed(exec::execute(&bound.statement, cx).boxed().await?).await }.await;
+        let outcome = async { completed(exec::execute(&bound.statement, cx).await?).await }.await;
         match &outcome {
             Err(error) if exec::is_rerun(error) => runner.txn.undo_writes(before)?,
             _ => runner.txn.release(before)?,

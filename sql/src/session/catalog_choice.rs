@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use pontoon_base::error::SqlError;
 use pontoon_catalog::desc::{CatalogSnapshot, ColumnDesc, TableDesc};
 use pontoon_catalog::names;
@@ -109,15 +110,17 @@ impl Session {
     }
 
     /// [`Self::catalog_for_lookup`] with all that the node knows to be committed.
-    pub(super) async fn newest_for_lookup(
+    pub(super) fn newest_for_lookup(
         &mut self,
-    ) -> Result<(Runner, Arc<CatalogSnapshot>), SqlError> {
-        let (runner, catalog) = self.catalog_for_lookup().await?;
-        if !self.is_out_of_step(&runner.txn, &catalog) {
-            return Ok((runner, catalog));
-        }
-        let catalog = self.adopt_newest(&runner.txn, &catalog).await?;
-        Ok((self.runner(runner.txn), catalog))
+    ) -> BoxFuture<'_, Result<(Runner, Arc<CatalogSnapshot>), SqlError>> {
+        Box::pin(async move {
+            let (runner, catalog) = self.catalog_for_lookup().await?;
+            if !self.is_out_of_step(&runner.txn, &catalog) {
+                return Ok((runner, catalog));
+            }
+            let catalog = self.adopt_newest(&runner.txn, &catalog).await?;
+            Ok((self.runner(runner.txn), catalog))
+        })
     }
 
     /// The result of `find` in the catalog of the snapshot or, if it fails there, in the newest one.
@@ -129,7 +132,7 @@ impl Session {
         if let Ok(found) = find(&runner, &catalog) {
             return Ok(found);
         }
-        let (runner, catalog) = self.newest_for_lookup().boxed().await?;
+        let (runner, catalog) = self.newest_for_lookup().await?;
         find(&runner, &catalog)
     }
 

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::tree::OutputColumn;
@@ -316,23 +317,25 @@ impl Session {
     }
 
     /// The next `rows_max` rows of a cursor, for Execute.
-    pub(super) async fn execute_cursor(
-        &mut self,
-        name: &str,
+    pub(super) fn execute_cursor<'a>(
+        &'a mut self,
+        name: &'a str,
         rows_max: usize,
-    ) -> Result<Box<ResultStream>, SqlError> {
-        self.begin_command();
-        self.check_not_failed(&Statement::Empty)?;
-        let interrupts = self.interrupts();
-        let cursor = self.cursors.get_mut(name).ok_or_else(|| no_cursor(name))?;
-        let forward = FetchDirection::Forward(i64::try_from(rows_max).unwrap_or(i64::MAX));
-        let moving = with_cursor_calls(self.transaction.as_mut(), cursor.move_by(forward));
-        let rows = ReadyRows(Some(interrupts.run(moving).await?));
-        Ok(Box::new(ResultStream::new(
-            Box::new(rows),
-            RowsTag::Counted("SELECT"),
-            None,
-        )))
+    ) -> BoxFuture<'a, Result<Box<ResultStream>, SqlError>> {
+        Box::pin(async move {
+            self.begin_command();
+            self.check_not_failed(&Statement::Empty)?;
+            let interrupts = self.interrupts();
+            let cursor = self.cursors.get_mut(name).ok_or_else(|| no_cursor(name))?;
+            let forward = FetchDirection::Forward(i64::try_from(rows_max).unwrap_or(i64::MAX));
+            let moving = with_cursor_calls(self.transaction.as_mut(), cursor.move_by(forward));
+            let rows = ReadyRows(Some(interrupts.run(moving).await?));
+            Ok(Box::new(ResultStream::new(
+                Box::new(rows),
+                RowsTag::Counted("SELECT"),
+                None,
+            )))
+        })
     }
 
     /// The format of a statement's result in the simple protocol: binary only for FETCH from a BINARY cursor.

@@ -75,7 +75,7 @@ impl Session {
         }
         let context = runner.context(&catalog, params);
         let lines = interrupts
-            .run(Box::pin(exec::explain(&bound, context, options, settings)))
+            .run(exec::explain(&bound, context, options, settings))
             .await?;
         self.transaction().statements += 1;
         let row = |line: String| match options.is_json {

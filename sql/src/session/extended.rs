@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::scheduling;
 use pontoon_bind::tree::OutputColumn;
@@ -58,44 +59,49 @@ impl Session {
         self.reset_cancel_and_deadline();
         self.report_active(sql, now_micros());
         let interrupts = self.interrupts();
-        let result = interrupts
-            .scope(Box::pin(self.try_prepare(name, sql, types)))
-            .await;
+        let result = interrupts.scope(self.try_prepare(name, sql, types)).await;
         if result.is_err() {
             self.abort();
         }
         result
     }
 
-    async fn try_prepare(&mut self, name: &str, sql: &str, types: &[Oid]) -> Result<(), SqlError> {
-        let mut parsed = parse::split(sql)?;
-        if parsed.len() > 1 {
-            return Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                "cannot insert multiple commands into a prepared statement",
-            ));
-        }
-        let parsed = parsed.pop().unwrap_or_else(|| Parsed {
-            text: Arc::from(""),
-            fingerprint: 0,
-            statement: Statement::Empty,
-            as_of: None,
-            offset: 0,
-            notices: Vec::new(),
-        });
-        self.shared.notice_all(&parsed.notices);
-        self.check_not_failed(&parsed.statement)?;
-        if name.is_empty() {
-            self.statements.remove("");
-        } else if self.statements.contains_key(name) {
-            return Err(SqlError::new(
-                SqlState::DUPLICATE_PREPARED_STATEMENT,
-                format!("prepared statement \"{name}\" already exists"),
-            ));
-        }
-        let prepared = self.make_prepared(Arc::new(parsed), types).await?;
-        self.put_statement(name, prepared, None);
-        Ok(())
+    fn try_prepare<'a>(
+        &'a mut self,
+        name: &'a str,
+        sql: &'a str,
+        types: &'a [Oid],
+    ) -> BoxFuture<'a, Result<(), SqlError>> {
+        Box::pin(async move {
+            let mut parsed = parse::split(sql)?;
+            if parsed.len() > 1 {
+                return Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
+                    "cannot insert multiple commands into a prepared statement",
+                ));
+            }
+            let parsed = parsed.pop().unwrap_or_else(|| Parsed {
+                text: Arc::from(""),
+                fingerprint: 0,
+                statement: Statement::Empty,
+                as_of: None,
+                offset: 0,
+                notices: Vec::new(),
+            });
+            self.shared.notice_all(&parsed.notices);
+            self.check_not_failed(&parsed.statement)?;
+            if name.is_empty() {
+                self.statements.remove("");
+            } else if self.statements.contains_key(name) {
+                return Err(SqlError::new(
+                    SqlState::DUPLICATE_PREPARED_STATEMENT,
+                    format!("prepared statement \"{name}\" already exists"),
+                ));
+            }
+            let prepared = self.make_prepared(Arc::new(parsed), types).await?;
+            self.put_statement(name, prepared, None);
+            Ok(())
+        })
     }
 
     pub(crate) async fn make_prepared(
@@ -196,7 +202,7 @@ impl Session {
             .iter()
             .any(|ty| ty.underlying_user_type().is_some())
         {
-            Box::pin(self.newest_for_lookup()).await?;
+            self.newest_for_lookup().await?;
         }
         Ok(prepared)
     }
@@ -302,7 +308,7 @@ impl Session {
     pub async fn execute(&mut self, portal: &str) -> Result<Outcome, SqlError> {
         self.begin_command();
         let interrupts = self.interrupts();
-        let result = interrupts.scope(Box::pin(self.try_execute(portal))).await;
+        let result = interrupts.scope(self.try_execute(portal)).await;
         if result.is_err() {
             self.abort();
         }
@@ -325,9 +331,7 @@ impl Session {
     ) -> Result<Option<Box<ResultStream>>, SqlError> {
         let Some(portal) = self.portals.get(name) else {
             return match self.cursors.contains_key(name) {
-                true => Box::pin(self.execute_cursor(name, rows_max))
-                    .await
-                    .map(Some),
+                true => self.execute_cursor(name, rows_max).await.map(Some),
                 false => Err(no_portal(name)),
             };
         };
@@ -338,35 +342,40 @@ impl Session {
             .and_then(|portal| portal.suspended.take()))
     }
 
-    pub(super) async fn try_execute(&mut self, name: &str) -> Result<Outcome, SqlError> {
-        let Some(portal) = self.portals.get_mut(name) else {
-            return Err(no_portal(name));
-        };
-        if std::mem::replace(&mut portal.started, true) {
-            return Err(SqlError::new(
-                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-                format!("portal \"{name}\" cannot be run"),
-            ));
-        }
-        let prepared = Arc::clone(&portal.prepared);
-        let params = Arc::clone(&portal.params);
-        self.advance_pipeline(&prepared);
-        self.has_open_readers = self.has_open_portals(Some(name));
-        let parsed = Arc::clone(&prepared.parsed);
-        if !is_query_or_dml(&parsed.statement) {
-            self.text = Arc::clone(&parsed.text);
-        }
-        self.report_active(&parsed.text, self.statement_time);
-        self.record_and_log_start(&parsed);
-        if parsed.as_of.is_some() {
-            Box::pin(self.apply_as_of(&parsed, &params, &prepared.params)).await?;
-        }
-        let work = StatementToRun::Prepared(prepared);
-        if is_query_or_dml(&parsed.statement) {
-            self.check_not_failed(&parsed.statement)?;
-            return self.run_bound(&work, params, false).await;
-        }
-        self.dispatch(&parsed.statement, work, params, false).await
+    pub(super) fn try_execute<'a>(
+        &'a mut self,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<Outcome, SqlError>> {
+        Box::pin(async move {
+            let Some(portal) = self.portals.get_mut(name) else {
+                return Err(no_portal(name));
+            };
+            if std::mem::replace(&mut portal.started, true) {
+                return Err(SqlError::new(
+                    SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                    format!("portal \"{name}\" cannot be run"),
+                ));
+            }
+            let prepared = Arc::clone(&portal.prepared);
+            let params = Arc::clone(&portal.params);
+            self.advance_pipeline(&prepared);
+            self.has_open_readers = self.has_open_portals(Some(name));
+            let parsed = Arc::clone(&prepared.parsed);
+            if !is_query_or_dml(&parsed.statement) {
+                self.text = Arc::clone(&parsed.text);
+            }
+            self.report_active(&parsed.text, self.statement_time);
+            self.record_and_log_start(&parsed);
+            if parsed.as_of.is_some() {
+                Box::pin(self.apply_as_of(&parsed, &params, &prepared.params)).await?;
+            }
+            let work = StatementToRun::Prepared(prepared);
+            if is_query_or_dml(&parsed.statement) {
+                self.check_not_failed(&parsed.statement)?;
+                return self.run_bound(&work, params, false).await;
+            }
+            self.dispatch(&parsed.statement, work, params, false).await
+        })
     }
 
     /// Close of a statement.

@@ -10,6 +10,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use pontoon_base::error::{Severity, SqlError, SqlState};
 use pontoon_base::privileges::Privileges;
 use pontoon_catalog::access::host_rules::{AuthMethod, CertificateDemand, LoginRequest};
@@ -154,29 +155,31 @@ impl Engine {
     ///
     /// # Errors
     /// `28000` if the host rules refuse it.
-    pub async fn login(
-        &self,
-        request: &LoginRequest<'_>,
+    pub fn login<'a>(
+        &'a self,
+        request: &'a LoginRequest<'_>,
         flags: LoginFlags,
-    ) -> Result<Login, SqlError> {
-        let is_near = flags.is_insecure || request.address.to_canonical().is_loopback();
-        let cached =
-            is_near.then(|| Login::under_rules(self.catalogs.latest_shared(), request, flags));
-        let cached = cached.and_then(Result::ok).filter(|login| {
-            let SharedObjects { databases, roles } = &login.objects;
-            let is_known =
-                roles.named(request.user).is_ok() && databases.named(request.database).is_ok();
-            is_known && login.password.is_none() && login.certificate.is_none()
-        });
-        let current = self.current_shared_objects();
-        let current = match cached {
-            None => current.await?,
-            Some(cached) => match timeout(REFRESH_TIMEOUT, current).await {
-                Ok(Ok(current)) => current,
-                _ => return Ok(cached),
-            },
-        };
-        Login::under_rules(current, request, flags)
+    ) -> BoxFuture<'a, Result<Login, SqlError>> {
+        Box::pin(async move {
+            let is_near = flags.is_insecure || request.address.to_canonical().is_loopback();
+            let cached =
+                is_near.then(|| Login::under_rules(self.catalogs.latest_shared(), request, flags));
+            let cached = cached.and_then(Result::ok).filter(|login| {
+                let SharedObjects { databases, roles } = &login.objects;
+                let is_known =
+                    roles.named(request.user).is_ok() && databases.named(request.database).is_ok();
+                is_known && login.password.is_none() && login.certificate.is_none()
+            });
+            let current = self.current_shared_objects();
+            let current = match cached {
+                None => current.await?,
+                Some(cached) => match timeout(REFRESH_TIMEOUT, current).await {
+                    Ok(Ok(current)) => current,
+                    _ => return Ok(cached),
+                },
+            };
+            Login::under_rules(current, request, flags)
+        })
     }
 
     /// Opens a session for a caller within the process, which needs no proof.
@@ -186,33 +189,35 @@ impl Engine {
     }
 
     /// Opens the session of a client that has proved what its `login` demands.
-    pub async fn open_session(
+    pub fn open_session(
         self: &Arc<Self>,
         login: Login,
         start: SessionStart,
-    ) -> Result<Session, SqlError> {
-        let SharedObjects { databases, roles } = login.objects.clone();
-        let role = roles
-            .named(&start.user)
-            .map_err(|error| refused(error.message.to_string()))?;
-        if !role.can_log_in {
-            return Err(refused(format!(
-                "role \"{}\" is not permitted to log in",
-                role.name
-            )));
-        }
-        let database = databases.named(&start.database)?;
-        let catalog = login.objects.snapshot(database.oid);
-        check_connectable(&catalog, role, &database)?;
-        let mut shared = self.shared_session(&catalog, role, &database, &start)?;
-        shared.connection = start.endpoints.map(|ends| (ends, now_micros()));
-        shared.encryption.clone_from(&start.encryption);
-        let session = Session::new(shared);
-        session
-            .shared
-            .check_connection_limits(role, &database)
-            .await?;
-        Ok(session)
+    ) -> BoxFuture<'_, Result<Session, SqlError>> {
+        Box::pin(async move {
+            let SharedObjects { databases, roles } = login.objects.clone();
+            let role = roles
+                .named(&start.user)
+                .map_err(|error| refused(error.message.to_string()))?;
+            if !role.can_log_in {
+                return Err(refused(format!(
+                    "role \"{}\" is not permitted to log in",
+                    role.name
+                )));
+            }
+            let database = databases.named(&start.database)?;
+            let catalog = login.objects.snapshot(database.oid);
+            check_connectable(&catalog, role, &database)?;
+            let mut shared = self.shared_session(&catalog, role, &database, &start)?;
+            shared.connection = start.endpoints.map(|ends| (ends, now_micros()));
+            shared.encryption.clone_from(&start.encryption);
+            let session = Session::new(shared);
+            session
+                .shared
+                .check_connection_limits(role, &database)
+                .await?;
+            Ok(session)
+        })
     }
 
     /// The state of a new session. The client's variables override those of the role, and these the database's.
@@ -266,21 +271,31 @@ impl Engine {
     }
 
     /// Whether the first superuser has a password.
-    pub async fn has_first_password(&self) -> Result<bool, SqlError> {
-        let roles = self.current_shared_objects().await?.roles;
-        Ok(roles
-            .get(POSTGRES_ROLE)
-            .is_some_and(|role| role.password.is_some()))
+    pub fn has_first_password(&self) -> BoxFuture<'_, Result<bool, SqlError>> {
+        Box::pin(async move {
+            let roles = self.current_shared_objects().await?.roles;
+            Ok(roles
+                .get(POSTGRES_ROLE)
+                .is_some_and(|role| role.password.is_some()))
+        })
     }
 
     /// Sets the password of the first superuser.
-    pub async fn set_first_password(self: &Arc<Self>, password: &str) -> Result<(), SqlError> {
-        let verifier = Verifier::parse(password).unwrap_or_else(|| Verifier::of_password(password));
-        let mut session = self.operator_session()?;
-        for statement in session.split(&format!("ALTER ROLE CURRENT_USER PASSWORD '{verifier}'"))? {
-            session.run(&statement, true).await?;
-        }
-        session.finish().await
+    pub fn set_first_password<'a>(
+        self: &'a Arc<Self>,
+        password: &'a str,
+    ) -> BoxFuture<'a, Result<(), SqlError>> {
+        Box::pin(async move {
+            let verifier =
+                Verifier::parse(password).unwrap_or_else(|| Verifier::of_password(password));
+            let mut session = self.operator_session()?;
+            for statement in
+                session.split(&format!("ALTER ROLE CURRENT_USER PASSWORD '{verifier}'"))?
+            {
+                session.run(&statement, true).await?;
+            }
+            session.finish().await
+        })
     }
 }
 

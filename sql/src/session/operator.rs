@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_catalog::database::POSTGRES_DATABASE;
 use pontoon_catalog::settings::values::Settings;
@@ -24,29 +25,36 @@ impl Engine {
     ///
     /// # Errors
     /// A message for the operator.
-    pub async fn name_spans(self: &Arc<Self>, spans: &[Span]) -> Result<Vec<NamedSpan>, String> {
-        let session = self.operator_session().map_err(|e| notice_text(&e))?;
-        let cache = Arc::clone(&session.shared.catalog);
-        let newest = async { cache.load(&self.begin_reading().await?).await };
-        let catalog = match tokio::time::timeout(CATALOG_TIME_MAX, newest).await {
-            Ok(Ok(catalog)) => catalog,
-            _ => cache.latest(),
-        };
-        let eval = session.output_context();
-        Ok(name_spans(spans, &catalog, &*eval))
+    pub fn name_spans<'a>(
+        self: &'a Arc<Self>,
+        spans: &'a [Span],
+    ) -> BoxFuture<'a, Result<Vec<NamedSpan>, String>> {
+        Box::pin(async move {
+            let session = self.operator_session().map_err(|e| notice_text(&e))?;
+            let cache = Arc::clone(&session.shared.catalog);
+            let newest = async { cache.load(&self.begin_reading().await?).await };
+            let catalog = match tokio::time::timeout(CATALOG_TIME_MAX, newest).await {
+                Ok(Ok(catalog)) => catalog,
+                _ => cache.latest(),
+            };
+            let eval = session.output_context();
+            Ok(name_spans(spans, &catalog, &*eval))
+        })
     }
 
     /// Runs ALTER TABLE | INDEX ... SPLIT AT or UNSPLIT; returns its notices.
     ///
     /// # Errors
     /// The statement's error as text. Any other kind of statement is rejected.
-    pub async fn split_or_unsplit(
-        self: &Arc<Self>,
-        statement: &str,
-    ) -> Result<Vec<String>, String> {
-        let notices = self.run_split_statement(statement).await;
-        let notices = notices.map_err(|e| notice_text(&e))?;
-        Ok(notices.iter().map(notice_text).collect())
+    pub fn split_or_unsplit<'a>(
+        self: &'a Arc<Self>,
+        statement: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<String>, String>> {
+        Box::pin(async move {
+            let notices = self.run_split_statement(statement).await;
+            let notices = notices.map_err(|e| notice_text(&e))?;
+            Ok(notices.iter().map(notice_text).collect())
+        })
     }
 
     async fn run_split_statement(

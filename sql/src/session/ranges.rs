@@ -87,7 +87,7 @@ async fn apply_split_points(
     let removed_points = match what {
         SplitPoints::Split(query) => {
             for point in points(runner, catalog, target, query).boxed().await? {
-                db.pin_split(&point).boxed().await?;
+                db.pin_split(&point).await?;
             }
             return Ok(merge_failures);
         }
@@ -102,7 +102,7 @@ async fn apply_split_points(
         SplitPoints::UnsplitAll => db.unpin_splits(&target.span()).boxed().await?,
     };
     for point in removed_points {
-        if let Err(error) = db.merge_at(&point).boxed().await {
+        if let Err(error) = db.merge_at(&point).await {
             merge_failures.push(error.to_string());
         }
     }

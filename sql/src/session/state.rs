@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use hashbrown::HashMap;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::interrupt::{CancelHandle, Interrupts};
@@ -193,33 +194,40 @@ impl Session {
     }
 
     /// Runs one statement of a query string; `last` says that it is the only or last one.
-    pub async fn run(&mut self, statement: &Parsed, last: bool) -> Result<Outcome, SqlError> {
-        self.begin_command();
-        self.record_and_log_start(statement);
-        self.text = Arc::clone(&statement.text);
-        self.has_open_readers = self.has_open_portals(None);
-        let is_whole_txn = last
-            && self
-                .transaction
-                .as_ref()
-                .is_none_or(|t| !t.block && t.statements == 0);
-        let work = StatementToRun::Unprepared(&statement.statement);
-        let as_of_applied = match statement.as_of {
-            Some(_) => Box::pin(self.apply_as_of(statement, &[], &[])).await,
-            None => Ok(()),
-        };
-        let result = match as_of_applied {
-            Ok(()) => {
-                let interrupts = self.interrupts();
-                let done = self.dispatch(&statement.statement, work, Arc::from([]), is_whole_txn);
-                interrupts.scope(Box::pin(done)).await
+    pub fn run<'a>(
+        &'a mut self,
+        statement: &'a Parsed,
+        last: bool,
+    ) -> BoxFuture<'a, Result<Outcome, SqlError>> {
+        Box::pin(async move {
+            self.begin_command();
+            self.record_and_log_start(statement);
+            self.text = Arc::clone(&statement.text);
+            self.has_open_readers = self.has_open_portals(None);
+            let is_whole_txn = last
+                && self
+                    .transaction
+                    .as_ref()
+                    .is_none_or(|t| !t.block && t.statements == 0);
+            let work = StatementToRun::Unprepared(&statement.statement);
+            let as_of_applied = match statement.as_of {
+                Some(_) => Box::pin(self.apply_as_of(statement, &[], &[])).await,
+                None => Ok(()),
+            };
+            let result = match as_of_applied {
+                Ok(()) => {
+                    let interrupts = self.interrupts();
+                    let done =
+                        self.dispatch(&statement.statement, work, Arc::from([]), is_whole_txn);
+                    interrupts.scope(std::pin::pin!(done)).await
+                }
+                Err(error) => Err(error),
+            };
+            if result.is_err() {
+                self.abort();
             }
-            Err(error) => Err(error),
-        };
-        if result.is_err() {
-            self.abort();
-        }
-        result
+            result
+        })
     }
 
     /// End of a query string, or Sync: commits an implicit transaction.
@@ -647,7 +655,7 @@ impl Session {
             {
                 runner.interrupts.run(prefetch.map(Ok).boxed()).await?;
             }
-            exec::execute(&bound.statement, context).boxed()
+            exec::execute(&bound.statement, context)
         } else {
             self.execute_with_calls(bound, runner.clone(), catalog, Arc::clone(&params))
                 .boxed()

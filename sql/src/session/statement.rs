@@ -195,7 +195,7 @@ impl Session {
         local: bool,
     ) -> Result<(), SqlError> {
         let catalog = match is_guarded_variable(name) {
-            true => self.newest_for_lookup().boxed().await?.1,
+            true => self.newest_for_lookup().await?.1,
             false => self.shared.catalog.latest(),
         };
         // Opens an implicit transaction if there is none, so that a later error in it undoes the SET.

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pontoon_base::error::{Severity, SqlError, SqlState};
 use pontoon_catalog::desc::CatalogSnapshot;
@@ -312,30 +313,32 @@ impl Session {
     }
 
     /// Commits and closes the open transaction. On a conflict, replays it if the results stay the same.
-    pub(crate) async fn commit_work(&mut self) -> Result<(), SqlError> {
-        if let Err(error) = self.replay_if_forced().await {
-            self.rollback_work().await;
-            return Err(error);
-        }
-        let mut attempt = 0;
-        loop {
-            let txn = self.transaction.as_ref().and_then(|tx| tx.txn.clone());
-            let committed = match &txn {
-                Some(txn) => self.commit_once(txn).await,
-                None if self.shared.channels.is_used() => self.commit_in_store(None).await,
-                None => Ok(()),
-            };
-            let Err(error) = committed else {
-                break;
-            };
-            if let Err(error) = self.replay(error, attempt).await {
+    pub(crate) fn commit_work(&mut self) -> BoxFuture<'_, Result<(), SqlError>> {
+        Box::pin(async move {
+            if let Err(error) = self.replay_if_forced().await {
                 self.rollback_work().await;
                 return Err(error);
             }
-            attempt += 1;
-        }
-        self.close_committed().await;
-        Ok(())
+            let mut attempt = 0;
+            loop {
+                let txn = self.transaction.as_ref().and_then(|tx| tx.txn.clone());
+                let committed = match &txn {
+                    Some(txn) => self.commit_once(txn).await,
+                    None if self.shared.channels.is_used() => self.commit_in_store(None).await,
+                    None => Ok(()),
+                };
+                let Err(error) = committed else {
+                    break;
+                };
+                if let Err(error) = self.replay(error, attempt).await {
+                    self.rollback_work().await;
+                    return Err(error);
+                }
+                attempt += 1;
+            }
+            self.close_committed().await;
+            Ok(())
+        })
     }
 
     /// Commits a transaction of one write or schema change. After a conflict the caller *restarts* it: runs the

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use pontoon_base::error::SqlError;
 use pontoon_kv::{FIRST_PRIVATE_TABLE_ID, Key, Span, Txn, keys};
 use pontoon_parse::TEMPORARY_SCHEMA_NAME;
@@ -62,27 +63,32 @@ pub async fn version(txn: &Txn) -> Result<u64, SqlError> {
 }
 
 /// A copy of `base` with its temporary objects replaced by those that the transaction sees.
-pub async fn merged(base: &CatalogSnapshot, txn: &Txn) -> Result<CatalogSnapshot, SqlError> {
-    let mut snapshot = base.clone();
-    snapshot.temporary_version = version(txn).await?;
-    if base.schemas.contains_key(&TEMPORARY) {
-        let own = base
-            .names
-            .iter()
-            .filter(|((schema, _), _)| *schema == TEMPORARY);
-        own.for_each(|(_, oid)| snapshot.remove_relation(*oid));
-        for function in base
-            .functions
-            .values()
-            .filter(|own| own.schema == TEMPORARY)
-        {
-            snapshot.functions.remove(&function.oid);
+pub fn merged<'a>(
+    base: &'a CatalogSnapshot,
+    txn: &'a Txn,
+) -> BoxFuture<'a, Result<CatalogSnapshot, SqlError>> {
+    Box::pin(async move {
+        let mut snapshot = base.clone();
+        snapshot.temporary_version = version(txn).await?;
+        if base.schemas.contains_key(&TEMPORARY) {
+            let own = base
+                .names
+                .iter()
+                .filter(|((schema, _), _)| *schema == TEMPORARY);
+            own.for_each(|(_, oid)| snapshot.remove_relation(*oid));
+            for function in base
+                .functions
+                .values()
+                .filter(|own| own.schema == TEMPORARY)
+            {
+                snapshot.functions.remove(&function.oid);
+            }
         }
-    }
-    let span = |kind| Span::prefix(&prefix(kind));
-    load::<TableDesc>(&mut snapshot, txn, span(RowKind::Table)).await?;
-    load::<SequenceDesc>(&mut snapshot, txn, span(RowKind::Sequence)).await?;
-    load::<FunctionDesc>(&mut snapshot, txn, span(RowKind::Function)).await?;
-    add_schema(&mut snapshot);
-    Ok(snapshot)
+        let span = |kind| Span::prefix(&prefix(kind));
+        load::<TableDesc>(&mut snapshot, txn, span(RowKind::Table)).await?;
+        load::<SequenceDesc>(&mut snapshot, txn, span(RowKind::Sequence)).await?;
+        load::<FunctionDesc>(&mut snapshot, txn, span(RowKind::Function)).await?;
+        add_schema(&mut snapshot);
+        Ok(snapshot)
+    })
 }

@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use futures::FutureExt;
+use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_kv::{CatalogCacheEntry, Db, Timestamp, Txn, TxnOptions};
@@ -125,32 +125,34 @@ impl CatalogCache {
         Ok(snapshot)
     }
 
-    async fn read(&self, txn: &Txn) -> Result<Arc<CatalogSnapshot>, SqlError> {
-        let in_the_past = txn.options().as_of.is_some();
-        // These reads are not tracked: each statement registers its own catalog dependencies.
-        let txn = &txn.unvalidated_reader();
-        let version = match txn.get(&rows::version_key()).await? {
-            Some(bytes) => rows::decode_u64(&bytes)?,
-            None if in_the_past => {
-                return Err(SqlError::new(
-                    SqlState::INVALID_PARAMETER_VALUE,
-                    "the database did not exist at that time",
-                ));
+    fn read<'a>(&'a self, txn: &'a Txn) -> BoxFuture<'a, Result<Arc<CatalogSnapshot>, SqlError>> {
+        Box::pin(async move {
+            let in_the_past = txn.options().as_of.is_some();
+            // These reads are not tracked: each statement registers its own catalog dependencies.
+            let txn = &txn.unvalidated_reader();
+            let version = match txn.get(&rows::version_key()).await? {
+                Some(bytes) => rows::decode_u64(&bytes)?,
+                None if in_the_past => {
+                    return Err(SqlError::new(
+                        SqlState::INVALID_PARAMETER_VALUE,
+                        "the database did not exist at that time",
+                    ));
+                }
+                None => return Err(rows::damaged("there is no version row")),
+            };
+            let cached = self.latest();
+            if cached.version == version {
+                return Ok(cached);
             }
-            None => return Err(rows::damaged("there is no version row")),
-        };
-        let cached = self.latest();
-        if cached.version == version {
-            return Ok(cached);
-        }
-        let mut snapshot = self.updated(&cached, txn, version).boxed().await?;
-        snapshot.read_at = txn.read_timestamp();
-        let snapshot = Arc::new(snapshot);
-        let mut current = self.current.write();
-        if current.version < version {
-            *current = Arc::clone(&snapshot);
-        }
-        Ok(snapshot)
+            let mut snapshot = self.updated(&cached, txn, version).await?;
+            snapshot.read_at = txn.read_timestamp();
+            let snapshot = Arc::new(snapshot);
+            let mut current = self.current.write();
+            if current.version < version {
+                *current = Arc::clone(&snapshot);
+            }
+            Ok(snapshot)
+        })
     }
 
     /// [`Self::load`] for a transaction that has just begun, after which [`Self::since`] its timestamp has a result.
@@ -277,26 +279,28 @@ fn add_internal(snapshot: &mut CatalogSnapshot) {
 }
 
 /// Writes the initial catalog rows unless they exist.
-pub async fn bootstrap(db: &Db) -> Result<(), SqlError> {
-    for attempt in 0.. {
-        let txn = db.begin(TxnOptions::default()).await?;
-        if txn.get(&rows::version_key()).await?.is_some() {
-            return Ok(());
+pub fn bootstrap(db: &Db) -> BoxFuture<'_, Result<(), SqlError>> {
+    Box::pin(async move {
+        for attempt in 0.. {
+            let txn = db.begin(TxnOptions::default()).await?;
+            if txn.get(&rows::version_key()).await?.is_some() {
+                return Ok(());
+            }
+            for schema in initial_schemas() {
+                let key = RowKind::Schema.key(POSTGRES_DATABASE, schema.oid);
+                txn.put(key, rows::encode(&schema)?)?;
+            }
+            txn.put(
+                rows::next_oid_key(),
+                FIRST_USER_OID.to_be_bytes().to_vec().into(),
+            )?;
+            txn.put(rows::version_key(), 1_u64.to_be_bytes().to_vec().into())?;
+            match txn.commit().await {
+                Ok(_) => return Ok(()),
+                Err(e) if (e.is_retryable() || e.is_ambiguous()) && attempt < 10 => {}
+                Err(e) => return Err(e.into()),
+            }
         }
-        for schema in initial_schemas() {
-            let key = RowKind::Schema.key(POSTGRES_DATABASE, schema.oid);
-            txn.put(key, rows::encode(&schema)?)?;
-        }
-        txn.put(
-            rows::next_oid_key(),
-            FIRST_USER_OID.to_be_bytes().to_vec().into(),
-        )?;
-        txn.put(rows::version_key(), 1_u64.to_be_bytes().to_vec().into())?;
-        match txn.commit().await {
-            Ok(_) => return Ok(()),
-            Err(e) if (e.is_retryable() || e.is_ambiguous()) && attempt < 10 => {}
-            Err(e) => return Err(e.into()),
-        }
-    }
-    Ok(())
+        Ok(())
+    })
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use pontoon_base::error::SqlError;
 use pontoon_catalog::relations::foreign_key::ForeignKeyDesc;
 use pontoon_catalog::table::key;
@@ -183,34 +184,36 @@ async fn surviving(link: &Link<'_>, suspects: &[&Event]) -> Result<Option<Vec<Da
 
 /// Fails if a row of the table `child` has no parent. The caller must be a schema change that writes the
 /// table's descriptor in the same transaction.
-pub async fn validate_rows(
+pub fn validate_rows<'a>(
     child: Oid,
-    foreign_key: &ForeignKeyDesc,
-    cx: &ExecContext,
-) -> Result<(), SqlError> {
-    let mut link = Link::new(child, foreign_key, cx)?;
-    // Skip the marker keys that make new children conflict with a concurrent removal of their parent: the
-    // removing transaction already conflicts with the change of the descriptors.
-    link.relationship.additions = None;
-    let layout = cx.layout(link.child)?;
-    let rows = key::index_span(link.child.storage, key::PRIMARY);
-    let mut scan = cx.txn.scan(rows, ScanOptions::default());
-    while let Some(batch) = scan.next_batch().await? {
-        cx.eval.check_cancelled()?;
-        let mut children = Vec::with_capacity(batch.len());
-        for (_, stored) in batch.iter() {
-            let values = values_at(&layout.datums(stored)?, &foreign_key.columns);
-            if needs_parent(foreign_key, &values) {
-                children.push(Event {
-                    values,
-                    related_key: Vec::new(),
-                });
+    foreign_key: &'a ForeignKeyDesc,
+    cx: &'a ExecContext,
+) -> BoxFuture<'a, Result<(), SqlError>> {
+    Box::pin(async move {
+        let mut link = Link::new(child, foreign_key, cx)?;
+        // Skip the marker keys that make new children conflict with a concurrent removal of their parent: the
+        // removing transaction already conflicts with the change of the descriptors.
+        link.relationship.additions = None;
+        let layout = cx.layout(link.child)?;
+        let rows = key::index_span(link.child.storage, key::PRIMARY);
+        let mut scan = cx.txn.scan(rows, ScanOptions::default());
+        while let Some(batch) = scan.next_batch().await? {
+            cx.eval.check_cancelled()?;
+            let mut children = Vec::with_capacity(batch.len());
+            for (_, stored) in batch.iter() {
+                let values = values_at(&layout.datums(stored)?, &foreign_key.columns);
+                if needs_parent(foreign_key, &values) {
+                    children.push(Event {
+                        values,
+                        related_key: Vec::new(),
+                    });
+                }
+            }
+            let orphans = look_up(&link, &children).await?.ok_or_else(conflict)?;
+            if let Some(orphan) = orphans.first() {
+                return Err(link.orphan_error(&orphan.values));
             }
         }
-        let orphans = look_up(&link, &children).await?.ok_or_else(conflict)?;
-        if let Some(orphan) = orphans.first() {
-            return Err(link.orphan_error(&orphan.values));
-        }
-    }
-    Ok(())
+        Ok(())
+    })
 }

@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use pontoon_base::error::SqlError;
 use pontoon_base::scheduling;
 use pontoon_kv::ConflictReason;
@@ -38,60 +39,62 @@ pub async fn run_actions_and_checks(cx: &ExecContext) -> Result<(), SqlError> {
         .collect();
     match queue.is_empty() {
         true => Ok(()),
-        false => handle(queue, true, cx).boxed().await,
+        false => handle(queue, true, cx).await,
     }
 }
 
 /// Runs the pending checks that are no longer deferred, or all of them if the transaction `commits`.
 pub async fn check_deferred(commits: bool, cx: &ExecContext) -> Result<(), SqlError> {
-    handle(cx.deferred.take_due(commits).into(), false, cx)
-        .boxed()
-        .await
+    handle(cx.deferred.take_due(commits).into(), false, cx).await
 }
 
-async fn handle(
+fn handle(
     mut queue: VecDeque<(Subject, Vec<Event>)>,
     may_defer: bool,
     cx: &ExecContext,
-) -> Result<(), SqlError> {
-    while let Some((subject, events)) = queue.pop_front() {
-        scheduling::yield_if_long().await;
-        let Subject {
-            cause, constraint, ..
-        } = subject;
-        // The transaction may have dropped the table or the constraint since a deferred event.
-        let Some(table) = cx.catalog.tables.get(&subject.table) else {
-            continue;
-        };
-        let foreign_key = table.foreign_keys.iter().find(|key| key.oid == constraint);
-        let index = table
-            .indexes
-            .iter()
-            .find(|i| i.constraint == Some(constraint));
-        let deferral = match (foreign_key, index) {
-            (Some(key), _) if action_of(key, cause) == ReferentialAction::NoAction => key.deferral,
-            (_, Some(index)) => index.deferral,
-            _ => Deferral::Never,
-        };
-        if may_defer && cx.deferred.defers(constraint, deferral) {
-            cx.deferred.postpone(subject, deferral, events);
-        } else if let Some(index) = index.filter(|index| index.is_exclusion()) {
-            Exclusion::new(table, index, cx)
-                .check_written(&events)
-                .boxed()
-                .await?;
-        } else if let Some(index) = index {
-            unique::check(table, index, &events, cx).boxed().await?;
-        } else if let Some(foreign_key) = foreign_key {
-            if cause == Cause::ChildWritten {
-                parents::check(&Link::new(table.oid, foreign_key, cx)?, &events).await?;
-            } else if let Some(written) = cx.catalog.tables.get(&subject.written_table) {
-                let key = key_to(written, foreign_key, cx)?;
-                let link = Link::new(table.oid, &key, cx)?;
-                let caused = children::handle(&link, cause, &events).boxed().await?;
-                queue.extend(caused.take());
+) -> BoxFuture<'_, Result<(), SqlError>> {
+    Box::pin(async move {
+        while let Some((subject, events)) = queue.pop_front() {
+            scheduling::yield_if_long().await;
+            let Subject {
+                cause, constraint, ..
+            } = subject;
+            // The transaction may have dropped the table or the constraint since a deferred event.
+            let Some(table) = cx.catalog.tables.get(&subject.table) else {
+                continue;
+            };
+            let foreign_key = table.foreign_keys.iter().find(|key| key.oid == constraint);
+            let index = table
+                .indexes
+                .iter()
+                .find(|i| i.constraint == Some(constraint));
+            let deferral = match (foreign_key, index) {
+                (Some(key), _) if action_of(key, cause) == ReferentialAction::NoAction => {
+                    key.deferral
+                }
+                (_, Some(index)) => index.deferral,
+                _ => Deferral::Never,
+            };
+            if may_defer && cx.deferred.defers(constraint, deferral) {
+                cx.deferred.postpone(subject, deferral, events);
+            } else if let Some(index) = index.filter(|index| index.is_exclusion()) {
+                Exclusion::new(table, index, cx)
+                    .check_written(&events)
+                    .boxed()
+                    .await?;
+            } else if let Some(index) = index {
+                unique::check(table, index, &events, cx).boxed().await?;
+            } else if let Some(foreign_key) = foreign_key {
+                if cause == Cause::ChildWritten {
+                    parents::check(&Link::new(table.oid, foreign_key, cx)?, &events).await?;
+                } else if let Some(written) = cx.catalog.tables.get(&subject.written_table) {
+                    let key = key_to(written, foreign_key, cx)?;
+                    let link = Link::new(table.oid, &key, cx)?;
+                    let caused = children::handle(&link, cause, &events).boxed().await?;
+                    queue.extend(caused.take());
+                }
             }
         }
-    }
-    Ok(())
+        Ok(())
+    })
 }

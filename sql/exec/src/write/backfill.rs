@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 
+use futures::future::BoxFuture;
 use pontoon_base::error::SqlError;
 use pontoon_catalog::desc::{IndexDesc, TableDesc};
 use pontoon_catalog::table::key;
@@ -16,40 +17,43 @@ use super::storage::duplicated_error;
 use crate::context::ExecContext;
 
 /// Writes the entries of the rows at `row_keys`, unless they are deleted. The caller has locked them.
-pub async fn backfill_rows(
-    table: &TableDesc,
-    index: &IndexDesc,
-    row_keys: &[Key],
-    cx: &ExecContext,
-) -> Result<(), SqlError> {
-    let layout = cx.layout(table)?;
-    let mut unique: Vec<(Key, Value, Vec<Datum>)> = Vec::new();
-    for (row_key, stored) in row_keys.iter().zip(cx.txn.multi_get(row_keys).await?) {
-        let Some(stored) = stored else { continue };
-        let row = layout.datums(&stored)?;
-        let Some(indexed) = indexed_row(table, index, &row, cx)? else {
-            continue;
-        };
-        indexed.for_each_entry(table, row_key, |entry, value| {
-            key::check_length(table, Some(index), &entry)?;
-            match indexed.omits_row_key() {
-                true => unique.push((entry, value, indexed.values().cloned().collect())),
-                false => cx.txn.put(entry, value)?,
-            }
-            Ok(())
-        })?;
-        cx.txn.spill_if_full().await?;
-    }
-    let entries: Vec<Key> = unique.iter().map(|(entry, ..)| entry.clone()).collect();
-    let mut written = HashMap::new();
-    for ((entry, value, values), stored) in unique.iter().zip(cx.txn.multi_get(&entries).await?) {
-        match written.insert(entry, value).or(stored.as_ref()) {
-            None => cx.txn.put(entry.clone(), value.clone())?,
-            Some(owner) if owner == value => {}
-            Some(_) => return Err(duplicated_error(table, index, values, cx)),
+pub fn backfill_rows<'a>(
+    table: &'a TableDesc,
+    index: &'a IndexDesc,
+    row_keys: &'a [Key],
+    cx: &'a ExecContext,
+) -> BoxFuture<'a, Result<(), SqlError>> {
+    Box::pin(async move {
+        let layout = cx.layout(table)?;
+        let mut unique: Vec<(Key, Value, Vec<Datum>)> = Vec::new();
+        for (row_key, stored) in row_keys.iter().zip(cx.txn.multi_get(row_keys).await?) {
+            let Some(stored) = stored else { continue };
+            let row = layout.datums(&stored)?;
+            let Some(indexed) = indexed_row(table, index, &row, cx)? else {
+                continue;
+            };
+            indexed.for_each_entry(table, row_key, |entry, value| {
+                key::check_length(table, Some(index), &entry)?;
+                match indexed.omits_row_key() {
+                    true => unique.push((entry, value, indexed.values().cloned().collect())),
+                    false => cx.txn.put(entry, value)?,
+                }
+                Ok(())
+            })?;
+            cx.txn.spill_if_full().await?;
         }
-    }
-    Ok(())
+        let entries: Vec<Key> = unique.iter().map(|(entry, ..)| entry.clone()).collect();
+        let mut written = HashMap::new();
+        for ((entry, value, values), stored) in unique.iter().zip(cx.txn.multi_get(&entries).await?)
+        {
+            match written.insert(entry, value).or(stored.as_ref()) {
+                None => cx.txn.put(entry.clone(), value.clone())?,
+                Some(owner) if owner == value => {}
+                Some(_) => return Err(duplicated_error(table, index, values, cx)),
+            }
+        }
+        Ok(())
+    })
 }
 
 /// Takes those keys out of `removed` that belong to other rows. While a unique index is being built, a row

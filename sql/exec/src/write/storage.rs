@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::definitions::index::BoundIndex;
 use pontoon_catalog::desc::{IndexDesc, TableDesc};
@@ -38,34 +39,36 @@ fn insert_of(table: &TableDesc, positions: &[usize], values: Vec<Datum>) -> RowC
 
 /// Writes a batch of inserts whose values have the types of their columns. Only their row ids are changed, so
 /// the caller can try them again.
-pub async fn insert_rows(
-    table: &Arc<TableDesc>,
-    rows: &mut [RowChange],
-    cx: &ExecContext,
-) -> Result<(), SqlError> {
-    if !table.is_partitioned() {
-        return insert_unrouted(table, rows, cx).await;
-    }
-    let positions: Vec<usize> = table.live_columns().map(|(p, _)| p).collect();
-    let rows = rows.iter().flat_map(|row| &row.new);
-    let tree = cx.tree(table)?;
-    let groups = grouped(
-        &tree,
-        rows.map(|row| values_at(row, &positions)).collect(),
-        cx,
-    )?;
-    let write = async {
-        for (number, (_, rows)) in groups {
-            let Some(partition) = tree.members.get(number).map(|member| &member.table) else {
-                continue;
-            };
-            let own = partition.positions_like(table, &positions);
-            let rows = rows.into_iter().map(|row| insert_of(partition, &own, row));
-            insert_unrouted(partition, &mut rows.collect::<Vec<_>>(), cx).await?;
+pub fn insert_rows<'a>(
+    table: &'a Arc<TableDesc>,
+    rows: &'a mut [RowChange],
+    cx: &'a ExecContext,
+) -> BoxFuture<'a, Result<(), SqlError>> {
+    Box::pin(async move {
+        if !table.is_partitioned() {
+            return insert_unrouted(table, rows, cx).await;
         }
-        Ok(())
-    };
-    all_or_nothing(cx, Box::pin(write)).await
+        let positions: Vec<usize> = table.live_columns().map(|(p, _)| p).collect();
+        let rows = rows.iter().flat_map(|row| &row.new);
+        let tree = cx.tree(table)?;
+        let groups = grouped(
+            &tree,
+            rows.map(|row| values_at(row, &positions)).collect(),
+            cx,
+        )?;
+        let write = async {
+            for (number, (_, rows)) in groups {
+                let Some(partition) = tree.members.get(number).map(|member| &member.table) else {
+                    continue;
+                };
+                let own = partition.positions_like(table, &positions);
+                let rows = rows.into_iter().map(|row| insert_of(partition, &own, row));
+                insert_unrouted(partition, &mut rows.collect::<Vec<_>>(), cx).await?;
+            }
+            Ok(())
+        };
+        all_or_nothing(cx, Box::pin(write)).await
+    })
 }
 
 /// [`insert_rows`] for a table without partitions.
@@ -105,62 +108,64 @@ pub async fn insert_in_batches(
 
 /// Writes the entries of a new secondary index for all rows of a table. `table` describes the
 /// rows as they are stored; the index need not be in it.
-pub async fn backfill_index(
-    table: &TableDesc,
-    index: &IndexDesc,
-    cx: &ExecContext,
-) -> Result<(), SqlError> {
-    let layout = cx.layout(table)?;
-    // Also for an empty table: an index whose stored text does not bind would fail every write.
-    BoundIndex::of(&cx.for_stored_expressions(), table, index)?;
-    let mut scan = cx.txn.scan(
-        key::index_span(table.storage, key::PRIMARY),
-        ScanOptions::default(),
-    );
-    // The values seen in a deferrable unique index. In other unique indexes, duplicates have the same entry.
-    let mut seen = HashSet::new();
-    let exclusion = Exclusion::new(table, index, cx);
-    let is_read = |at: &usize| index.is_partial_or_has_expressions() || index.depends_on(*at);
-    let read: Vec<usize> = (0..layout.width()).filter(is_read).collect();
-    let (mut row, mut rows) = (vec![Datum::Null; layout.width()], 0);
-    while let Some(batch) = scan.next_batch().await? {
-        cx.eval.check_cancelled()?;
-        cx.eval.writes()?.report_progress(Some(Progress::Index {
-            table: table.oid,
-            index: index.oid,
-            rows,
-            is_concurrent: false,
-        }));
-        for (row_key, value) in batch.iter() {
-            rows += 1;
-            layout.read_into(value, &read, &mut row)?;
-            let Some(indexed) = indexed_row(table, index, &row, cx)? else {
-                continue;
-            };
-            if indexed.can_conflict() {
-                let values: Vec<Datum> = indexed.values().cloned().collect();
-                Box::pin(exclusion.check_existing(row_key, &values)).await?;
-            }
-            indexed.for_each_entry(table, row_key, |entry, value| {
-                let is_duplicate = match indexed.omits_row_key() {
-                    true => cx
-                        .txn
-                        .written_value(&entry)?
-                        .is_some_and(|other| other != value),
-                    false => indexed.must_be_unique() && !seen.insert(indexed.prefix(table)?),
+pub fn backfill_index<'a>(
+    table: &'a TableDesc,
+    index: &'a IndexDesc,
+    cx: &'a ExecContext,
+) -> BoxFuture<'a, Result<(), SqlError>> {
+    Box::pin(async move {
+        let layout = cx.layout(table)?;
+        // Also for an empty table: an index whose stored text does not bind would fail every write.
+        BoundIndex::of(&cx.for_stored_expressions(), table, index)?;
+        let mut scan = cx.txn.scan(
+            key::index_span(table.storage, key::PRIMARY),
+            ScanOptions::default(),
+        );
+        // The values seen in a deferrable unique index. In other unique indexes, duplicates have the same entry.
+        let mut seen = HashSet::new();
+        let exclusion = Exclusion::new(table, index, cx);
+        let is_read = |at: &usize| index.is_partial_or_has_expressions() || index.depends_on(*at);
+        let read: Vec<usize> = (0..layout.width()).filter(is_read).collect();
+        let (mut row, mut rows) = (vec![Datum::Null; layout.width()], 0);
+        while let Some(batch) = scan.next_batch().await? {
+            cx.eval.check_cancelled()?;
+            cx.eval.writes()?.report_progress(Some(Progress::Index {
+                table: table.oid,
+                index: index.oid,
+                rows,
+                is_concurrent: false,
+            }));
+            for (row_key, value) in batch.iter() {
+                rows += 1;
+                layout.read_into(value, &read, &mut row)?;
+                let Some(indexed) = indexed_row(table, index, &row, cx)? else {
+                    continue;
                 };
-                if is_duplicate {
+                if indexed.can_conflict() {
                     let values: Vec<Datum> = indexed.values().cloned().collect();
-                    return Err(duplicated_error(table, index, &values, cx));
+                    Box::pin(exclusion.check_existing(row_key, &values)).await?;
                 }
-                key::check_length(table, Some(index), &entry)?;
-                Ok(cx.txn.put(entry, value)?)
-            })?;
-            cx.txn.spill_if_full().await?;
+                indexed.for_each_entry(table, row_key, |entry, value| {
+                    let is_duplicate = match indexed.omits_row_key() {
+                        true => cx
+                            .txn
+                            .written_value(&entry)?
+                            .is_some_and(|other| other != value),
+                        false => indexed.must_be_unique() && !seen.insert(indexed.prefix(table)?),
+                    };
+                    if is_duplicate {
+                        let values: Vec<Datum> = indexed.values().cloned().collect();
+                        return Err(duplicated_error(table, index, &values, cx));
+                    }
+                    key::check_length(table, Some(index), &entry)?;
+                    Ok(cx.txn.put(entry, value)?)
+                })?;
+                cx.txn.spill_if_full().await?;
+            }
         }
-    }
-    cx.eval.writes()?.report_progress(None);
-    Ok(())
+        cx.eval.writes()?.report_progress(None);
+        Ok(())
+    })
 }
 
 /// The error for two rows with these values in a new unique index.
