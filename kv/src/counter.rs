@@ -16,6 +16,7 @@ pub struct Counter(Box<[Shard; SHARDS]>);
 
 impl Counter {
     /// Increments the counter.
+    #[inline]
     pub fn add(&self) {
         self.add_many(1);
     }
@@ -55,6 +56,7 @@ pub struct Histogram {
 
 impl Histogram {
     /// Counts a duration.
+    #[inline]
     pub fn observe(&self, duration: Duration) {
         let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         let bucket = BOUNDS_US.partition_point(|bound| *bound < micros);

@@ -171,6 +171,7 @@ impl Db {
     }
 
     /// Whether this node knows of other nodes, which may lead ranges.
+    #[inline]
     pub fn has_peers(&self) -> bool {
         self.node.router.view_cache.node_count() > 1
     }

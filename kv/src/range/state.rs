@@ -427,6 +427,7 @@ impl RangeState {
     }
 
     /// Whether the range serves `key`: the key is within its bounds, and the range is not frozen for a merge.
+    #[inline]
     pub fn contains(&self, key: &[u8]) -> bool {
         self.descriptor.read().serves(key)
     }

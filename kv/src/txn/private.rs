@@ -94,11 +94,13 @@ impl Txn {
     }
 
     /// The private rows as they are now, also after the commit.
+    #[inline]
     pub fn private_rows(&self) -> PrivateRows {
         self.inner.state.lock().private.view()
     }
 
     /// Whether a private table has a write, counting deletions.
+    #[inline]
     pub fn has_private_rows(&self) -> bool {
         !self.inner.state.lock().private.0.is_empty()
     }

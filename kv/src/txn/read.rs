@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use pontoon_raft::NodeId;
 
 use crate::error::Error;
@@ -38,7 +39,10 @@ impl Txn {
         };
         let value = match known {
             Some(value) => value,
-            None => self.get_stored(key, read).await?,
+            None => match self.try_get_local(key, read) {
+                Some(value) => value?,
+                None => self.get_routed(key, read).await?,
+            },
         };
         if self.records_reads()
             && let Some(reads) = self.read_set(&mut self.inner.state.lock(), key)
@@ -75,31 +79,33 @@ impl Txn {
         router.retry_past_intents(at, deadline, found).boxed().await
     }
 
-    async fn get_stored(&self, key: &[u8], read: Timestamp) -> Result<Option<Value>, Error> {
-        if let Some(value) = self.try_get_local(key, read) {
-            return value;
-        }
-        // The slow path is boxed, so that the callers' futures stay small.
-        let txn_context = &self.inner.txn_context;
-        let deadline = &txn_context.router.deadline();
-        let found = || async {
-            let route = txn_context.router.route(key)?;
-            self.prepare_follower_read(&route, read, deadline).await;
-            txn_context.router.get(&route, key, read, deadline).await
-        };
-        let value = txn_context
-            .router
-            .retry_past_intents(read, deadline, found)
-            .boxed()
-            .await;
-        if self.inner.request_stats.is_enabled() {
-            let found = value.as_ref().ok().and_then(Option::as_ref);
-            self.note_request(key, |remote| {
-                let value = found.filter(|_| remote);
-                value.map(|value| (key, value)).into_iter().collect()
-            });
-        }
-        value
+    /// The slow path of [`Self::get`], which may wait or ask another node.
+    fn get_routed<'a>(
+        &'a self,
+        key: &'a [u8],
+        read: Timestamp,
+    ) -> BoxFuture<'a, Result<Option<Value>, Error>> {
+        Box::pin(async move {
+            let txn_context = &self.inner.txn_context;
+            let deadline = &txn_context.router.deadline();
+            let found = || async {
+                let route = txn_context.router.route(key)?;
+                self.prepare_follower_read(&route, read, deadline).await;
+                txn_context.router.get(&route, key, read, deadline).await
+            };
+            let value = txn_context
+                .router
+                .retry_past_intents(read, deadline, found)
+                .await;
+            if self.inner.request_stats.is_enabled() {
+                let found = value.as_ref().ok().and_then(Option::as_ref);
+                self.note_request(key, |remote| {
+                    let value = found.filter(|_| remote);
+                    value.map(|value| (key, value)).into_iter().collect()
+                });
+            }
+            value
+        })
     }
 
     /// Prepares a follower read if this transaction reads at a fixed timestamp that is old enough for one.

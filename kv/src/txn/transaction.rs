@@ -246,6 +246,7 @@ impl Txn {
     }
 
     /// The timestamp at which it reads.
+    #[inline]
     pub fn read_timestamp(&self) -> Timestamp {
         self.inner.state.lock().read
     }

@@ -329,22 +329,24 @@ impl Group {
 
     /// Like [`Self::leadership`], asking a majority when the lease does not hold and waiting for
     /// this leader's first entry to be applied.
-    pub async fn read_barrier(&self) -> Result<Leadership, BarrierError> {
-        if let Some(leadership) = self.leadership() {
-            return Ok(leadership);
-        }
-        match self.inner.running().ok_or(BarrierError::Stopped)? {
-            Running::OpenRaft(core) => {
-                self.inner.note_use_and_wake(&core);
-                core.confirm(&self.inner).await
+    pub fn read_barrier(&self) -> BoxFuture<'_, Result<Leadership, BarrierError>> {
+        Box::pin(async move {
+            if let Some(leadership) = self.leadership() {
+                return Ok(leadership);
             }
-            // A group's only member leads as soon as its log is applied.
-            Running::SingleReplica(single) => {
-                let ready = single.wait(|| self.leadership().is_some());
-                let _ = tokio::time::timeout(self.lease(), ready).await;
-                self.leadership().ok_or(BarrierError::NoQuorum)
+            match self.inner.running().ok_or(BarrierError::Stopped)? {
+                Running::OpenRaft(core) => {
+                    self.inner.note_use_and_wake(&core);
+                    core.confirm(&self.inner).await
+                }
+                // A group's only member leads as soon as its log is applied.
+                Running::SingleReplica(single) => {
+                    let ready = single.wait(|| self.leadership().is_some());
+                    let _ = tokio::time::timeout(self.lease(), ready).await;
+                    self.leadership().ok_or(BarrierError::NoQuorum)
+                }
             }
-        }
+        })
     }
 
     /// The current term as far as this replica knows; 0 while it is down.

@@ -16,6 +16,7 @@ use pgwire::messages::{DecodeContext, Message, PgWireFrontendMessage as Frontend
 use pontoon_sql::result::{Format, WireValue};
 use pontoon_sql::types::encoding::Encoding;
 use pontoon_sql::{SqlError, SqlState};
+use smallvec::SmallVec;
 
 use super::transcode;
 
@@ -34,7 +35,7 @@ pub(crate) struct Frame {
     /// The bytes after the length field.
     pub(crate) body: BytesMut,
     /// The start of a Bind's body, which pgwire consumes even if it fails.
-    bind_copy: Vec<u8>,
+    bind_copy: SmallVec<[u8; 64]>,
 }
 
 /// The most frames that [`pipelined_binds`] returns.
@@ -122,7 +123,7 @@ impl Frame {
         Self {
             kind,
             body,
-            bind_copy: Vec::new(),
+            bind_copy: SmallVec::new(),
         }
     }
 
@@ -175,11 +176,8 @@ impl Frame {
     /// As in PostgreSQL, a bad text parameter is reported before a bad end, and that before a bad format code.
     fn decode_bind(&mut self) -> Result<Bind, SqlError> {
         let length = self.body.len();
-        self.bind_copy = self
-            .body
-            .get(..BIND_COPY_BYTES_MAX)
-            .unwrap_or(&self.body)
-            .to_vec();
+        let start = self.body.get(..BIND_COPY_BYTES_MAX);
+        self.bind_copy = SmallVec::from_slice(start.unwrap_or(&self.body));
         let (bind, end) = match decode_start::<Bind>(&mut self.body) {
             Ok(bind) => (bind, check_end(&self.body)),
             Err(error) => {

@@ -219,6 +219,7 @@ impl CancelHandle {
     }
 
     /// Discards earlier cancel requests and resets the allocation count at the start of a statement.
+    #[inline]
     pub fn clear(&self) {
         self.0.raised.store(false, Atomic::Release);
         self.0.allocated_bytes.store(0, Atomic::Relaxed);
@@ -326,6 +327,7 @@ impl Interrupts {
 struct Restore(Option<Interrupts>);
 
 impl Drop for Restore {
+    #[inline]
     fn drop(&mut self) {
         CURRENT.set(self.0.take());
     }

@@ -34,6 +34,7 @@ impl Termination {
     }
 
     /// Whether the session must end.
+    #[inline]
     pub fn is_requested(&self) -> bool {
         self.0.cause.get().is_some()
     }

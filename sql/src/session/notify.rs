@@ -23,6 +23,7 @@ impl Session {
     }
 
     /// The notifications for the client. There are none within a transaction.
+    #[inline]
     pub fn take_notifications(&mut self) -> Vec<Notification> {
         match self.transaction {
             Some(_) => Vec::new(),
@@ -31,6 +32,7 @@ impl Session {
     }
 
     /// Whether the server must wait for [`Self::notified`] too while the session is idle.
+    #[inline]
     pub fn is_listening(&self) -> bool {
         self.shared.channels.is_listening()
     }

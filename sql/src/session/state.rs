@@ -261,6 +261,7 @@ impl Session {
     }
 
     /// Notices and changed variables since the last call.
+    #[inline]
     pub fn take_messages(&mut self) -> Vec<SideMessage> {
         self.shared.take_messages()
     }

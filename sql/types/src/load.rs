@@ -103,12 +103,14 @@ pub fn cataloged_function(oid: Oid) -> Option<&'static Function> {
 static REGISTRY: LazyLock<Registry> = LazyLock::new(load);
 
 /// The global registry.
+#[inline]
 pub fn registry() -> &'static Registry {
     &REGISTRY
 }
 
 impl Registry {
     /// The row of pg_type.
+    #[inline]
     pub fn type_info(&self, oid: Oid) -> Option<TypeInfo> {
         let built_in = self.types.get(&oid).map(|info| **info);
         built_in.or_else(|| crate::defined::user::type_info(oid))

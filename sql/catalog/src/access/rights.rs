@@ -76,6 +76,7 @@ impl<'a> Rights<'a> {
         &self.catalog.roles
     }
 
+    #[inline]
     pub fn is_superuser(&self) -> bool {
         self.roles()
             .get(self.role)

@@ -497,6 +497,7 @@ impl Settings {
     }
 
     /// Discards SET LOCAL values after a commit.
+    #[inline]
     pub fn end_transaction(&mut self) {
         if !Arc::ptr_eq(&self.session, &self.current) {
             self.replace_current(Arc::clone(&self.session));
@@ -516,6 +517,7 @@ impl Settings {
     }
 
     /// The reported variables that changed, with their values.
+    #[inline]
     pub fn take_reports(&mut self) -> Vec<(&'static str, String)> {
         std::mem::take(&mut self.reports)
             .into_iter()

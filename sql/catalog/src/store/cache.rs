@@ -168,6 +168,7 @@ impl CatalogCache {
     }
 
     /// The most recently loaded snapshot; it may be stale.
+    #[inline]
     pub fn latest(&self) -> Arc<CatalogSnapshot> {
         Arc::clone(&self.current.read())
     }

@@ -140,6 +140,7 @@ impl Deferred {
     }
 
     /// Resets the state at the end of a transaction.
+    #[inline]
     pub fn clear(&self) {
         *self.0.lock() = Backlog::default();
     }

@@ -53,6 +53,7 @@ impl ContendedTables {
         self.is_any.store(!until.is_empty(), Ordering::SeqCst);
     }
 
+    #[inline]
     pub fn is_empty(&self) -> bool {
         !self.is_any.load(Ordering::SeqCst)
     }
@@ -288,6 +289,7 @@ impl TransactionLocks {
     }
 
     /// Releases all locks.
+    #[inline]
     pub fn clear(&self) {
         let mut state = self.state.lock();
         state.log.clear();
