@@ -20,109 +20,111 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 impl Node {
     /// Handles a request from another node or from this one.
     pub fn answer(&self, call: Call) -> BoxFuture<'_, Result<CallAnswer, Refusal>> {
-        Box::pin(async move {
-            match call {
-                Call::Range {
-                    range,
-                    from,
-                    request,
-                } => self
-                    .router
-                    .serve(range, from, request)
-                    .await
-                    .map(CallAnswer::Range),
-                Call::Now { count } => {
-                    self.router.check_coordinator()?;
-                    Ok(CallAnswer::Now(self.store.oracle.next_block(count).await?))
-                }
-                Call::CatalogTimestamp => {
-                    self.router.check_coordinator()?;
-                    let catalog_changed_at = self.store.oracle.next_for_catalog_change().await?;
-                    Ok(CallAnswer::Now(OracleReading::with_unknown_catalog(
-                        catalog_changed_at,
-                    )))
-                }
-                Call::Join(candidate) => self.coordinator.admit(candidate, None).await,
-                // The layer that signs certificates intercepts this request and calls `admit_by_token`.
-                Call::JoinByToken { .. } => Err(Refusal::Error(Error::Unavailable {
-                    message: "the nodes of this cluster have no certificates".into(),
-                })),
-                Call::StoreToken { hash, ttl_ms } => {
-                    self.coordinator.store_token(&hash, ttl_ms).await?;
-                    Ok(CallAnswer::Done)
-                }
-                Call::Heartbeat(report) => self.coordinator.receive_or_relay(report).await,
-                Call::RelayedHeartbeat(report) => self
-                    .coordinator
-                    .receive_report(report)
-                    .map(CallAnswer::View),
-                Call::Open(request) => self.open_replica(request).await,
-                Call::Close {
-                    range,
-                    replica,
-                    membership,
-                } => self.close_replica(range, replica, membership).await,
-                // A membership change, leadership transfer, split or merge of a range that this node leads.
-                Call::ChangeRange(change) => Box::pin(self.store.change_range(change))
-                    .await
-                    .map(|()| CallAnswer::Done),
-                Call::AwaitFrozen(frozen) => {
-                    self.store.await_frozen(&frozen.descriptor()).await?;
-                    Ok(CallAnswer::Done)
-                }
-                Call::IsMerged { range } => Ok(CallAnswer::Merged(self.store.is_merged(range)?)),
-                Call::Overview => self.coordinator.overview().await.map(CallAnswer::Overview),
-                Call::Watch(request) => self
-                    .metadata
-                    .watch_local(&request)
-                    .await
-                    .map(CallAnswer::Watched),
-                Call::SetNodeState { node, state } => {
-                    self.coordinator.set_node_state(node, state).await?;
-                    Ok(CallAnswer::Done)
-                }
-                Call::Operate(operator_request) => {
-                    self.coordinator.operate_range(operator_request).await?;
-                    Ok(CallAnswer::Done)
-                }
-                Call::OpenTxns(txns) => {
-                    let open = txns
-                        .into_iter()
-                        .filter(|txn| self.txn_context.is_open(*txn));
-                    Ok(CallAnswer::OpenTxns(open.collect()))
-                }
-                Call::OldestRead => Ok(CallAnswer::OldestRead(self.txn_context.active.oldest())),
-                Call::BlockersOf(owner) => Ok(CallAnswer::Blocked(
-                    self.txn_context.blockers_of_own(&owner).await,
-                )),
-                Call::HeartbeatAgeOf(node) => {
-                    let age = self.coordinator.time_since_heartbeat(node)?;
-                    Ok(CallAnswer::HeartbeatAge(as_millis(age)))
-                }
-                Call::IntentFreeSpans(started_before) => Ok(CallAnswer::Spans(
-                    self.store.intent_free_spans(started_before).await,
-                )),
-                // Erases all versions in `span`, which no transaction that starts at or after `at` uses.
-                Call::Discard { span, at } => Ok(CallAnswer::DiscardComplete(
-                    self.store.discard_local(span, at).await?,
-                )),
-                Call::DiskFull(node) | Call::ReserveExhausted(node) => {
-                    self.store
-                        .note_full(node, matches!(call, Call::ReserveExhausted(_)));
-                    Ok(CallAnswer::Done)
-                }
-                Call::Locks => Ok(CallAnswer::Locks(self.txn_context.local_locks())),
-                Call::TransferLocks { range, locks } => {
-                    let replica = self.router.ranges.of(range).ok_or(Refusal::NotServed)?;
-                    replica.state().inherit_locks(locks);
-                    Ok(CallAnswer::Done)
-                }
-                Call::Drain => {
-                    let remaining = self.store.drain(DRAIN_TIMEOUT).await;
-                    Ok(CallAnswer::Drained(remaining as u64))
-                }
+        Box::pin(self.dispatch(call))
+    }
+
+    async fn dispatch(&self, call: Call) -> Result<CallAnswer, Refusal> {
+        match call {
+            Call::Range {
+                range,
+                from,
+                request,
+            } => self
+                .router
+                .serve(range, from, request)
+                .await
+                .map(CallAnswer::Range),
+            Call::Now { count } => {
+                self.router.check_coordinator()?;
+                Ok(CallAnswer::Now(self.store.oracle.next_block(count).await?))
             }
-        })
+            Call::CatalogTimestamp => {
+                self.router.check_coordinator()?;
+                let catalog_changed_at = self.store.oracle.next_for_catalog_change().await?;
+                Ok(CallAnswer::Now(OracleReading::with_unknown_catalog(
+                    catalog_changed_at,
+                )))
+            }
+            Call::Join(candidate) => self.coordinator.admit(candidate, None).await,
+            // The layer that signs certificates intercepts this request and calls `admit_by_token`.
+            Call::JoinByToken { .. } => Err(Refusal::Error(Error::Unavailable {
+                message: "the nodes of this cluster have no certificates".into(),
+            })),
+            Call::StoreToken { hash, ttl_ms } => {
+                self.coordinator.store_token(&hash, ttl_ms).await?;
+                Ok(CallAnswer::Done)
+            }
+            Call::Heartbeat(report) => self.coordinator.receive_or_relay(report).await,
+            Call::RelayedHeartbeat(report) => self
+                .coordinator
+                .receive_report(report)
+                .map(CallAnswer::View),
+            Call::Open(request) => self.open_replica(request).await,
+            Call::Close {
+                range,
+                replica,
+                membership,
+            } => self.close_replica(range, replica, membership).await,
+            // A membership change, leadership transfer, split or merge of a range that this node leads.
+            Call::ChangeRange(change) => Box::pin(self.store.change_range(change))
+                .await
+                .map(|()| CallAnswer::Done),
+            Call::AwaitFrozen(frozen) => {
+                self.store.await_frozen(&frozen.descriptor()).await?;
+                Ok(CallAnswer::Done)
+            }
+            Call::IsMerged { range } => Ok(CallAnswer::Merged(self.store.is_merged(range)?)),
+            Call::Overview => self.coordinator.overview().await.map(CallAnswer::Overview),
+            Call::Watch(request) => self
+                .metadata
+                .watch_local(&request)
+                .await
+                .map(CallAnswer::Watched),
+            Call::SetNodeState { node, state } => {
+                self.coordinator.set_node_state(node, state).await?;
+                Ok(CallAnswer::Done)
+            }
+            Call::Operate(operator_request) => {
+                self.coordinator.operate_range(operator_request).await?;
+                Ok(CallAnswer::Done)
+            }
+            Call::OpenTxns(txns) => {
+                let open = txns
+                    .into_iter()
+                    .filter(|txn| self.txn_context.is_open(*txn));
+                Ok(CallAnswer::OpenTxns(open.collect()))
+            }
+            Call::OldestRead => Ok(CallAnswer::OldestRead(self.txn_context.active.oldest())),
+            Call::BlockersOf(owner) => Ok(CallAnswer::Blocked(
+                self.txn_context.blockers_of_own(&owner).await,
+            )),
+            Call::HeartbeatAgeOf(node) => {
+                let age = self.coordinator.time_since_heartbeat(node)?;
+                Ok(CallAnswer::HeartbeatAge(as_millis(age)))
+            }
+            Call::IntentFreeSpans(started_before) => Ok(CallAnswer::Spans(
+                self.store.intent_free_spans(started_before).await,
+            )),
+            // Erases all versions in `span`, which no transaction that starts at or after `at` uses.
+            Call::Discard { span, at } => Ok(CallAnswer::DiscardComplete(
+                self.store.discard_local(span, at).await?,
+            )),
+            Call::DiskFull(node) | Call::ReserveExhausted(node) => {
+                self.store
+                    .note_full(node, matches!(call, Call::ReserveExhausted(_)));
+                Ok(CallAnswer::Done)
+            }
+            Call::Locks => Ok(CallAnswer::Locks(self.txn_context.local_locks())),
+            Call::TransferLocks { range, locks } => {
+                let replica = self.router.ranges.of(range).ok_or(Refusal::NotServed)?;
+                replica.state().inherit_locks(locks);
+                Ok(CallAnswer::Done)
+            }
+            Call::Drain => {
+                let remaining = self.store.drain(DRAIN_TIMEOUT).await;
+                Ok(CallAnswer::Drained(remaining as u64))
+            }
+        }
     }
 
     /// Opens a replica even if the request is cancelled. Answers `Closed` if this store has removed that
