@@ -87,7 +87,7 @@ impl Coordinator {
         candidate: JoinRequest,
         token: &'a TokenHash,
     ) -> BoxFuture<'a, Result<CallAnswer, Refusal>> {
-        Box::pin(async move { self.admit(candidate, Some(token)).await })
+        Box::pin(self.admit(candidate, Some(token)))
     }
 
     /// Stores a join token and deletes expired ones.

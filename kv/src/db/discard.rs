@@ -28,7 +28,7 @@ impl Db {
         span: &'a Span,
         bytes_min: usize,
     ) -> BoxFuture<'a, Result<bool, Error>> {
-        Box::pin(async move { self.node().store.holds_bytes(span.clone(), bytes_min).await })
+        Box::pin(self.node().store.holds_bytes(span.clone(), bytes_min))
     }
 
     /// Runs the steps that can run now for `span`; returns whether all nodes have finished. The

@@ -57,7 +57,7 @@ impl Db {
     /// # Errors
     /// [`Error::KeyTooLong`]
     pub fn split_at<'a>(&'a self, key: &'a Bytes) -> BoxFuture<'a, Result<(), Error>> {
-        Box::pin(async move { self.node().store.split_at(key).await })
+        Box::pin(self.node().store.split_at(key))
     }
 
     /// Merges the range that starts at `key` into its left neighbour. Does nothing if no range

@@ -245,7 +245,6 @@ impl Router {
             });
         }
         self.runtime.sleep(RETRY_DELAY).await;
-        // Boxed: the lookup is itself a range request and would enlarge every caller's future.
         let lookup = self.look_up_ranges();
         if let Some(Err(refusal)) = self.runtime.timeout(LOOK_UP_TIMEOUT, lookup).await {
             tracing::debug!(error = %into_error(refusal), "could not look up range locations");

@@ -62,7 +62,7 @@ impl TemporaryObjects {
         if let Some(cached) = cached.filter(|cached| cached.versions() == wanted) {
             return Ok(cached);
         }
-        let merged = Arc::new(temporary::merged(&catalog, txn).boxed().await?);
+        let merged = Arc::new(temporary::merged(&catalog, txn).await?);
         *self.merged.lock() = Some(Arc::clone(&merged));
         Ok(merged)
     }

@@ -81,7 +81,7 @@ async fn watch(store: &Db, args: &[Datum]) -> Result<Vec<Values>, SqlError> {
     })?;
     let wait = Duration::from_millis(wait_ms);
     // Boxed, because it would otherwise enlarge every statement's future.
-    match Box::pin(store.watch(&topics, Timestamp(since), wait)).await {
+    match store.watch(&topics, Timestamp(since), wait).await {
         Ok(watched) => rows(&watched, what),
         Err(error @ Error::Unavailable { .. }) => {
             Err(no_coordinator().with_detail(format!("{error}.")))

@@ -425,7 +425,7 @@ impl Ddl {
         let context = self
             .runner
             .context(&self.change.snapshot_so_far(), Arc::from([]));
-        Box::pin(exec::backfill_index(table, index, &context)).await
+        exec::backfill_index(table, index, &context).await
     }
 
     /// Backfills `index` from the rows of `old`, adds it to `new`, the table's next descriptor, and writes

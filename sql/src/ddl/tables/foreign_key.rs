@@ -257,7 +257,7 @@ impl Ddl {
                 // need not be checked for conflicts with them at commit.
                 cx.txn = cx.txn.unvalidated();
             }
-            Box::pin(validate_rows(table, &key, &cx)).await?;
+            validate_rows(table, &key, &cx).await?;
         }
         match existing {
             Some(existing) => *existing = key,
