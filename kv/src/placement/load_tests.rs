@@ -360,7 +360,11 @@ proptest! {
     fn rebalancing_converges_although_steps_fail((nodes, shapes) in shapes(), mut seed in any::<u64>()) {
         let mut model = Model::with_load(nodes, &shapes);
         for _ in 0..40 * shapes.len() {
-            for step in plan(&model.planner_input, &PlacementConfig::default()) {
+            let steps = plan(&model.planner_input, &PlacementConfig::default());
+            if steps.is_empty() {
+                break;
+            }
+            for step in steps {
                 if next_random(&mut seed).is_multiple_of(2) {
                     model.carry_out(step);
                 }
