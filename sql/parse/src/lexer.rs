@@ -11,7 +11,8 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::escape::push_code_point;
 use pontoon_base::interrupt::InterruptCounter;
 use pontoon_base::memory_limit;
-use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan};
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Word};
 
 /// Longest identifier in bytes (NAMEDATALEN - 1).
 pub(crate) const IDENTIFIER_BYTES_MAX: usize = 63;
@@ -125,6 +126,15 @@ fn is_word_part(c: char) -> bool {
 /// A syntax error at the character with the 0-based index `at`.
 fn syntax(message: String, at: usize) -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, message).at(at + 1)
+}
+
+/// The parser has its own keywords, so sqlparser's are not looked up.
+fn word_token(value: String, quote_style: Option<char>) -> Token {
+    Token::Word(Word {
+        value,
+        quote_style,
+        keyword: Keyword::NoKeyword,
+    })
 }
 
 /// Truncates an identifier to the maximum length.
@@ -250,11 +260,11 @@ impl Lexer<'_> {
             'u' | 'U' if next == Some('&') && self.peek(2) == Some('"') => {
                 self.at += 2;
                 let name = self.delimited(start)?;
-                Token::make_word(&truncate(unicode_escapes(&name, start)?), Some('"'))
+                word_token(truncate(unicode_escapes(&name, start)?), Some('"'))
             }
             '"' => {
                 let name = self.delimited(start)?;
-                Token::make_word(&truncate(name), Some('"'))
+                word_token(truncate(name), Some('"'))
             }
             '$' => self.dollar(start)?,
             c if is_word_start(c) => {
@@ -263,7 +273,7 @@ impl Lexer<'_> {
                 }
                 let word = self.slice(start, self.at);
                 let folded: String = word.chars().map(|c| c.to_ascii_lowercase()).collect();
-                Token::make_word(&truncate(folded), None)
+                word_token(truncate(folded), None)
             }
             c if c.is_ascii_digit() => self.number(start)?,
             '.' if next.is_some_and(|n| n.is_ascii_digit()) => self.number(start)?,
