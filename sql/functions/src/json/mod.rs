@@ -3,6 +3,7 @@
 //! `build` converts SQL values to JSON; `record` has `json_to_record` and its family.
 
 mod build;
+mod field;
 mod ops;
 mod record;
 

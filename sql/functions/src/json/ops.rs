@@ -14,6 +14,7 @@ use pontoon_types::json::value::{Json, existing_keys, position};
 use pontoon_types::oid::Oid;
 use pontoon_types::registry::EvalContext;
 
+use super::field::{field, plain_string};
 use super::record::{populate, populate_one, to_records};
 
 fn jsonb(value: Json) -> Datum {
@@ -69,11 +70,22 @@ fn json_element_text(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(element(&parse_raw(a.text(0)?)?, a.int(1)?).map_or(Datum::Null, raw_text))
 }
 fn jsonb_field(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    match field(a.text(0)?, a.text(1)?) {
+        Some("") => return Ok(Datum::Null),
+        Some(value) => return Ok(Datum::Json(value.into())),
+        None => {}
+    }
     Ok(jsonb_arg(a, 0)?
         .get(a.text(1)?)
         .map_or(Datum::Null, |v| jsonb(v.clone())))
 }
 fn jsonb_field_text(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    match field(a.text(0)?, a.text(1)?) {
+        Some("" | "null") => return Ok(Datum::Null),
+        Some(value) if !value.starts_with('"') => return Ok(Datum::text(value)),
+        Some(value) if let Some(content) = plain_string(value) => return Ok(Datum::text(content)),
+        _ => {}
+    }
     Ok(jsonb_arg(a, 0)?
         .get(a.text(1)?)
         .map_or(Datum::Null, as_text))
