@@ -182,12 +182,6 @@ pub trait Engine: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Starts a flush if scans lose much time on overwritten entries; returns whether it did.
-    /// Blocks on the disk.
-    fn flush_shadowed(&self) -> Result<bool, Error> {
-        Ok(false)
-    }
-
     /// Starts the flushes that let the engine delete old journal files, if they accumulate. Blocks on the
     /// disk.
     fn release_journals(&self) -> Result<(), Error> {

@@ -32,7 +32,7 @@ use crate::storage::engine::{
     Cursor, DiskNeeds, Engine, EngineSnapshot, Space, WriteBatch, bounds, count_bytes,
 };
 use crate::storage::keyspaces::{Keyspaces, memtable_limit};
-use crate::storage::shadowed::ShadowedVersions;
+use crate::storage::merged::TreeView;
 use crate::storage::{block_cache, estimate};
 
 /// How much memory and how many threads the database may use.
@@ -71,8 +71,6 @@ impl Default for FjallConfig {
 pub struct FjallEngine {
     database: Database,
     spaces: Keyspaces,
-    /// Counts the overwritten memtable entries that scans of [`Space::Newest`] skip.
-    shadowed: Arc<ShadowedVersions>,
     /// Records how far the journal is synced.
     synced: SyncedMark,
     path: PathBuf,
@@ -190,7 +188,6 @@ impl FjallEngine {
         Ok(Self {
             database,
             spaces,
-            shadowed: Arc::default(),
             synced,
             path: path.to_path_buf(),
             journal: JournalSpace::new(path),
@@ -240,7 +237,7 @@ fn storage_error(path: &Path, action: &str, error: &fjall::Error) -> Error {
     }
 }
 
-fn read_error(error: &fjall::Error) -> Error {
+pub(super) fn read_error(error: &fjall::Error) -> Error {
     Error::Storage {
         message: format!("could not read the data of the store: {error}"),
     }
@@ -346,10 +343,11 @@ impl Engine for FjallEngine {
     }
 
     fn snapshot(&self) -> Box<dyn EngineSnapshot> {
+        let (newest, snapshot) = TreeView::with_snapshot(&self.database, self.spaces.rows());
         Box::new(Snapshot {
-            snapshot: self.database.snapshot(),
+            snapshot,
             spaces: self.spaces.clone(),
-            shadowed: Arc::clone(&self.shadowed),
+            newest,
         })
     }
 
@@ -442,21 +440,6 @@ impl Engine for FjallEngine {
             dropped.map_err(|error| storage_error(&self.path, "clean", &error.into()))?;
         }
         Ok(())
-    }
-
-    fn flush_shadowed(&self) -> Result<bool, Error> {
-        let rows = self.spaces.rows();
-        if !self.shadowed.is_worth_a_flush(rows) || self.may_stall() || self.is_behind() {
-            return Ok(false);
-        }
-        if !self.flush_fits() {
-            return Ok(false);
-        }
-        // Called to advance the watermark: the flush drops overwritten entries only below it, and may start
-        // before fjall has advanced it itself.
-        self.advance_watermark();
-        let sealed = rows.rotate_memtable();
-        sealed.map_err(|error| storage_error(&self.path, "flush", &error))
     }
 
     fn release_journals(&self) -> Result<(), Error> {
@@ -557,7 +540,7 @@ impl Engine for FjallEngine {
 struct Snapshot {
     snapshot: fjall::Snapshot,
     spaces: Keyspaces,
-    shadowed: Arc<ShadowedVersions>,
+    newest: Option<TreeView>,
 }
 
 impl EngineSnapshot for Snapshot {
@@ -570,18 +553,20 @@ impl EngineSnapshot for Snapshot {
     }
 
     fn scan(&self, space: Space, start: &[u8], end: &[u8], reverse: bool) -> Box<dyn Cursor> {
+        if space == Space::Newest
+            && let Some(rows) = self
+                .newest
+                .as_ref()
+                .and_then(|view| view.scan(start, end, reverse))
+        {
+            return rows;
+        }
         let span = bounds(start, end);
         let rows = self.snapshot.range::<&[u8], _>(self.spaces.of(space), span);
-        let rows = Box::new(FjallCursor {
+        Box::new(FjallCursor {
             rows: Mutex::new(rows),
             reverse,
-        });
-        match space {
-            Space::Newest => self
-                .shadowed
-                .sample(rows, self.spaces.rows(), (start, end), reverse),
-            Space::History | Space::Meta | Space::Intents => rows,
-        }
+        })
     }
 }
 

@@ -17,7 +17,7 @@
 //! * `Reserve`: the disk space that commits leave free; part of it is the *ballast*, a preallocated file.
 //! * `Sample`: one measurement of the disk. `DiskNeeds`: the space that accepted writes may still need.
 //! * `DiskStats`: the free space and the state of the `DiskBudget`, for metrics and other users of the disk.
-//! * `shadowed`: counts the overwritten memtable entries that scans skip.
+//! * `merged`: scans the newest versions without stepping over overwritten entries.
 //! * `estimate`: the approximate size of a span. `scratch`: in-memory temporary files.
 //! * `block_cache`: empties the block cache of fjall, the LSM tree library behind `FjallEngine`.
 //! * `COMMIT_AMPLIFICATION`: the bytes of disk that one committed byte may take.
@@ -31,9 +31,9 @@ mod fjall_engine;
 mod keyspaces;
 mod lookup;
 mod memory_engine;
+mod merged;
 mod row_cache;
 mod scratch;
-mod shadowed;
 
 pub use disk_budget::{
     BallastAction, COMMIT_AMPLIFICATION, DiskBudget, DiskStats, Reserve, ReserveUse, Sample,

@@ -247,10 +247,6 @@ impl Engine for RowCache {
         self.engine.release_memtables()
     }
 
-    fn flush_shadowed(&self) -> Result<bool, Error> {
-        self.engine.flush_shadowed()
-    }
-
     fn drop_tables(&self, space: Space, start: &[u8], end: &[u8]) -> Result<(), Error> {
         self.large
             .write(|| self.engine.drop_tables(space, start, end))

@@ -1,7 +1,7 @@
 //! Maintains the engine's memory between flushes, and frees it on an idle node.
 //!
-//! The engine frees the memory of flushed writes, drops overwritten entries that slow scans down, and deletes
-//! old journals at its next flush. In a keyspace that is written to little, that may never come.
+//! The engine frees the memory of flushed writes and deletes old journals at its next flush. In a keyspace that is
+//! written to little, that may never come.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -46,9 +46,6 @@ pub(super) async fn maintain_memtables(store: Weak<Store>) {
         let Some(store) = store.upgrade() else { return };
         let engine = Arc::clone(&store.engine);
         let check = move || {
-            if let Err(error) = engine.flush_shadowed() {
-                tracing::warn!("could not flush overwritten rows, so scans stay slow: {error}");
-            }
             if let Err(error) = engine.release_journals() {
                 tracing::warn!("could not free the disk space of old journals: {error}");
             }
