@@ -81,6 +81,10 @@ pub(crate) enum Fault {
     SkipsTableLock,
     /// The reads of a locked table are not validated, although the lock can be lost.
     TrustsTableLock,
+    /// A write does not remove its key from a span that scans skip as deleted.
+    KeepsDeadSpans,
+    /// A scan that stops early does not validate the keys that it has passed.
+    ForgetsPartialScans,
 }
 
 /// The bug planted in a component, if any.

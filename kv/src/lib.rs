@@ -69,8 +69,8 @@ pub use storage::DiskStats;
 pub use txn::{
     AllocatedRowIds, CatalogCacheEntry, CommitInfo, FIRST_PRIVATE_TABLE_ID,
     ForeignKeyMarkerPrefixes, IsolationLevel, KvBatch, LeaderSpan, LongWait, ObjectLocks,
-    ParentLookup, PrivateRows, RequestStats, Savepoint, Scan, ScanOptions, SessionLock, SpanGuard,
-    Txn, TxnOptions, WaitObserver,
+    ParentLookup, PrivateRows, RequestStats, RowChanges, Savepoint, Scan, ScanOptions, SessionLock,
+    SpanGuard, Txn, TxnOptions, WaitObserver,
 };
 
 /// The result of an operation of this crate.

@@ -25,7 +25,10 @@ impl ClusterVersion {
     /// Whether the feature may be used at this version.
     pub fn supports(self, feature: Feature) -> bool {
         self >= match feature {
-            Feature::ObjectLocks | Feature::BoundDefinitions => Self(3),
+            Feature::ObjectLocks
+            | Feature::BoundDefinitions
+            | Feature::BatchedReads
+            | Feature::Statistics => Self(3),
         }
     }
 
@@ -77,6 +80,10 @@ pub enum Feature {
     ObjectLocks,
     /// Stored definitions refer to objects by identity and hold constants as values.
     BoundDefinitions,
+    /// One request scans several spans, or samples a span.
+    BatchedReads,
+    /// The statistics of tables are stored, and removed with their tables.
+    Statistics,
 }
 
 impl NodeRow {

@@ -100,6 +100,8 @@ pub struct LatchRequest {
 struct Request {
     writes: Arc<[Bytes]>,
     reads: Vec<ReadSpan>,
+    /// Those of `writes` that a small commit deletes.
+    deletes: Vec<Bytes>,
     /// Earlier requests that have to finish first.
     blockers: usize,
     /// Later requests that wait for this one; true if for this one's writes, false if only for its reads.
@@ -114,6 +116,13 @@ struct Request {
     term: Option<u64>,
     /// Success has been acknowledged to the client.
     acknowledged: bool,
+}
+
+impl Request {
+    /// A request that is still queued gets its commit timestamp later, above that of any present reader.
+    fn may_commit_by(&self, at: Timestamp) -> bool {
+        self.blockers == 0 && self.commit.is_none_or(|commit| commit <= at)
+    }
 }
 
 /// All waiting and holding requests, with indexes from the keys that they write or read to their ids.
@@ -377,6 +386,7 @@ impl Latches {
         let entry = Request {
             writes,
             reads,
+            deletes: Vec::new(),
             blockers,
             dependents: Vec::new(),
             readers: Vec::new(),
@@ -450,6 +460,27 @@ impl Latches {
         self.len() == 0
     }
 
+    /// The keys for which a read of `span` at `at` would wait, if all of them are being deleted.
+    pub(crate) fn pending_deletes(&self, span: &Span, at: Timestamp) -> Option<Vec<Bytes>> {
+        let (mut keys, table) = (Vec::new(), self.table.lock());
+        for request in table
+            .requests
+            .values()
+            .filter(|request| request.may_commit_by(at))
+        {
+            let first = request.writes.partition_point(|key| *key < span.start);
+            for key in request
+                .writes
+                .iter()
+                .skip(first)
+                .take_while(|key| **key < span.end)
+            {
+                keys.push(contains(&request.deletes, key).then(|| key.clone())?);
+            }
+        }
+        Some(keys)
+    }
+
     /// Returns `None` if every commit at or below `at` that writes to the span is applied; otherwise a signal
     /// after which the reader checks again.
     pub fn blocks_read(&self, read: &ReadSpan, at: Timestamp) -> Option<oneshot::Receiver<()>> {
@@ -462,8 +493,7 @@ impl Latches {
         let mut table = self.table.lock();
         let mut blocker = None;
         table.writers_in(read, |id, request| {
-            // A request that is still queued gets its commit timestamp later, above `at`.
-            if request.blockers == 0 && request.commit.is_none_or(|commit| commit <= at) {
+            if request.may_commit_by(at) {
                 blocker = Some(id);
             }
         });
@@ -485,6 +515,16 @@ impl LatchGuard {
     /// The request id.
     pub fn id(&self) -> u64 {
         self.id
+    }
+
+    /// Publishes the sorted keys that a commit deletes, unless they are many.
+    pub(crate) fn set_deletes<'k>(&self, keys: impl Iterator<Item = &'k Bytes>) {
+        let keys = Vec::from_iter(keys.take(INDEXED_KEYS_MAX + 1).cloned());
+        if (1..=INDEXED_KEYS_MAX).contains(&keys.len())
+            && let Some(request) = self.latches.table.lock().requests.get_mut(&self.id)
+        {
+            request.deletes = keys;
+        }
     }
 
     /// Publishes the commit timestamp, which unblocks readers below it.

@@ -35,6 +35,7 @@
 //!   stored bytes. `history_bound`: converts a span bound into a key of `history`.
 
 mod changes;
+mod dead_spans;
 mod gc;
 mod intent;
 mod read;
@@ -43,6 +44,7 @@ mod version;
 mod write;
 
 pub use changes::{Changes, KeyChange, rows_at};
+pub(crate) use dead_spans::DeadSpans;
 pub use gc::{GcProgress, collect};
 pub use intent::{CommitProtocolMark, Intent, Outcome, Record};
 pub use read::{committed_by, get, newest, newest_in_span, newest_of, newest_stored, version_at};

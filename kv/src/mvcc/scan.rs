@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::error::Error;
+use crate::mvcc::dead_spans::DeadKeySkipper;
 use crate::mvcc::read::older;
 use crate::mvcc::version::{HEADER_LEN, Header, Version};
 use crate::storage::{Cursor, EngineSnapshot, Space};
@@ -14,6 +15,8 @@ pub struct VersionScan {
     cursor: Box<dyn Cursor>,
     at: Timestamp,
     saw_newer_version: bool,
+    skipper: Option<Box<DeadKeySkipper>>,
+    omitted: Vec<Bytes>,
 }
 
 impl VersionScan {
@@ -31,6 +34,35 @@ impl VersionScan {
             cursor,
             at,
             saw_newer_version: false,
+            skipper: None,
+            omitted: Vec::new(),
+        }
+    }
+
+    /// Scans the span of `skipper`, without stepping over the tombstones that earlier scans have found.
+    pub(crate) fn skipping(
+        snapshot: Box<dyn EngineSnapshot>,
+        mut skipper: DeadKeySkipper,
+        at: Timestamp,
+    ) -> Self {
+        let (span, reverse) = skipper.seek();
+        let scan = Self::new(snapshot, &span.start, &span.end, reverse, at);
+        Self {
+            skipper: Some(Box::new(skipper)),
+            ..scan
+        }
+    }
+
+    /// Leaves out a few keys.
+    pub(crate) fn without(self, omitted: Vec<Bytes>) -> Self {
+        Self { omitted, ..self }
+    }
+
+    fn seek(&mut self) {
+        if let Some((span, reverse)) = self.skipper.as_mut().map(|skipper| skipper.seek()) {
+            self.cursor = self
+                .snapshot
+                .scan(Space::Newest, &span.start, &span.end, reverse);
         }
     }
 
@@ -41,7 +73,20 @@ impl VersionScan {
 
     /// Calls `visit` with each visible row until it returns false; returns whether there may be more.
     pub fn for_each(&mut self, visit: &mut dyn FnMut(&[u8], &[u8]) -> bool) -> Result<bool, Error> {
-        let mut failed = None;
+        loop {
+            match self.visit_until_seek(visit)? {
+                Some(more) => return Ok(more),
+                None => self.seek(),
+            }
+        }
+    }
+
+    /// [`Self::for_each`] on the current cursor; `None` when that reaches a dead span.
+    fn visit_until_seek(
+        &mut self,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<Option<bool>, Error> {
+        let (mut failed, mut seeks) = (None, false);
         let (snapshot, at, saw_newer_version) =
             (&*self.snapshot, self.at, &mut self.saw_newer_version);
         let more = self.cursor.for_each(&mut |key, stored| {
@@ -52,6 +97,16 @@ impl VersionScan {
                     return false;
                 }
             };
+            seeks = observe(
+                &mut self.skipper,
+                (header.tombstone && header.commit <= at).then_some(key),
+            );
+            if seeks {
+                return false;
+            }
+            if self.omitted.iter().any(|omitted| **omitted == *key) {
+                return true;
+            }
             if header.commit <= at {
                 return header.tombstone || visit(key, Header::value_of(stored));
             }
@@ -65,7 +120,10 @@ impl VersionScan {
                 }
             }
         })?;
-        failed.map_or(Ok(more), Err)
+        if !more {
+            observe(&mut self.skipper, None);
+        }
+        failed.map_or(Ok((!seeks).then_some(more)), Err)
     }
 
     /// The next visible row.
@@ -76,7 +134,12 @@ impl VersionScan {
     pub fn next(&mut self) -> Result<Option<(Bytes, Bytes)>, Error> {
         while let Some((key, stored)) = self.cursor.next()? {
             let header = Header::decode(&stored)?;
-            if header.commit <= self.at {
+            let is_dead = header.tombstone && header.commit <= self.at;
+            if observe(&mut self.skipper, is_dead.then_some(&key)) {
+                self.seek();
+            } else if self.omitted.contains(&key) {
+                continue;
+            } else if header.commit <= self.at {
                 if !header.tombstone {
                     return Ok(Some((key, stored.slice(HEADER_LEN..))));
                 }
@@ -88,6 +151,18 @@ impl VersionScan {
                 }
             }
         }
+        observe(&mut self.skipper, None);
         Ok(None)
     }
+}
+
+/// Passes a deleted key, or `None` for any other and for the end, to the skipper. Returns whether to seek.
+#[inline]
+fn observe(skipper: &mut Option<Box<DeadKeySkipper>>, deleted: Option<&[u8]>) -> bool {
+    match (skipper, deleted) {
+        (Some(skipper), Some(key)) => return skipper.meets_tombstone(key),
+        (Some(skipper), None) => skipper.end_run(),
+        (None, _) => {}
+    }
+    false
 }

@@ -333,6 +333,7 @@ fn reload_state(
     state.measured.store(false, Ordering::Relaxed);
     state.recent_writes.lock().forget();
     state.watches.forget();
+    state.dead_spans.forget();
     let loaded = state.intents.load(&descriptor.span);
     loaded.map_err(storage_error)?;
     let records = count_records(&*state.engine, &descriptor.span).map_err(storage_error)?;

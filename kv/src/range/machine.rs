@@ -390,6 +390,10 @@ impl RangeMachine {
             if let Some(commit) = commit {
                 let keys = writes.iter().map(|write| &write.key);
                 state.recent_writes.lock().note(*commit, keys.clone());
+                // Before the watches: the scan of a watch that misses this commit must not skip its rows.
+                if !state.planted.has(Fault::KeepsDeadSpans) {
+                    state.dead_spans.note(keys.clone());
+                }
                 if notifies_watches {
                     state.watches.note(*commit, keys.clone());
                 }

@@ -303,6 +303,16 @@ impl Replica {
         if !self.state.latches.is_empty() {
             self.wait_for_commits(span, at).await?;
         }
+        self.check_readable(span, own_txn, at)
+    }
+
+    /// The checks of [`Self::prepare_read`] that follow its waits.
+    fn check_readable(
+        &self,
+        span: &ReadSpan,
+        own_txn: Timestamp,
+        at: Timestamp,
+    ) -> Result<(), Refusal> {
         // If the keys move after this check, writes in their new range commit above `at`.
         if !self.state.serves_span(span) {
             return Err(Refusal::NotServed);
@@ -346,20 +356,33 @@ impl Replica {
         reverse: bool,
         at: Timestamp,
     ) -> Result<VersionScan, Refusal> {
+        self.scan_as(span, reverse, at, false).await
+    }
+
+    /// [`Self::scan`]. A provisional one leaves out the keys that commits in flight delete, instead of waiting for them:
+    /// their rows are locked now, and gone if the commits succeed.
+    pub(crate) async fn scan_as(
+        &self,
+        span: &Span,
+        reverse: bool,
+        at: Timestamp,
+        is_provisional: bool,
+    ) -> Result<VersionScan, Refusal> {
         let read = ReadSpan::Range(span.clone());
         let epoch = self.rows_epoch();
-        self.prepare_read(&read, NO_TXN, at).await?;
+        let skipper = self.state.dead_spans.skipper(span, reverse, at);
+        let deleted = (is_provisional && self.leadership().is_some())
+            .then(|| self.state.latches.pending_deletes(span, at))
+            .flatten();
+        match deleted {
+            Some(_) => self.check_readable(&read, NO_TXN, at)?,
+            None => self.prepare_read(&read, NO_TXN, at).await?,
+        }
         self.state.load.note(&span.start);
         self.check_history(at)?;
         let snapshot = self.state.engine.snapshot();
         self.check_rows_epoch(epoch)?;
-        Ok(VersionScan::new(
-            snapshot,
-            &span.start,
-            &span.end,
-            reverse,
-            at,
-        ))
+        Ok(VersionScan::skipping(snapshot, skipper, at).without(deleted.unwrap_or_default()))
     }
 
     /// Waits until every commit at or below `at` that writes to the span is applied here.
@@ -562,6 +585,13 @@ impl Replica {
         let (Some(guard), Some(leadership)) = (guard, self.leadership()) else {
             return Ok(Attempt::Again);
         };
+        guard.set_deletes(
+            request
+                .writes
+                .iter()
+                .filter(|(_, write)| write.value.is_none())
+                .map(|(key, _)| key),
+        );
         let moved = self
             .check_serves_first_and_last(keys.first(), keys.last())
             .is_err()

@@ -14,6 +14,7 @@ use crate::concurrency::{Latches, LockTable, MovedLocks, ReadSpan};
 use crate::error::Error;
 use crate::fault::Planted;
 use crate::keys::{Span, meta};
+use crate::mvcc::DeadSpans;
 use crate::range::descriptor::Descriptor;
 use crate::range::event_counter::EventCounter;
 use crate::range::heartbeats::TxnHeartbeats;
@@ -38,6 +39,8 @@ pub struct RangeState {
     pub(crate) recent_writes: Mutex<RecentWrites>,
     /// Track the keys written to spans, for cache invalidation.
     pub(crate) watches: Arc<Watches>,
+    /// The spans that hold only deleted keys.
+    pub(crate) dead_spans: Arc<DeadSpans>,
     pub(crate) intents: Intents,
     /// Number of transaction records in the range. Exact, since a record is put only if absent and removed
     /// only if present.
@@ -68,7 +71,7 @@ pub struct RangeState {
     /// it.
     pub(crate) catalog_changed_at: AtomicU64,
     /// The timestamp below which garbage collection may remove history.
-    pub(crate) safe_point: AtomicU64,
+    pub(crate) safe_point: Arc<AtomicU64>,
     /// Serializes the writes of applies, snapshot installation, erasure and garbage collection.
     pub(crate) write_mutex: Mutex<()>,
     pub(crate) applied: Mutex<AppliedState>,
@@ -172,13 +175,14 @@ impl RangeState {
         };
         let window = number(meta::window(range))?;
         let catalog_changed_at = number(meta::catalog_changed_at(range))?;
-        let safe_point = number(meta::safe_point(range))?;
+        let safe_point = Arc::new(AtomicU64::new(number(meta::safe_point(range))?));
         let applied = read_applied(&*engine, range)?;
         let intents = Intents::new(Arc::clone(&engine));
         intents.load(&descriptor.span)?;
         let records = count_records(&*engine, &descriptor.span)?;
         Ok(Arc::new(Self {
             range,
+            dead_spans: Arc::new(DeadSpans::new(Arc::clone(&engine), Arc::clone(&safe_point))),
             engine,
             latches: Arc::default(),
             locks: Arc::default(),
@@ -201,7 +205,7 @@ impl RangeState {
             descriptor: RwLock::new(descriptor),
             window: AtomicU64::new(window),
             catalog_changed_at: AtomicU64::new(catalog_changed_at),
-            safe_point: AtomicU64::new(safe_point),
+            safe_point,
             write_mutex: Mutex::default(),
             applied: Mutex::new(applied),
             durable: Mutex::new(None),
@@ -244,6 +248,7 @@ impl RangeState {
         self.records.store(records, Ordering::Release);
         // Watches would miss later writes to the moved keys.
         self.watches.forget();
+        self.dead_spans.forget();
         Ok(())
     }
 
@@ -272,6 +277,7 @@ impl RangeState {
         self.records.store(records, Ordering::Release);
         if span.end < all.end {
             self.watches.forget();
+            self.dead_spans.forget();
             self.locks.clear();
         }
         Ok(())
@@ -380,6 +386,7 @@ impl RangeState {
         self.removed.fetch_or(is_removed, Ordering::AcqRel);
         self.closed.store(0, Ordering::SeqCst);
         self.rows_epoch.fetch_add(1, Ordering::SeqCst);
+        self.dead_spans.forget();
     }
 
     /// Reserves places for `count` events. An event must not be lost and a state machine cannot wait, so this

@@ -10,13 +10,13 @@ use crate::mvcc::Outcome;
 use crate::oracle::TimestampSource;
 use crate::range::{
     FrozenRange, LockRequest, Locked, MergeOutcome, PrefetchRequest, PrefetchedRow,
-    PrewriteRequest, Prewritten, Probe, Refusal, Replica, Status, StoredBytes,
+    PrewriteRequest, Prewritten, Probe, Refusal, Replica, SamplePage, Status, StoredBytes,
 };
 use crate::requests::{
     CloseTimestamp, CommitInRange, Decide, DecideMerge, FinishPrewrites, Freeze, Get, GetMany,
     GetWriter, HeartbeatTxn, LastWritten, ListBlockers, MeasureSpan, ProbeKey, PushTxn,
-    RaiseMinCommit, ReleaseLocks, RemoveRecord, ResolveIntents, RowPage, ScanPage, SplitRange,
-    Unfreeze, Validate,
+    RaiseMinCommit, ReleaseLocks, RemoveRecord, ResolveIntents, RowPage, SampleSpan, ScanPage,
+    ScanPages, SplitRange, Unfreeze, Validate,
 };
 use crate::timestamp::Timestamp;
 
@@ -70,6 +70,8 @@ pub enum Request {
     ListBlockers(ListBlockers),
     MeasureSpan(MeasureSpan),
     GetWriter(GetWriter),
+    ScanPages(ScanPages),
+    SampleSpan(SampleSpan),
 }
 
 /// Any reply of a range.
@@ -98,6 +100,8 @@ pub enum Response {
     Blockers(Vec<Owner>),
     Stored(StoredBytes),
     Writer(Option<Timestamp>),
+    Pages(Vec<RowPage>),
+    Sample(SamplePage),
 }
 
 /// Pairs each variant of [`Request`] with the variant of [`Response`] that carries its reply.
@@ -156,6 +160,8 @@ replies! {
     ListBlockers(ListBlockers) -> Blockers,
     MeasureSpan(MeasureSpan) -> Stored,
     GetWriter(GetWriter) -> Writer,
+    ScanPages(ScanPages) -> Pages,
+    SampleSpan(SampleSpan) -> Sample,
 }
 
 impl Request {
@@ -169,7 +175,7 @@ impl Request {
     /// The weight of this request in the range's statistics of which node sends it the most reads and writes.
     pub(crate) fn load(&self) -> u64 {
         match self {
-            Self::Get(_) | Self::GetMany(_) | Self::ScanPage(_) => 1,
+            Self::Get(_) | Self::GetMany(_) | Self::ScanPage(_) | Self::ScanPages(_) => 1,
             Self::Commit(_) | Self::Prewrite(_) => 1,
             Self::Prefetch(request) => request.rows.len() as u64,
             _ => 0,

@@ -30,6 +30,7 @@ pub use lock::{ListBlockers, ReleaseLocks};
 pub(crate) use message::{Evaluate, Leader, RangeRequest};
 pub use message::{Request, Response};
 pub use read::{
-    CloseTimestamp, Get, GetMany, GetWriter, LastWritten, MeasureSpan, RowPage, ScanPage, Validate,
+    CloseTimestamp, Get, GetMany, GetWriter, LastWritten, MeasureSpan, RowPage, SampleSpan,
+    ScanPage, ScanPages, Validate,
 };
 pub use split_merge::{DecideMerge, Freeze, SplitRange, Unfreeze};

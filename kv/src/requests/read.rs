@@ -5,7 +5,7 @@ use pontoon_raft::LogPosition;
 use serde::{Deserialize, Serialize};
 
 use crate::keys::Span;
-use crate::range::{ReadEntry, Refusal, StoredBytes};
+use crate::range::{ReadEntry, Refusal, SamplePage, StoredBytes};
 use crate::requests::{Evaluate, Leader};
 use crate::timestamp::Timestamp;
 
@@ -101,6 +101,56 @@ impl Evaluate for ScanPage {
         }
         page.saw_newer_version = scan.saw_newer_version();
         Ok(page)
+    }
+}
+
+/// Reads the first page of several spans. The reply may cover only the first ones: it ends before a span whose
+/// read fails, or once the pages together reach the `bytes_max` of one. Needs [`crate::Feature::BatchedReads`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ScanPages(pub(crate) Vec<ScanPage>);
+
+impl Evaluate for ScanPages {
+    type Reply = Vec<RowPage>;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        let (mut pages, mut bytes) = (Vec::new(), 0);
+        for request in self.0 {
+            if bytes >= request.bytes_max {
+                break;
+            }
+            let page = match request.evaluate(leader).await {
+                Ok(page) => page,
+                Err(refusal) if pages.is_empty() => return Err(refusal),
+                Err(_) => break,
+            };
+            bytes += page
+                .rows
+                .iter()
+                .map(|(key, value)| key.len() + value.len())
+                .sum::<usize>();
+            pages.push(page);
+        }
+        Ok(pages)
+    }
+}
+
+/// Counts the first rows of a span, and returns those whose priority is at most `priority_max`. Needs
+/// [`crate::Feature::BatchedReads`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SampleSpan {
+    pub(crate) span: Span,
+    pub(crate) at: Timestamp,
+    pub(crate) priority_max: u64,
+}
+
+impl Evaluate for SampleSpan {
+    type Reply = SamplePage;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        leader
+            .replica
+            .sample(&self.span, self.at, self.priority_max)
+            .await
     }
 }
 

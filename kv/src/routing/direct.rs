@@ -7,20 +7,17 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use crate::error::Error;
-use crate::keys::{Span, after};
+use crate::keys::Span;
 use crate::range::{CommitRequest, ReadEntry, Refusal, StoredBytes, into_error};
 use crate::requests::{
-    CloseTimestamp, CommitInRange, Get, GetMany, LastWritten, MeasureSpan, RowPage, ScanPage,
-    Validate,
+    CloseTimestamp, CommitInRange, Get, GetMany, LastWritten, MeasureSpan, ScanPage, Validate,
 };
 use crate::routing::dispatch::is_permanent;
 use crate::routing::{Deadline, Route, Router, ScannedRows};
 use crate::timestamp::Timestamp;
 
-/// Rows in a page that another node sends.
-const PAGE_ROWS: u64 = 4_096;
 /// Bytes after which a page ends.
-const PAGE_BYTES: usize = 1 << 20;
+pub(crate) const PAGE_BYTES: usize = 1 << 20;
 
 /// The result of a single-range commit.
 pub(crate) struct Committed {
@@ -98,48 +95,30 @@ impl Router {
         self.send(route, request, deadline).await
     }
 
-    /// Scans the first part of `span` in scan order; also returns that part.
+    /// Scans the first part of a span in scan order; also returns that part. The limits of `request` apply only
+    /// if another node has to send the rows.
     pub(crate) async fn scan(
         &self,
         route: &Route,
-        span: Span,
-        reverse: bool,
-        at: Timestamp,
+        request: ScanPage,
+        is_provisional: bool,
         deadline: &Deadline,
     ) -> Result<(ScannedRows, Span), Refusal> {
+        let ScanPage {
+            span, reverse, at, ..
+        } = request.clone();
         if let Some(replica) = self.local_leader(route, deadline).await? {
-            let rows = replica.scan(&span, reverse, at).await?;
+            let rows = replica.scan_as(&span, reverse, at, is_provisional).await?;
             return Ok((ScannedRows::Store(rows), span));
         }
         let follower = route.local_replica();
         if let Some(rows) = follower.and_then(|follower| follower.scan_closed(&span, reverse, at)) {
             return Ok((ScannedRows::Store(rows?), span));
         }
-        let request = ScanPage {
-            span: span.clone(),
+        Ok(ScannedRows::of_page(
+            self.send(route, request, deadline).await?,
+            span,
             reverse,
-            at,
-            rows_max: PAGE_ROWS,
-            bytes_max: PAGE_BYTES,
-        };
-        let RowPage {
-            rows,
-            saw_newer_version,
-            more,
-        } = self.send(route, request, deadline).await?;
-        let mut part = span;
-        match rows.last() {
-            Some((last, _)) if more && reverse => part.start = last.clone(),
-            Some((last, _)) if more => part.end = after(last),
-            _ => {}
-        }
-        let rows = rows.into_iter();
-        Ok((
-            ScannedRows::Page {
-                rows,
-                saw_newer_version,
-            },
-            part,
         ))
     }
 

@@ -39,6 +39,7 @@ mod timestamps;
 mod voters;
 
 pub(crate) use deadline::Deadline;
+pub(crate) use direct::PAGE_BYTES;
 pub(crate) use dispatch::unexpected_response;
 pub(crate) use intents::{PushPolicy, SweepTimes, unambiguous};
 pub(crate) use nodes::CallHandler;

@@ -4,7 +4,9 @@
 use bytes::Bytes;
 
 use crate::error::Error;
+use crate::keys::{Span, after};
 use crate::mvcc::VersionScan;
+use crate::requests::RowPage;
 
 /// Rows in the order of a scan.
 pub(crate) enum ScannedRows {
@@ -20,6 +22,28 @@ pub(crate) enum ScannedRows {
 }
 
 impl ScannedRows {
+    /// The rows of the first page of `span`, and the part of `span` that they cover.
+    pub(crate) fn of_page(page: RowPage, mut span: Span, reverse: bool) -> (Self, Span) {
+        let RowPage {
+            rows,
+            saw_newer_version,
+            more,
+        } = page;
+        match rows.last() {
+            Some((last, _)) if more && reverse => span.start = last.clone(),
+            Some((last, _)) if more => span.end = after(last),
+            _ => {}
+        }
+        let rows = rows.into_iter();
+        (
+            Self::Page {
+                rows,
+                saw_newer_version,
+            },
+            span,
+        )
+    }
+
     /// Whether a key scanned so far has a version above the read timestamp.
     pub(crate) fn saw_newer_version(&self) -> bool {
         match self {

@@ -50,6 +50,7 @@ mod invariants;
 mod locks;
 mod panics;
 mod past;
+mod queue;
 mod references;
 mod run;
 mod session_locks;

@@ -90,6 +90,11 @@ pub struct KvBatch {
 impl KvBatch {
     /// Adds a row.
     pub fn push(&mut self, key: &[u8], value: &[u8]) {
+        if self.rows.is_empty() {
+            // Saves most batches their reallocations.
+            self.data.reserve(1_024);
+            self.rows.reserve(32);
+        }
         let key_start = self.data.len();
         self.data.extend_from_slice(key);
         let value_start = self.data.len();

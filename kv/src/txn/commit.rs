@@ -96,6 +96,8 @@ impl Txn {
         let committed = self.commit_with_locks(&mut locks).await;
         if let Err(Error::Conflict { .. }) = committed {
             locks.put_into(&mut self.inner.state.lock());
+        } else if committed.is_ok() {
+            self.publish_row_changes();
         }
         committed
     }

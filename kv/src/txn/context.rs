@@ -17,6 +17,7 @@ use crate::shell::{Runtime, Scratch};
 use crate::storage::Engine;
 use crate::timestamp::Timestamp;
 use crate::txn::active::ActiveTxns;
+use crate::txn::row_changes::CommittedRowChanges;
 use crate::txn::{HolderEntryId, NodeLease, Txn, TxnOptions};
 
 /// The interval between sweeps for abandoned intents, transaction records and row locks.
@@ -43,6 +44,8 @@ pub struct TxnContext {
     pub(crate) lease: Mutex<NodeLease>,
     /// Commit latencies of write transactions.
     pub(crate) commit_times: Histogram,
+    /// The rows that committed transactions have changed.
+    pub row_changes: CommittedRowChanges,
     /// Temporary files for writes that spill from memory.
     pub(crate) scratch: Arc<dyn Scratch>,
     /// The storage engine, whose compaction backlog throttles large transactions.
@@ -66,6 +69,7 @@ impl TxnContext {
             stale_lock_entries: Mutex::default(),
             lease: Mutex::default(),
             commit_times: Histogram::default(),
+            row_changes: CommittedRowChanges::default(),
             scratch,
             engine,
         })

@@ -43,10 +43,10 @@ impl Txn {
     ) -> BoxFuture<'a, Result<ReadValues, Error>> {
         Box::pin(async move {
             let (read_at, own_writes, mut values) = self.known_values(keys)?;
-            let mut pending = Vec::new();
+            let (mut pending, mut replica) = (Vec::new(), None);
             for (index, (key, value)) in keys.iter().zip(&mut values).enumerate() {
                 if value.is_none() {
-                    match self.try_get_local(key, read_at) {
+                    match self.try_get_local(key, read_at, &mut replica) {
                         Some(stored) => *value = Some(stored?),
                         None => pending.push(index),
                     }

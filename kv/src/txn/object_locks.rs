@@ -139,7 +139,10 @@ impl Txn {
     /// The set that records a read of `key`; `None` if that read is not validated.
     pub(super) fn read_set<'a>(&self, state: &'a mut State, key: &[u8]) -> Option<&'a mut ReadSet> {
         if self.inner.records_all_reads() {
-            return Some(&mut state.reads);
+            return Some(match self.is_provisional {
+                true => state.provisional_reads.get_or_insert_default(),
+                false => &mut state.reads,
+            });
         }
         // The span of a whole table begins without an index.
         let table = u32::from_be_bytes(*key.strip_prefix(&[TABLE])?.first_chunk()?);

@@ -1,6 +1,8 @@
 //! The reads of a transaction, their tracking for validation, and their request statistics. Also finds the
 //! nodes to read a span from, and the keys written since a span was cached ([`Txn::watch`]).
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -8,8 +10,9 @@ use pontoon_raft::NodeId;
 
 use crate::error::Error;
 use crate::keys::{Key, Span, Value};
+use crate::range::Replica;
 use crate::range::{ReadEntry, Refusal, Watch};
-use crate::requests::GetWriter;
+use crate::requests::{GetWriter, ScanPage};
 use crate::routing::Deadline;
 use crate::routing::{Route, ScannedRows};
 use crate::timestamp::Timestamp;
@@ -39,7 +42,7 @@ impl Txn {
         };
         let value = match known {
             Some(value) => value,
-            None => match self.try_get_local(key, read) {
+            None => match self.try_get_local(key, read, &mut None) {
                 Some(value) => value?,
                 None => self.get_routed(key, read).await?,
             },
@@ -124,14 +127,20 @@ impl Txn {
         }
     }
 
-    /// The stored value of a key, if that needs neither waiting nor a remote request.
+    /// The stored value of a key, if that needs neither waiting nor a remote request. `last` remembers the replica
+    /// for the next key.
     pub(super) fn try_get_local(
         &self,
         key: &[u8],
         read: Timestamp,
+        last: &mut Option<Arc<Replica>>,
     ) -> Option<Result<Option<Value>, Error>> {
-        let replica = self.inner.txn_context.router.ranges.at(key)?;
-        let value = replica.try_get(key, read)?;
+        let value = match last.as_ref().and_then(|replica| replica.try_get(key, read)) {
+            Some(value) => value,
+            None => last
+                .insert(self.inner.txn_context.router.ranges.at(key)?)
+                .try_get(key, read)?,
+        };
         if self.inner.request_stats.is_enabled() {
             self.note_request(key, |_| Vec::new());
         }
@@ -150,7 +159,7 @@ impl Txn {
 
     /// Adds a request to the statistics of the range of `key`; the read set is not affected. `received` takes
     /// whether another node served the request, and returns the rows that came over the network.
-    fn note_request<'a>(
+    pub(super) fn note_request<'a>(
         &self,
         key: &[u8],
         received: impl FnOnce(bool) -> Vec<(&'a [u8], &'a Bytes)>,
@@ -165,12 +174,34 @@ impl Txn {
     }
 
     /// The node to read a range from: its leader or, for follower reads, this node if it has a replica.
-    fn preferred_node(&self, route: &Route) -> Option<NodeId> {
+    pub(super) fn preferred_node(&self, route: &Route) -> Option<NodeId> {
         let txn_context = &self.inner.txn_context;
         match self.inner.allows_follower_reads && route.local_replica().is_some() {
             true => Some(txn_context.router.id()),
             false => txn_context.router.led_by(route),
         }
+    }
+
+    /// A handle whose reads are validated only if [`Self::settle_provisional_reads`] keeps them.
+    #[must_use]
+    pub fn provisional(&self) -> Self {
+        Self {
+            is_provisional: true,
+            ..self.clone()
+        }
+    }
+
+    /// Adds the reads of [`Self::provisional`] handles to the read set, or only the reads of `instead`.
+    pub fn settle_provisional_reads(&self, instead: Option<&[Key]>) -> Result<(), Error> {
+        let provisional = self.inner.state.lock().provisional_reads.take();
+        match (instead, provisional) {
+            (Some(keys), _) => {
+                self.note_gets(keys, &vec![false; keys.len()], self.read_timestamp())
+            }
+            (None, Some(mut reads)) => self.note_reads(reads.take())?,
+            (None, None) => {}
+        }
+        Ok(())
     }
 
     /// Takes the read set of a plan fragment's transaction, to pass it to the client transaction's
@@ -292,12 +323,16 @@ impl Txn {
     }
 
     /// Starts tracking writes to `span`, for a cache filled by a subsequent [`Self::scan`]. `None` if the
-    /// scan would see this transaction's writes, the span is of a temporary table, or no single local leader
+    /// scan is provisional or would see own writes, the span is of a temporary table, or no single local leader
     /// holds it.
     pub fn watch(&self, span: &Span) -> Option<Watch> {
         let mut state = self.inner.state.lock();
         let is_temporary_table = private_index(&span.start).is_some();
-        if state.finished || is_temporary_table || self.own_writes(&mut state, span).touches(span) {
+        if state.finished
+            || self.is_provisional
+            || is_temporary_table
+            || self.own_writes(&mut state, span).touches(span)
+        {
             return None;
         }
         let replica = self.inner.txn_context.router.local_replica_of(span)?;
@@ -350,25 +385,28 @@ impl Txn {
         Ok(Some(keys))
     }
 
-    /// Opens a scan of the part of `span` that comes first (in reverse: last) and lies in one
+    /// Opens a scan of the part of a span that comes first (in reverse: last) and lies in one
     /// range; returns that part too.
-    pub(crate) async fn open_scan(
-        &self,
-        span: &Span,
-        reverse: bool,
-        at: Timestamp,
-    ) -> Result<(ScannedRows, Span), Error> {
+    pub(crate) async fn open_scan(&self, request: ScanPage) -> Result<(ScannedRows, Span), Error> {
+        let at = request.at;
         if self.inner.state.lock().finished {
             return Err(Error::Finished);
         }
         let txn_context = &self.inner.txn_context;
         let deadline = &txn_context.router.deadline();
         let opened = || async {
-            let (route, part) = txn_context.router.route_part(span, reverse)?;
+            let (route, span) = txn_context
+                .router
+                .route_part(&request.span, request.reverse)?;
             self.prepare_follower_read(&route, at, deadline).await;
             txn_context
                 .router
-                .scan(&route, part, reverse, at, deadline)
+                .scan(
+                    &route,
+                    ScanPage { span, ..request },
+                    self.is_provisional,
+                    deadline,
+                )
                 .await
         };
         let opened = txn_context

@@ -103,6 +103,7 @@ impl Txn {
             inner: Arc::clone(&self.inner),
             visible_writes: self.visible_writes.clone(),
             is_validated: false,
+            is_provisional: false,
         }
     }
 

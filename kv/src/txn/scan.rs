@@ -6,11 +6,14 @@
 use std::ops::Bound;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 
+use crate::cluster::Feature;
 use crate::error::Error;
+use crate::fault::Fault;
 use crate::keys::{Span, after};
-use crate::routing::ScannedRows;
+use crate::requests::{ScanPage, ScanPages};
+use crate::routing::{PAGE_BYTES, Route, ScannedRows};
 use crate::timestamp::Timestamp;
 use crate::txn::api::{IsolationLevel, KvBatch, ScanOptions};
 use crate::txn::buffer::WriteView;
@@ -19,6 +22,10 @@ use crate::txn::transaction::Txn;
 
 /// Bytes after which a batch ends whatever number of rows it has.
 const BATCH_BYTES_MAX: usize = 4 << 20;
+/// Rows in a page that another node sends. Between these limits a page has the rows of a batch, or twice those of
+/// the previous page.
+const PAGE_ROWS_MIN: u64 = if cfg!(test) { 2 } else { 16 };
+const PAGE_ROWS_MAX: u64 = 4_096;
 
 /// A running scan.
 pub struct Scan {
@@ -32,6 +39,8 @@ pub struct Scan {
     /// Rows until the scan's limit is reached.
     rows_left: u64,
     batch_rows: usize,
+    /// The rows that the last request has asked for.
+    page_rows: u64,
     /// The open scan of the stored rows of `part`.
     rows: Option<ScannedRows>,
     /// The transaction's writes, when there are some in the span.
@@ -75,6 +84,7 @@ impl Scan {
             reverse: options.reverse,
             rows_left: options.limit.unwrap_or(u64::MAX),
             batch_rows: options.batch_rows.max(1),
+            page_rows: 0,
             rows: None,
             own,
             peeked: None,
@@ -136,16 +146,97 @@ impl Scan {
     /// Opens the scan of the next range.
     fn open_part(&mut self) -> BoxFuture<'_, Result<ScannedRows, Error>> {
         Box::pin(async move {
-            let opened = self.txn.open_scan(&self.rest, self.reverse, self.at);
-            let (rows, part) = opened.await?;
-            if self.reverse {
-                self.rest.end = part.start.clone();
-            } else {
-                self.rest.start = part.end.clone();
-            }
-            self.part = part;
+            let request = self.next_page(self.rest.clone());
+            let (rows, part) = self.txn.open_scan(request).await?;
+            self.enter(part);
             Ok(rows)
         })
+    }
+
+    fn next_page(&mut self, span: Span) -> ScanPage {
+        // One more row shows whether the span ends with the batch.
+        let wanted = self.rows_left.min(self.batch_rows as u64).saturating_add(1);
+        self.page_rows = wanted
+            .max(self.page_rows * 2)
+            .clamp(PAGE_ROWS_MIN, PAGE_ROWS_MAX);
+        ScanPage {
+            span,
+            reverse: self.reverse,
+            at: self.at,
+            rows_max: self.page_rows,
+            bytes_max: PAGE_BYTES,
+        }
+    }
+
+    /// Moves on to `part`, the front of the remaining span.
+    fn enter(&mut self, part: Span) {
+        if self.reverse {
+            self.rest.end = part.start.clone();
+        } else {
+            self.rest.start = part.end.clone();
+        }
+        self.part = part;
+    }
+
+    /// Sets the target size of the following batches.
+    pub fn set_batch_rows(&mut self, rows: usize) {
+        self.batch_rows = rows.max(1);
+    }
+
+    /// Fetches the next page of several scans of one transaction, with one request for each range that another
+    /// node leads. A scan that gets no page requests its own when it is read, and then reports any error.
+    pub fn prefetch(scans: Vec<&mut Self>) -> BoxFuture<'_, ()> {
+        let mut groups: Vec<(Route, Vec<(&mut Self, Span)>)> = Vec::new();
+        for scan in scans {
+            let router = &scan.txn.inner.txn_context.router;
+            if !(scan.done || scan.is_private || scan.rows.is_some())
+                && let Ok((route, part)) = router.route_part(&scan.rest, scan.reverse)
+                && scan.txn.preferred_node(&route) != Some(router.id())
+                && scan.txn.supports(Feature::BatchedReads)
+            {
+                match groups
+                    .iter_mut()
+                    .find(|(known, _)| known.range() == route.range())
+                {
+                    Some((_, group)) => group.push((scan, part)),
+                    None => groups.push((route, vec![(scan, part)])),
+                }
+            }
+        }
+        let requests = groups
+            .into_iter()
+            .map(|(route, group)| Self::prefetch_in(route, group));
+        let requests = join_all(requests);
+        Box::pin(async move { drop(requests.await) })
+    }
+
+    async fn prefetch_in(route: Route, mut scans: Vec<(&mut Self, Span)>) {
+        let Some(txn) = scans.first().map(|(scan, _)| scan.txn.clone()) else {
+            return;
+        };
+        let pages = Vec::from_iter(
+            scans
+                .iter_mut()
+                .map(|(scan, part)| scan.next_page(part.clone())),
+        );
+        let router = &txn.inner.txn_context.router;
+        let Ok(pages) = router
+            .send(&route, ScanPages(pages), &router.deadline())
+            .await
+        else {
+            return;
+        };
+        if txn.inner.request_stats.is_enabled() {
+            let rows = pages.iter().flat_map(|page| &page.rows);
+            txn.note_request(&route.span().start, |_| {
+                rows.map(|(key, value)| (&**key, value)).collect()
+            });
+        }
+        for ((scan, part), page) in scans.into_iter().zip(pages) {
+            let (rows, part) = ScannedRows::of_page(page, part, scan.reverse);
+            scan.enter(part);
+            scan.rows = Some(rows);
+        }
     }
 
     /// The next rows of the range that is being scanned.
@@ -194,6 +285,17 @@ impl Scan {
                 Span { start, end: next }
             }
         };
+        if more
+            && self
+                .txn
+                .inner
+                .txn_context
+                .router
+                .planted
+                .has(Fault::ForgetsPartialScans)
+        {
+            return Ok(());
+        }
         self.txn.note_scan(passed, self.at)
     }
 

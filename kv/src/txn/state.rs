@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 
 use crate::keys::{Key, Value};
 use crate::oracle::OracleReading;
@@ -24,6 +25,7 @@ use crate::txn::prefetch::Prefetched;
 use crate::txn::private::{PrivateBuffers, PrivateRows};
 use crate::txn::reads::ReadSet;
 use crate::txn::request_stats::RequestCounters;
+use crate::txn::row_changes::RowChanges;
 use crate::txn::row_ids::UnusedRowIds;
 use crate::txn::spill::BackgroundSpill;
 
@@ -60,6 +62,10 @@ pub(super) struct State {
     /// The id of the last savepoint created; 0 before the first.
     pub(super) next_savepoint: u64,
     pub(super) reads: ReadSet,
+    /// The reads that the current statement has yet to keep or drop.
+    pub(super) provisional_reads: Option<Box<ReadSet>>,
+    /// The rows that it has changed, by table.
+    pub(super) row_changes: SmallVec<[(u32, RowChanges); 2]>,
     pub(super) locked_table_reads: LockedTableReads,
     /// Keys locked at local leaders, in order of acquisition.
     pub(super) locks: Vec<Bytes>,

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 
 use crate::concurrency::Owner;
 use crate::error::Error;
@@ -44,6 +45,8 @@ pub struct Txn {
     pub(super) visible_writes: Option<Arc<(WriteView, PrivateRows)>>,
     /// False exempts reads through this handle from validation; true leaves that to the transaction.
     pub(super) is_validated: bool,
+    /// Reads through this handle go to [`State::provisional_reads`].
+    pub(super) is_provisional: bool,
 }
 
 /// Rejects a key or a value that is too long.
@@ -123,6 +126,7 @@ impl Txn {
             inner: Arc::new(inner),
             visible_writes: None,
             is_validated: true,
+            is_provisional: false,
         })
     }
 
@@ -174,6 +178,8 @@ impl Txn {
             savepoints: Vec::new(),
             next_savepoint: 0,
             reads: ReadSet::of_first_statement(),
+            provisional_reads: None,
+            row_changes: SmallVec::new(),
             locked_table_reads: LockedTableReads::default(),
             locks: Vec::new(),
             has_compressed_locks: false,
@@ -202,6 +208,7 @@ impl Txn {
             inner: Arc::new(inner),
             visible_writes: None,
             is_validated: true,
+            is_provisional: false,
         }
     }
 
@@ -214,6 +221,7 @@ impl Txn {
             inner: Arc::clone(&self.inner),
             visible_writes: Some(Arc::new(visible)),
             is_validated: self.is_validated,
+            is_provisional: self.is_provisional,
         }
     }
 
