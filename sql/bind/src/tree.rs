@@ -367,6 +367,8 @@ pub enum Rel {
         columns: Vec<(usize, Column)>,
         /// The table's partial, expression and inverted indexes.
         indexes: Vec<Arc<BoundIndex>>,
+        /// The statement's name for the table, if it has given one.
+        alias: Option<Arc<str>>,
     },
     /// A stored table with its partitions or inheriting tables.
     TreeScan {
@@ -374,6 +376,8 @@ pub enum Rel {
         tree: Arc<TableTree>,
         /// Position in a row of the tree, and the column.
         columns: Vec<(usize, Column)>,
+        /// The statement's name for the table, if it has given one.
+        alias: Option<Arc<str>>,
     },
     /// A catalog view computed from the catalog snapshot (pg_catalog, information_schema).
     Virtual {
@@ -518,6 +522,8 @@ pub enum Rel {
         columns: Vec<Column>,
         /// The query that references it.
         body: Box<Rel>,
+        /// The name of the CTE.
+        name: Arc<str>,
     },
     /// A reference to a CTE, with its own column ids.
     CteRef {
@@ -734,6 +740,13 @@ impl Expr {
 }
 
 impl Rel {
+    /// Gives a scan its alias.
+    pub(crate) fn set_alias(&mut self, name: &str) {
+        if let Self::Scan { alias, .. } | Self::TreeScan { alias, .. } = self {
+            *alias = Some(name.into());
+        }
+    }
+
     /// Calls `f` for each column that the operator itself defines rather than passes on.
     pub fn for_each_produced(&self, f: &mut dyn FnMut(&Column)) {
         match self {

@@ -6,6 +6,7 @@
 //! * `virtual_tables`: tables that are computed when they are read, such as those of pg_catalog.
 //! * `locks`: the locks that schema changes need. `object`: compares snapshots.
 //! * `table`: encodes rows as keys and values. `settings`: configuration variables.
+//! * `statistics`: what ANALYZE finds about the rows of a table.
 //! * `Catalogs`: a node's catalog caches, one per database in use.
 
 // Nested async state machines exceed the default recursion limit.
@@ -35,6 +36,7 @@ pub mod oids;
 pub mod past;
 pub mod relations;
 pub mod settings;
+pub mod statistics;
 pub mod store;
 pub mod stored_sql;
 pub mod table;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use pontoon_types::{Datum, Oid};
 
 use crate::desc::{CatalogSnapshot, SequenceDesc, TableDesc};
+use crate::statistics::StatisticsCache;
 use crate::virtual_tables::VirtualTable;
 
 /// What the values of a key column stand for.
@@ -23,6 +24,8 @@ pub enum KeyKind {
     Parent,
     /// The OID of a table, of which the referencing tables are listed.
     Referenced,
+    /// The name of a schema, of which the tables are listed. Any other key is preferred.
+    Schema,
 }
 
 /// Some or all objects of a snapshot.
@@ -32,6 +35,8 @@ pub struct Listing {
     oids: Option<BTreeSet<Oid>>,
     /// The key values, if they are names. Built-in objects are found by them.
     names: BTreeSet<Arc<str>>,
+    /// Set if the query reads a column that shows statistics.
+    pub statistics: Option<Arc<StatisticsCache>>,
 }
 
 impl Listing {
@@ -47,6 +52,16 @@ impl Listing {
                         oids.extend(s.row_type_in(*schema, name));
                     }
                     names.insert(Arc::clone(name));
+                }
+                (KeyKind::Schema, Datum::Text(name)) => {
+                    if names.insert(Arc::clone(name)) {
+                        oids.extend(
+                            s.tables
+                                .values()
+                                .filter(|table| *table.schema_name == **name)
+                                .map(|table| table.oid),
+                        );
+                    }
                 }
                 (KeyKind::Object, Datum::Oid(oid)) => drop(oids.insert(*oid)),
                 (KeyKind::Parent, Datum::Oid(oid)) => {
@@ -74,6 +89,7 @@ impl Listing {
         oids.extend(Vec::from_iter(oids.iter().filter_map(owner)));
         Self {
             oids: Some(oids),
+            statistics: None,
             names,
         }
     }
@@ -89,8 +105,10 @@ impl Listing {
         s: &'a CatalogSnapshot,
         all: &'a [VirtualTable],
     ) -> impl Iterator<Item = &'a VirtualTable> {
-        all.iter()
-            .filter(|table| self.has(table.oid, table.name) && s.lists_virtual(table))
+        all.iter().filter(|table| {
+            (self.has(table.oid, table.name) || self.names.contains(table.schema))
+                && s.lists_virtual(table)
+        })
     }
 
     /// The listed tables, views and composite types, in OID order.

@@ -58,6 +58,18 @@ pub struct VirtualTable {
 }
 
 impl VirtualTable {
+    /// Whether the rows, or the columns at these positions, depend on [`Listing::statistics`].
+    pub fn shows_statistics(&self, positions: &[usize]) -> bool {
+        let mut read = positions.iter().filter_map(|at| self.columns.get(*at));
+        self.name == "pg_stats"
+            || read.any(|(name, _)| {
+                matches!(
+                    *name,
+                    "reltuples" | "relpages" | "n_live_tup" | "last_analyze" | "last_autoanalyze"
+                )
+            })
+    }
+
     /// The kind of the column at `position`, if it is a key column.
     pub fn key_kind(&self, position: usize) -> Option<KeyKind> {
         let (VirtualRowSource::Listed(_, keys), (name, _)) =

@@ -8,17 +8,19 @@ use datafusion::execution::TaskContext;
 use datafusion::execution::disk_manager::DiskManager;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::prelude::SessionConfig;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use pontoon_base::error::SqlError;
 use pontoon_bind::BindContext;
 use pontoon_bind::queries::table_tree::TableTree;
 use pontoon_bind::tree::Expr;
 use pontoon_catalog::desc::{CatalogSnapshot, ColumnDesc, TableDesc};
+use pontoon_catalog::statistics::{StatisticsCache, TableEstimate, stored};
 use pontoon_catalog::table::Layout;
 use pontoon_kv::{Db, Txn};
-use pontoon_plan::append::Pruning;
+use pontoon_plan::Environment;
+use pontoon_plan::access::{Operands, Pruning};
 use pontoon_plan::eval::{NoRow, Row, eval};
-use pontoon_plan::node::Plan;
+use pontoon_plan::node::{Plan, TableScan};
 use pontoon_types::defined::domain::CheckDesc;
 use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, TypeDesc};
@@ -48,6 +50,10 @@ pub struct ExecContext {
     pub node_resources: Arc<NodeResources>,
     /// Whether a statement that accesses rows by key may bypass the planner ([`crate::point`]).
     pub fast_path: bool,
+    /// `enable_seqscan`.
+    pub allows_full_scans: bool,
+    /// Collects the rows and times of operators for EXPLAIN ANALYZE.
+    pub measurements: Option<Arc<crate::measure::Measurements>>,
     /// Whether plan fragments may run on other nodes.
     pub distribute: bool,
     /// Maximum size of a broadcast join input, in bytes.
@@ -76,6 +82,54 @@ impl ExecContext {
             || table.is_in_tree()
             || table.indexes.iter().any(|index| index.is_exclusion());
         self.changes_to_check = is_checked.then(Arc::default);
+    }
+
+    /// The size and the statistics of a table.
+    pub(crate) fn estimate(&self, storage: u32) -> TableEstimate {
+        self.node_resources.statistics.estimate(
+            self.catalog.database,
+            storage,
+            self.txn.row_changes(storage),
+        )
+    }
+
+    /// Records the rows that a full scan has found.
+    pub(crate) fn note_count(&self, storage: u32, rows: usize) {
+        if self.txn.options().as_of.is_none() {
+            self.node_resources
+                .statistics
+                .note_count(storage, rows, self.txn.row_changes(storage));
+        }
+    }
+
+    /// Calls `plan` with the planner's view of this execution.
+    pub(crate) fn planning<T>(&self, plan: impl FnOnce(Environment<'_>) -> T) -> T {
+        plan(Environment {
+            table: &|storage| self.estimate(storage),
+            eval: self.eval.as_ref(),
+            params: &self.params,
+            has_peers: self.node_resources.has_peers(),
+            allows_full_scans: self.allows_full_scans,
+            cache_bytes: self.node_resources.columns.budget() as f64,
+        })
+    }
+
+    /// The values of a key's operands, with those of columns and subqueries from `row`.
+    pub(crate) fn operands<'a>(&'a self, row: &'a dyn Row) -> Operands<'a> {
+        Operands {
+            row,
+            cx: self.eval.as_ref(),
+            params: &self.params,
+        }
+    }
+
+    /// The transaction through which a scan reads.
+    pub(crate) fn txn_for(&self, scan: &TableScan) -> Txn {
+        if scan.is_provisional {
+            self.txn.provisional()
+        } else {
+            self.txn.clone()
+        }
     }
 
     /// The context for binding expressions stored in descriptors.
@@ -107,7 +161,9 @@ impl ExecContext {
         let outer = outer.unwrap_or(&NoRow);
         // An error ignored here recurs in the conditions of a branch.
         let value = |operand: &Expr| eval(operand, outer, self.eval.as_ref(), &self.params).ok();
-        let flagged = branches.iter().zip(pruning.selects(&value));
+        let flagged = branches
+            .iter()
+            .zip(pruning.selects(&value, self.eval.as_ref()));
         flagged
             .filter_map(|(branch, is_selected)| is_selected.then_some(branch))
             .collect()
@@ -171,8 +227,8 @@ pub struct NodeResources {
     config: SessionConfig,
     /// Keyed by storage id (the table id in keys), because databases copied from one template share OIDs.
     tables: Mutex<HashMap<u32, TableCache>>,
-    /// Row count estimates by storage id: the last full scan plus later inserts.
-    row_estimates: RwLock<HashMap<u32, AtomicU64>>,
+    /// The statistics and sizes of the tables.
+    pub statistics: Arc<StatisticsCache>,
     memory_max: usize,
     columns: ColumnCache,
     /// The tables for which a schema change makes writers take locks.
@@ -207,7 +263,7 @@ impl NodeResources {
             environment,
             config,
             tables: Mutex::default(),
-            row_estimates: RwLock::default(),
+            statistics: Arc::default(),
             memory_max,
             columns,
             contended_tables: ContendedTables::default(),
@@ -278,32 +334,25 @@ impl NodeResources {
         self.memory_max
     }
 
-    /// A table's estimated row count, available after a full scan.
-    pub fn row_estimate(&self, storage: u32) -> Option<f64> {
-        self.row_estimates
-            .read()
-            .get(&storage)
-            .map(|n| n.load(Ordering::Relaxed) as f64)
+    /// Records the rows that a full scan has found in a transaction without writes.
+    pub(crate) fn note_count(&self, storage: u32, rows: usize) {
+        let changes = self
+            .store()
+            .map(|store| store.node().txn_context.row_changes.of(storage));
+        self.statistics
+            .note_count(storage, rows, changes.unwrap_or_default());
     }
 
-    /// Records the row count from a full scan.
-    pub fn set_row_estimate(&self, storage: u32, rows: usize) {
-        let rows = rows as u64;
-        if let Some(known) = self.row_estimates.read().get(&storage) {
-            known.store(rows, Ordering::Relaxed);
-            return;
-        }
-        let mut row_estimates = self.row_estimates.write();
-        if row_estimates.len() >= CACHED_MAX {
-            row_estimates.clear();
-        }
-        row_estimates.insert(storage, AtomicU64::new(rows));
+    /// Whether other nodes may hold rows.
+    pub(crate) fn has_peers(&self) -> bool {
+        self.store().is_some_and(Db::has_peers)
     }
 
-    /// Adds inserted rows to the estimate.
-    pub fn add_to_row_estimate(&self, storage: u32, rows: usize) {
-        if let Some(known) = self.row_estimates.read().get(&storage) {
-            known.fetch_add(rows as u64, Ordering::Relaxed);
+    /// Loads the statistics that other nodes have stored.
+    pub async fn refresh_statistics(&self) -> Result<(), SqlError> {
+        match self.store().filter(|store| store.has_peers()) {
+            Some(store) => stored::refresh(store, &self.statistics).await,
+            None => Ok(()),
         }
     }
 

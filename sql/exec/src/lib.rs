@@ -12,8 +12,8 @@
 //! * `reader`: reads a table's rows. `search`: finds rows through inverted indexes (`gin`, `gist`).
 //! * `NodeResources`: the memory pool, spill files and caches that a node's statements share.
 //! * `rerun`: the signal to retry a statement whose read timestamp has advanced.
-//! * `remote`: runs plan fragments on other nodes. `explain_dist`: EXPLAIN (DIST), which shows where they run.
-//! * `explain_report`: the formats of EXPLAIN.
+//! * `remote`: runs plan fragments on other nodes. `analyze`: computes the statistics of a table.
+//! * `measure`: the rows and times of operators, for EXPLAIN ANALYZE.
 //! * `ColumnCache`: caches table data as decoded columns for scans.
 //! * `delete_storage`: deletes all rows and index entries of a table.
 
@@ -32,12 +32,13 @@
     )
 )]
 
+pub mod analyze;
 pub mod context;
 pub mod error;
 pub mod explain;
-mod explain_dist;
-mod explain_report;
+
 pub mod integrity;
+mod measure;
 pub mod memory;
 pub mod on_demand;
 pub mod point;

@@ -39,8 +39,8 @@ pub fn rows_on_demand(
         let executor = Executor::new(cx);
         let mut pipeline = Pipeline::new(&executor, &plan, None);
         while let Some(request) = received.next().await {
-            let row = pipeline.next_row().await?;
-            let rows = row.map(|row| project(vec![row], &plan.columns, &wanted));
+            let rows = pipeline.next_rows(1).await?;
+            let rows = rows.map(|rows| project(rows, &plan.columns, &wanted));
             drop(request.send(rows.transpose()?.map(RowBatch::Rows)));
         }
         Ok(())

@@ -1,17 +1,18 @@
-//! Caches two things across executions of a bound statement: its plan, and its compiled key access, the fast
+//! Caches two things across executions of a bound statement: its plans, and its compiled key access, the fast
 //! path that reads or writes rows by key without a plan.
 
 use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use pontoon_base::error::SqlError;
 use pontoon_bind::GuardedStatement;
 use pontoon_bind::analysis::walk::{any_expr, every_expr_mut, is_volatile};
 use pontoon_bind::rights::access::{self, Requirement, Requirements};
 use pontoon_bind::tree::{BoundStatement, Column, Expr, Rel};
 use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
-use pontoon_plan::build;
 use pontoon_plan::eval::{NoRow, eval};
 use pontoon_plan::node::Plan;
+use pontoon_plan::{Environment, GuardedPlan};
 use pontoon_types::Datum;
 use pontoon_types::registry::EvalContext;
 
@@ -21,6 +22,8 @@ use crate::point::PointPlan;
 /// List length from which a custom plan for the parameter values is cheaper than comparing each row with
 /// every element.
 const LONG_LIST: usize = 100;
+/// The plans that a statement keeps, for different parameters.
+const PLANS_MAX: usize = 6;
 
 /// A bound statement with its compiled key access, if it has one, and its plan, each made when first
 /// needed.
@@ -32,7 +35,8 @@ pub struct Executable {
     /// The error with which each execution fails; see [`pontoon_bind::constant_error`].
     pub constant_error: Option<SqlError>,
     point: OnceLock<Option<PointPlan>>,
-    plan: OnceLock<Arc<Plan>>,
+    /// The last used one first.
+    plans: Mutex<Vec<GuardedPlan>>,
     /// Whether the statement searches arrays built from parameters ([`is_parameter_array`]).
     has_arrays: OnceLock<bool>,
 }
@@ -59,7 +63,7 @@ impl Executable {
             requirements: None,
             constant_error: None,
             point: OnceLock::new(),
-            plan: OnceLock::new(),
+            plans: Mutex::default(),
             has_arrays: OnceLock::new(),
         }
     }
@@ -96,18 +100,38 @@ impl Executable {
             .statement
             .source()
             .ok_or_else(|| SqlError::internal("steps have no single plan"))?;
-        let sizes = |storage| cx.node_resources.row_estimate(storage);
-        if !cx.params.is_empty()
-            && *self.has_arrays.get_or_init(|| has_arrays(source))
-            && let Some(rel) = with_constant_arrays(source, cx)
-        {
-            return build::plan(&rel, &wanted, &sizes).map(|plan| (Arc::new(plan), wanted));
+        let has_arrays =
+            !cx.params.is_empty() && *self.has_arrays.get_or_init(|| has_arrays(source));
+        let plan = cx.planning(|env| {
+            match has_arrays
+                .then(|| with_constant_arrays(source, cx))
+                .flatten()
+            {
+                Some(rel) => Ok(pontoon_plan::plan(&rel, &wanted, env)?.plan),
+                None => self.cached_plan(source, &wanted, env),
+            }
+        })?;
+        if let Some(measurements) = &cx.measurements {
+            measurements.plans.lock().push(Arc::clone(&plan));
         }
-        if let Some(plan) = self.plan.get() {
-            return Ok((Arc::clone(plan), wanted));
-        }
-        let made = build::plan(source, &wanted, &sizes)?;
-        Ok((Arc::clone(self.plan.get_or_init(|| Arc::new(made))), wanted))
+        Ok((plan, wanted))
+    }
+
+    fn cached_plan(
+        &self,
+        source: &Rel,
+        wanted: &[Column],
+        env: Environment<'_>,
+    ) -> Result<Arc<Plan>, SqlError> {
+        let mut plans = self.plans.lock();
+        let guarded = match plans.iter().position(|known| known.suits(&env)) {
+            Some(at) => plans.remove(at),
+            None => pontoon_plan::plan(source, wanted, env)?,
+        };
+        let plan = Arc::clone(&guarded.plan);
+        plans.truncate(PLANS_MAX - 1);
+        plans.insert(0, guarded);
+        Ok(plan)
     }
 }
 

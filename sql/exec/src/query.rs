@@ -13,9 +13,9 @@ use pontoon_plan::prune::children;
 use pontoon_plan::result::{Outcome, RowBatch, RowSource, RowsTag};
 use pontoon_types::Datum;
 
-use crate::context::{ExecContext, NodeResources};
+use crate::context::ExecContext;
 use crate::prepared::Executable;
-use crate::rows::{Executor, Slots, limits_volatile_calls};
+use crate::rows::{Executor, Slots, limits_volatile_calls, works_by_row};
 use crate::vector;
 use crate::write::Returned;
 
@@ -44,50 +44,29 @@ impl RowSource for Materialised {
     }
 }
 
-/// A table of up to this many rows is read whole by the row engine.
-const SMALL_TABLE_ROWS_MAX: f64 = 500.0;
-
-/// Whether DataFusion is worth its set-up: the plan reads a whole table that is not known to be small, a
-/// large key range, or the input of a plan fragment.
-pub fn is_worth_vectorizing(plan: &Plan, node_resources: &NodeResources) -> bool {
+/// Whether DataFusion runs an operator: it gets its rows from a scan in batches, or from other plan fragments.
+pub fn is_worth_vectorizing(plan: &Plan) -> bool {
     match &plan.op {
-        Op::Scan(scan) => match &scan.access {
-            Access::Full => node_resources
-                .row_estimate(scan.table.storage)
-                .is_none_or(|n| n > SMALL_TABLE_ROWS_MAX),
-            Access::Key(access) => !access.unique && plan.rows > SMALL_TABLE_ROWS_MAX,
-            Access::Inverted(_) => plan.rows > SMALL_TABLE_ROWS_MAX,
-            Access::Part(_) => true,
-        },
+        Op::Scan(scan) => scan.is_batched,
         Op::ExchangeInput(_) => true,
-        // Only the row engine takes locks.
-        Op::Lock { .. } => false,
-        // The first rows of a scan: the row engine stops when it has them.
+        // Only the row engine takes locks, has enclosing rows, and uses the order of its input.
+        Op::Lock { .. } | Op::Lookup { .. } | Op::Presorted { .. } => false,
+        Op::Append { merge, .. } if !merge.is_empty() => false,
+        // DataFusion would do the work for a whole batch.
         Op::Limit {
             input,
-            limit: Some(Expr::Const(n, _)),
+            is_short: true,
             ..
-        } if is_scan(input) && n.as_i64().is_some_and(|n| n <= SMALL_LIMIT) => false,
-        Op::Limit {
-            input,
-            limit: Some(Expr::Param(..)),
-            ..
-        } if is_scan(input) => false,
-        // DataFusion would call the function for a whole batch.
+        } if works_by_row(input) => false,
         _ if limits_volatile_calls(plan) => false,
         Op::Join {
             lateral: true,
             left,
             ..
-        } => is_worth_vectorizing(left, node_resources),
-        _ => children(plan)
-            .into_iter()
-            .any(|p| is_worth_vectorizing(p, node_resources)),
+        } => is_worth_vectorizing(left),
+        _ => children(plan).into_iter().any(is_worth_vectorizing),
     }
 }
-
-/// A LIMIT up to this many rows over a plain scan is run by the row engine.
-const SMALL_LIMIT: i64 = 1_000;
 
 /// Whether a plan only scans, so that the row engine stops when it has enough rows.
 pub fn is_scan(plan: &Plan) -> bool {
@@ -100,23 +79,15 @@ pub fn is_scan(plan: &Plan) -> bool {
     }
 }
 
-/// Total rows of a plan's operators above which the statement moves to the thread pool for long statements.
-const SHORT_PLAN_ROWS_MAX: f64 = 1_000.0;
+/// The estimated microseconds from which a statement moves to the thread pool for long statements.
+const LONG_PLAN_COST_MIN: f64 = 1_500.0;
 
-/// Estimates the total rows that a plan's operators process.
-fn estimated_rows(plan: &Plan) -> f64 {
-    let below: f64 = children(plan).into_iter().map(estimated_rows).sum();
-    let own = match &plan.op {
-        // No estimate is available.
-        Op::Virtual { .. } | Op::Function { .. } | Op::ProjectSet { .. } | Op::With { .. } => {
-            f64::INFINITY
-        }
-        Op::Join {
-            left, right, keys, ..
-        } if keys.is_empty() => left.rows * right.rows,
-        _ => plan.rows,
-    };
-    below + own
+/// Whether a plan calls a function that returns a set, which cannot yield however many rows it makes.
+fn has_set_function(plan: &Plan) -> bool {
+    // An array among the parameters is short, or the statement has moved already.
+    matches!(&plan.op, Op::Function { function, args, .. } if function.name != "unnest" || !matches!(args.as_slice(), [Expr::Param(..)]))
+        || matches!(plan.op, Op::ProjectSet { .. })
+        || children(plan).into_iter().any(has_set_function)
 }
 
 /// Runs a query.
@@ -129,7 +100,7 @@ pub async fn run(
     let tag = RowsTag::Counted("SELECT");
     let columns = Arc::clone(&query.output);
     // A lock may force a statement retry, so no row is sent before all are locked.
-    if is_worth_vectorizing(&plan, &cx.node_resources) && !query.takes_locks {
+    if is_worth_vectorizing(&plan) && !query.takes_locks {
         let executor = Executor::new(cx.clone());
         let source = vector::stream(&executor, &plan, &wanted).await?;
         return Ok(Outcome::Rows {
@@ -165,7 +136,7 @@ pub async fn collect(
     wanted: &[Column],
     cx: &ExecContext,
 ) -> Result<Vec<Vec<Datum>>, SqlError> {
-    if !is_worth_vectorizing(&plan, &cx.node_resources) {
+    if !is_worth_vectorizing(&plan) {
         return collect_by_rows(&plan, wanted, cx).await;
     }
     collect_by_batches(&Executor::new(cx.clone()), &plan, wanted, None).await
@@ -207,7 +178,7 @@ pub async fn collect_by_rows(
     wanted: &[Column],
     cx: &ExecContext,
 ) -> Result<Vec<Vec<Datum>>, SqlError> {
-    if estimated_rows(plan) > SHORT_PLAN_ROWS_MAX {
+    if plan.cost.total >= LONG_PLAN_COST_MIN || has_set_function(plan) {
         scheduling::move_to_pool().await;
     }
     let executor = Executor::new(cx.clone());

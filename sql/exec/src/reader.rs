@@ -7,8 +7,10 @@ use pontoon_base::memory_limit;
 use pontoon_catalog::table::key;
 use pontoon_kv::{Key, KvBatch, Scan, ScanOptions, Span, Txn, Value};
 use pontoon_plan::access::Keys;
+use pontoon_plan::node::TableScan;
 use pontoon_types::terms::TermQuery;
 
+use crate::context::ExecContext;
 use crate::search;
 
 /// Maximum keys of one batched get.
@@ -17,6 +19,8 @@ const GET_BATCH: usize = 1_024;
 const FIRST_GET_ROWS: usize = 128;
 /// Target bytes of each later batched get.
 const GET_BYTES: usize = 16 << 20;
+/// Spans whose first pages are requested together.
+const OPENED_SPANS_MAX: usize = 128;
 
 /// A block of rows.
 pub enum Block {
@@ -38,6 +42,14 @@ impl Block {
     /// Whether there is no row.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// The key of an index entry.
+    pub(crate) fn key(&self, row: usize) -> &[u8] {
+        match self {
+            Self::Batch(batch) => batch.row(row).0,
+            Self::Values(_) => &[],
+        }
     }
 
     /// The value of a row.
@@ -66,8 +78,12 @@ pub struct RowReader {
     /// How many of `rows` the next read takes.
     rows_per_get: usize,
     spans: VecDeque<Span>,
-    /// The scan of the current span.
-    running: Option<Scan>,
+    /// The scans of the next spans.
+    running: VecDeque<Scan>,
+    /// It returns index entries as its rows, with their keys.
+    returns_entries: bool,
+    /// The first block, if it was read ahead.
+    ready: Option<Block>,
     saw_newer_version: bool,
     options: ScanOptions,
 }
@@ -103,10 +119,46 @@ impl RowReader {
             rows,
             rows_per_get: FIRST_GET_ROWS,
             spans,
-            running: None,
+            running: VecDeque::new(),
+            returns_entries: false,
+            ready: None,
             saw_newer_version: false,
             options,
         }
+    }
+
+    /// A read of the keys of a scan, in its direction.
+    pub(crate) fn of_scan(
+        cx: &ExecContext,
+        scan: &TableScan,
+        keys: Keys,
+        limit: Option<u64>,
+        batch_rows: usize,
+    ) -> Self {
+        let (returns_entries, options) = (
+            scan.entries.is_some(),
+            ScanOptions {
+                reverse: scan.reverse,
+                limit,
+                batch_rows,
+            },
+        );
+        let through_index = scan.through_index() && !returns_entries;
+        Self {
+            returns_entries,
+            ..Self::new(
+                cx.txn_for(scan),
+                scan.table.storage,
+                keys,
+                through_index,
+                options,
+            )
+        }
+    }
+
+    /// Sets the target size of the following blocks.
+    pub(crate) fn set_batch_rows(&mut self, rows: usize) {
+        self.options.batch_rows = rows;
     }
 
     /// Whether any key scanned so far has a version newer than the read timestamp.
@@ -124,73 +176,156 @@ impl RowReader {
                     .push_back(key::index_span(self.storage, key::PRIMARY)),
             }
         }
+        if let Some(block) = self.ready.take() {
+            return Ok(Some(block));
+        }
+        if self.rows.is_empty() && !self.entries.is_empty() {
+            let keys = self.next_entry_keys();
+            self.queue_rows(&get(&self.txn, &keys).await?);
+        } else if self.rows.is_empty() {
+            if !self.through_index {
+                return Ok(self
+                    .next_of_spans(self.options.batch_rows)
+                    .await?
+                    .map(Block::Batch));
+            }
+            self.queue_rows_of_spans().await?;
+            if self.rows.is_empty() {
+                return Ok(None);
+            }
+        }
+        let keys = self.next_row_keys();
+        let values = get(&self.txn, &keys).await?;
+        self.block_of(&keys, values).map(Some)
+    }
+
+    fn open_spans(&mut self) {
+        let spans = self.spans.drain(..self.spans.len().min(OPENED_SPANS_MAX));
+        self.running
+            .extend(spans.map(|span| self.txn.scan(span, self.options.clone())));
+    }
+
+    async fn next_of_spans(&mut self, rows: usize) -> Result<Option<KvBatch>, SqlError> {
         loop {
-            if !self.rows.is_empty() {
-                return self.next_by_keys().await.map(Some);
-            }
-            if !self.entries.is_empty() {
-                let count = self.entries.len().min(GET_BATCH);
-                let keys: Vec<Key> = self.entries.drain(..count).collect();
-                let entries = self.get(&keys).await?;
-                return self
-                    .rows_of(entries.iter().map(|v| v.as_ref()))
-                    .await
-                    .map(Some);
-            }
-            if let Some(scan) = &mut self.running {
-                let batch = scan.next_batch().await?;
-                self.saw_newer_version |= scan.saw_newer_version();
-                if let Some(batch) = batch {
-                    if !self.through_index {
-                        return Ok(Some(Block::Batch(batch)));
-                    }
-                    return self.rows_of(batch.iter().map(|(_, v)| v)).await.map(Some);
+            if self.running.is_empty() && !self.spans.is_empty() {
+                pontoon_base::interrupt::check()?;
+                self.open_spans();
+                if self.running.len() > 1 {
+                    Scan::prefetch(self.running.iter_mut().collect()).await;
                 }
-                self.running = None;
             }
-            let Some(span) = self.spans.pop_front() else {
+            let Some(scan) = self.running.front_mut() else {
                 return Ok(None);
             };
-            pontoon_base::interrupt::check()?;
-            let mut options = self.options.clone();
-            if self.through_index {
-                options.batch_rows = options.batch_rows.min(GET_BATCH);
+            scan.set_batch_rows(rows);
+            let batch = scan.next_batch().await?;
+            self.saw_newer_version |= scan.saw_newer_version();
+            if batch.is_some() {
+                return Ok(batch);
             }
-            self.running = Some(self.txn.scan(span, options));
+            self.running.pop_front();
         }
     }
 
-    async fn get(&self, keys: &[Key]) -> Result<Vec<Value>, SqlError> {
-        if let [key] = keys {
-            return Ok(self.txn.get(key).await?.into_iter().collect());
+    /// Reads the index entries for one block, and queues the rows that they point to.
+    async fn queue_rows_of_spans(&mut self) -> Result<(), SqlError> {
+        let (wanted, storage) = (self.options.batch_rows.min(GET_BATCH), self.storage);
+        while self.rows.len() < wanted
+            && let Some(batch) = self.next_of_spans(wanted - self.rows.len()).await?
+        {
+            self.rows.extend(
+                batch
+                    .iter()
+                    .map(|(_, entry)| key::row_key_of_entry(storage, entry)),
+            );
         }
-        Ok(self
-            .txn
-            .multi_get(keys)
-            .await?
-            .into_iter()
-            .flatten()
-            .collect())
+        Ok(())
     }
 
-    /// Queues the rows that index entries point to, and reads the first batch.
-    async fn rows_of<'a>(
-        &mut self,
-        entries: impl Iterator<Item = &'a [u8]>,
-    ) -> Result<Block, SqlError> {
-        let storage = self.storage;
+    fn queue_rows(&mut self, entries: &[Option<Value>]) {
+        self.rows.extend(
+            entries
+                .iter()
+                .flatten()
+                .map(|entry| key::row_key_of_entry(self.storage, entry)),
+        );
+    }
+
+    fn next_entry_keys(&mut self) -> Vec<Key> {
+        self.entries
+            .drain(
+                ..self
+                    .entries
+                    .len()
+                    .min(self.options.batch_rows)
+                    .min(GET_BATCH),
+            )
+            .collect()
+    }
+
+    fn next_row_keys(&mut self) -> Vec<Key> {
         self.rows
-            .extend(entries.map(|entry| key::row_key_of_entry(storage, entry)));
-        self.next_by_keys().await
+            .drain(
+                ..self
+                    .rows
+                    .len()
+                    .min(self.options.batch_rows)
+                    .min(self.rows_per_get),
+            )
+            .collect()
     }
 
-    async fn next_by_keys(&mut self) -> Result<Block, SqlError> {
-        let count = self.rows.len().min(self.rows_per_get);
-        let keys: Vec<Key> = self.rows.drain(..count).collect();
-        let values = self.get(&keys).await?;
-        let bytes: usize = values.iter().map(|value| value.len()).sum();
+    fn block_of(&mut self, keys: &[Key], values: Vec<Option<Value>>) -> Result<Block, SqlError> {
+        let bytes: usize = values.iter().flatten().map(|value| value.len()).sum();
         memory_limit::track_allocation(bytes)?;
-        self.rows_per_get = (GET_BYTES * count / bytes.max(1)).clamp(1, GET_BATCH);
-        Ok(Block::Values(values))
+        self.rows_per_get = (GET_BYTES * keys.len() / bytes.max(1)).clamp(1, GET_BATCH);
+        if !self.returns_entries {
+            return Ok(Block::Values(values.into_iter().flatten().collect()));
+        }
+        let mut batch = KvBatch::default();
+        keys.iter()
+            .zip(values)
+            .filter_map(|(key, value)| Some((key, value?)))
+            .for_each(|(key, value)| batch.push(key, &value));
+        Ok(Block::Batch(batch))
     }
+
+    /// Reads the first block of several new readers of one scan, which share their requests to each range.
+    pub(crate) async fn read_ahead(mut readers: Vec<&mut Self>) -> Result<(), SqlError> {
+        let Some(txn) = readers.first().map(|reader| reader.txn.clone()) else {
+            return Ok(());
+        };
+        let (mut scans, mut keys) = (Vec::new(), Vec::new());
+        for reader in &mut readers {
+            keys.push(reader.next_entry_keys());
+            reader.open_spans();
+            scans.extend(&mut reader.running);
+        }
+        Scan::prefetch(scans).await;
+        let mut entries = txn.multi_get(&keys.concat()).await?.into_iter();
+        for (reader, keys) in readers.iter_mut().zip(&mut keys) {
+            if reader.through_index {
+                reader.queue_rows(&Vec::from_iter(entries.by_ref().take(keys.len())));
+                reader.queue_rows_of_spans().await?;
+            }
+            *keys = reader.next_row_keys();
+        }
+        let mut values = txn.multi_get(&keys.concat()).await?.into_iter();
+        for (reader, keys) in readers
+            .into_iter()
+            .zip(keys)
+            .filter(|(_, keys)| !keys.is_empty())
+        {
+            reader.ready =
+                Some(reader.block_of(&keys, values.by_ref().take(keys.len()).collect())?);
+        }
+        Ok(())
+    }
+}
+
+async fn get(txn: &Txn, keys: &[Key]) -> Result<Vec<Option<Value>>, SqlError> {
+    Ok(match keys {
+        [key] => vec![txn.get(key).await?],
+        _ => txn.multi_get(keys).await?,
+    })
 }

@@ -1,5 +1,5 @@
 //! Searches inverted indexes for the rows that may satisfy a query. Such an index lists a row under each of
-//! its *terms*: byte strings, such as one for each element of an array.
+//! its *terms*: byte strings, such as one for each element of an array. A span of a b-tree counts as a term too.
 //!
 //! There are no statistics about terms, so a search reads only a limited number of entries for each. A term
 //! with more counts as present in every row. If that leaves no restriction, the search starts again with a
@@ -14,7 +14,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use pontoon_base::error::SqlError;
 use pontoon_base::{interrupt, memory_limit, scheduling};
-use pontoon_catalog::table::key::row_key_of_entry;
+use pontoon_catalog::table::key::{PRIMARY, prefix, row_key_of_entry};
 use pontoon_kv::{Key, ScanOptions, Span, Txn};
 use pontoon_types::terms::TermQuery;
 
@@ -23,7 +23,7 @@ const ROWS_MAX: usize = 1 << 19;
 /// The entries to read for one term in each attempt.
 const ENTRY_LIMITS: [usize; 4] = [1 << 10, 1 << 13, 1 << 16, ROWS_MAX];
 /// With at most this many candidate rows, reading them is cheaper than searching for further terms.
-const FEW_ROWS: usize = 8;
+const FEW_ROWS: usize = 32;
 
 /// The keys of the rows that entries in a span point to, sorted and distinct; `None` if there are more than
 /// `entries_max` entries.
@@ -32,6 +32,7 @@ pub(crate) async fn rows_in(txn: &Txn, storage: u32, span: Span, entries_max: us
         limit: (entries_max as u64).checked_add(1),
         ..ScanOptions::default()
     };
+    let primary = prefix(storage, PRIMARY);
     let (mut scan, mut rows) = (txn.scan(span, options), Vec::new());
     while let Some(batch) = scan.next_batch().await? {
         interrupt::check()?;
@@ -39,8 +40,9 @@ pub(crate) async fn rows_in(txn: &Txn, storage: u32, span: Span, entries_max: us
         if rows.len() + batch.len() > entries_max {
             return Ok(None);
         }
-        for (_, value) in batch.iter() {
-            memory_limit::push(&mut rows, row_key_of_entry(storage, value), value.len())?;
+        for (key, value) in batch.iter() {
+            let suffix = key.strip_prefix(&*primary).unwrap_or(value);
+            memory_limit::push(&mut rows, row_key_of_entry(storage, suffix), suffix.len())?;
         }
     }
     rows.sort_unstable();
@@ -71,6 +73,15 @@ fn attempt<'a>(
                 return Ok(None);
             }
             match attempt(txn, storage, part, entries_max).await? {
+                Some(rows) if counts.is_empty() => {
+                    counts = rows.into_iter().map(|row| (row, 1)).collect()
+                }
+                // No further row can reach the count.
+                Some(rows) if wanted > 1 + unknown + unread => {
+                    counts.iter_mut().for_each(|(row, count)| {
+                        *count += usize::from(rows.binary_search(row).is_ok())
+                    })
+                }
                 Some(rows) => rows
                     .into_iter()
                     .for_each(|row| *counts.entry(row).or_default() += 1),

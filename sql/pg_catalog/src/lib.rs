@@ -42,6 +42,7 @@ mod partitions;
 mod relations;
 mod rights;
 mod row;
+mod statistics;
 mod system;
 mod tables;
 #[cfg(test)]

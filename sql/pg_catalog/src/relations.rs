@@ -84,6 +84,8 @@ struct Class<'a> {
     tuning: TableTuning,
     /// `relacl`.
     acl: Datum,
+    /// `relpages` and `reltuples`, once it is sampled.
+    size: Option<[Datum; 2]>,
 }
 
 /// A one-letter catalog code as text, or `default` if there is none.
@@ -110,6 +112,11 @@ fn options_array(options: &[String]) -> Datum {
 fn class_row(c: &Class<'_>) -> Row {
     let stored = matches!(c.kind, "r" | "m" | "i" | "S");
     let is_table = matches!(c.kind, "r" | "m" | "p");
+    let [pages, tuples] = c.size.clone().unwrap_or(match c.kind {
+        "S" => [Datum::Int4(1), Datum::Float4(1.0)],
+        "i" => [Datum::Int4(1), Datum::Float4(0.0)],
+        _ => [Datum::Int4(0), Datum::Float4(-1.0)],
+    });
     vec![
         Datum::Oid(c.oid),
         Datum::text(c.name),
@@ -124,13 +131,8 @@ fn class_row(c: &Class<'_>) -> Row {
             INVALID_OID
         },
         INVALID_OID,
-        // relpages and reltuples: PostgreSQL's values before the first ANALYZE, because no statistics are kept.
-        Datum::Int4(i32::from(matches!(c.kind, "S" | "i"))),
-        Datum::Float4(match c.kind {
-            "S" => 1.0,
-            "i" => 0.0,
-            _ => -1.0,
-        }),
+        pages,
+        tuples,
         Datum::Int4(0),
         INVALID_OID,
         Datum::Bool(c.has_index),
@@ -174,6 +176,7 @@ impl<'a> Class<'a> {
             RelationKind::Table => "r",
         };
         Self {
+            size: None,
             oid: table.oid,
             name: &table.name,
             schema: table.schema,
@@ -243,13 +246,17 @@ pub(crate) fn pg_class(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalCont
         listed_indexes(listing).map(|(table, index)| class_row(&Class::of_index(table, index))),
     );
     for table in listing.tables(s) {
-        rows.push(class_row(&Class::of_table(s, table, cx)));
-        rows.extend(
-            table
-                .indexes
-                .iter()
-                .map(|index| class_row(&Class::of_index(table, index))),
-        );
+        let size = |index| crate::statistics::size(s, listing, table, index);
+        rows.push(class_row(&Class {
+            size: size(None),
+            ..Class::of_table(s, table, cx)
+        }));
+        rows.extend(table.indexes.iter().map(|index| {
+            class_row(&Class {
+                size: size(Some(index)),
+                ..Class::of_index(table, index)
+            })
+        }));
     }
     for seq in listing.sequences(s) {
         rows.push(class_row(&Class {

@@ -141,11 +141,19 @@ fn empty(_: &CatalogSnapshot, _: &dyn EvalContext) -> Result<Vec<Row>, SqlError>
 
 /// The tables that tools ask about single objects.
 fn listed_rows(schema: &str, name: &str) -> Option<(ListedRowsFn, KeyColumns)> {
-    use KeyKind::{Name, Object, Parent, Referenced};
+    use KeyKind::{Name, Object, Parent, Referenced, Schema};
     Some(match (schema, name) {
         ("information_schema", "tables") => (information_schema::tables, &[("table_name", Name)]),
-        ("information_schema", "columns") => (information_schema::columns, &[("table_name", Name)]),
+        ("information_schema", "columns") => (
+            information_schema::columns,
+            &[("table_name", Name), ("table_schema", Schema)],
+        ),
         (_, "pg_class") => (relations::pg_class, &[("oid", Object), ("relname", Name)]),
+        (_, "pg_stats") => (crate::statistics::pg_stats, &[("tablename", Name)]),
+        (_, "pg_stat_user_tables" | "pg_stat_all_tables") => (
+            crate::statistics::pg_stat_tables,
+            &[("relid", Object), ("relname", Name)],
+        ),
         (_, "pg_attribute") => (relations::pg_attribute, &[("attrelid", Object)]),
         (_, "pg_attrdef") => (relations::pg_attrdef, &[("adrelid", Object)]),
         (_, "pg_index") => (
@@ -191,7 +199,7 @@ fn rows(schema: &str, name: &str) -> CatalogRowsFn {
         "pg_sequences" => relations::pg_sequences,
         "pg_stat_progress_copy" => crate::live::progress::copy,
         "pg_stat_progress_create_index" => crate::live::progress::create_index,
-        "pg_stat_user_tables" | "pg_stat_all_tables" => counters::of_tables::<23>,
+
         "pg_stat_xact_user_tables"
         | "pg_stat_xact_all_tables"
         | "pg_statio_user_tables"

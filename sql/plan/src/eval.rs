@@ -56,6 +56,25 @@ pub struct SubqueryRows {
     pub has_null: bool,
 }
 
+impl SubqueryRows {
+    /// The entry of [`Self::keys`] for a row of a subquery, or for the values that are compared with one.
+    pub fn key_of(query: &Subquery, row: &[Datum]) -> Vec<u8> {
+        let mut key = Vec::new();
+        for (value, column) in row.iter().zip(&query.columns) {
+            let widened = match value {
+                Datum::Int2(_) | Datum::Int4(_) => value.as_i64().map(Datum::Int8),
+                _ => None,
+            };
+            pontoon_types::order::sort_key::append(
+                widened.as_ref().unwrap_or(value),
+                column.ty.oid,
+                &mut key,
+            );
+        }
+        key
+    }
+}
+
 /// Evaluates `expr` on `row`.
 pub fn eval(
     expr: &Expr,
@@ -583,11 +602,7 @@ impl Interpreter<'_> {
                 if let Some(keys) = &found.keys
                     && !left.iter().any(Datum::is_null)
                 {
-                    let mut key = Vec::new();
-                    for (value, column) in left.iter().zip(&query.columns) {
-                        pontoon_types::order::sort_key::append(value, column.ty.oid, &mut key);
-                    }
-                    if keys.contains(&key) {
+                    if keys.contains(&SubqueryRows::key_of(query, &left)) {
                         return Ok(Datum::Bool(!all));
                     }
                     if !found.has_null {

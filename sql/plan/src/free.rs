@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 
 use pontoon_base::stack::with_stack;
-use pontoon_bind::analysis::walk::{every_node_mut, node_count, parts};
-use pontoon_bind::tree::{ColId, Expr, Rel, Subquery};
+use pontoon_bind::analysis::walk::{every_node_mut, is_volatile_rel, node_count, parts};
+use pontoon_bind::tree::{ColId, Column, Expr, Rel, Subquery};
 
 use crate::disjunction;
 
@@ -48,7 +48,8 @@ impl Usage {
 pub fn of_expr(expr: &Expr) -> BTreeSet<ColId> {
     let mut usage = Usage::default();
     usage.expr(expr);
-    &usage.used - &usage.produced
+    usage.used.retain(|id| !usage.produced.contains(id));
+    usage.used
 }
 
 /// The outer references of a subquery, excluding the `x` of `x IN (subquery)` or `x = ANY (subquery)`.
@@ -91,6 +92,70 @@ pub fn ctes_of(rel: &Rel) -> BTreeSet<u32> {
     let (mut used, mut defined) = (BTreeSet::new(), BTreeSet::new());
     walk(rel, &mut used, &mut defined);
     &used - &defined
+}
+
+/// The ids of columns.
+pub(crate) fn ids(columns: &[Column]) -> BTreeSet<ColId> {
+    columns.iter().map(|c| c.id).collect()
+}
+
+/// A reference to each column.
+pub(crate) fn references(columns: &[Column]) -> Vec<Expr> {
+    columns.iter().map(|c| Expr::Column(c.id, c.ty)).collect()
+}
+
+/// Adds the columns that `rel` needs in order to produce those in `used`.
+pub(crate) fn add_used(rel: &Rel, used: &mut BTreeSet<ColId>) {
+    fn add(expr: &Expr, used: &mut BTreeSet<ColId>) {
+        match expr {
+            Expr::Column(id, _) => drop(used.insert(*id)),
+            Expr::Subquery(query) => {
+                if !matches!(query.kind, pontoon_bind::tree::SubqueryKind::Exists) {
+                    used.extend(ids(&query.columns));
+                }
+                add_used(&query.rel, used);
+            }
+            _ => {}
+        }
+        expr.for_each_child(&mut |child| add(child, used));
+    }
+    match rel {
+        Rel::Project { exprs, .. } => {
+            for (expr, column) in exprs {
+                if used.contains(&column.id) {
+                    add(expr, used);
+                }
+            }
+        }
+        Rel::SetOp { .. } | Rel::Distinct { .. } | Rel::With { .. } => {
+            parts(rel, &mut |_| {}, &mut |input| {
+                used.extend(ids(&input.output()))
+            })
+        }
+        _ => parts(rel, &mut |expr| add(expr, used), &mut |_| {}),
+    }
+    parts(rel, &mut |_| {}, &mut |input| {
+        with_stack(|| add_used(input, used))
+    });
+}
+
+/// Whether `test` holds for an operator of `rel`, outside of its subqueries.
+pub(crate) fn any_operator(rel: &Rel, test: &dyn Fn(&Rel) -> bool) -> bool {
+    let mut found = test(rel);
+    parts(rel, &mut |_| {}, &mut |input| {
+        found = found || with_stack(|| any_operator(input, test))
+    });
+    found
+}
+
+/// Whether it is observable how often, and for which rows, a relation runs.
+pub(crate) fn has_effects(rel: &Rel) -> bool {
+    is_volatile_rel(rel) || any_operator(rel, &|own| matches!(own, Rel::Lock { .. }))
+}
+
+/// Removes and returns the conditions for which `f` is true.
+pub(crate) fn extract(from: &mut Vec<Expr>, mut f: impl FnMut(&Expr) -> bool) -> Vec<Expr> {
+    from.extract_if(.., |condition| f(condition)).collect()
 }
 
 /// The subqueries of an expression, not those within them.

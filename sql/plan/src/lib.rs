@@ -1,32 +1,34 @@
-//! Turns the bound tree into a plan: pushes predicates down to scans as key spans, orders inner joins and
-//! chooses hash or lookup joins, and prunes unused columns.
+//! Turns the bound tree into the physical plan that the executors run and EXPLAIN prints.
+//! `docs/internals/planner.md` has the design.
 //!
-//! [`node`] defines the operators, [`build`] builds plans, `join` plans joins, `postpone` moves subqueries
-//! above them, [`semi`] turns subqueries into
-//! semi joins, [`access`] selects access paths, `inverted` those through `gin` and `gist` indexes,
-//! `catalog_key` lookups by OID or name in catalog tables. [`append`] prunes partitions, `disjunction` factors
-//! ORs, `leakproof` selects the conditions that may pass a barrier, and [`free`] finds outer references.
-//! Afterwards `empty` replaces provably empty joins by an empty result,
-//! [`prune`] removes unused columns, and [`order`] redundant sorts. A plan keeps parameters and outer
-//! references as expressions, so it can be cached and run many times. Two engines run it: `pontoon_exec::rows` row by
-//! row, and `pontoon_exec::vector` through DataFusion.
+//! [`plan`] descends the tree with the conditions and the goal of the operators above, and keeps the cheaper of
+//! the alternatives at each scan, join and sort. A plan keeps parameters and outer references as expressions. Its
+//! guards say for which executions it can be reused.
 //!
-//! `eval` evaluates an expression on one row. `result` has the types that the server and a session exchange.
+//! * [`node`]: the operators. [`cost`]: their prices. `estimate`: their rows.
+//! * `planner`: the state of one planning. `environment`: its inputs. `guard`: its assumptions.
+//! * `build`: the descent. `order`: sorts and limits. `finish`: the passes over a chosen plan.
+//! * [`access`]: the ways to read a table. `join`: the order and methods of joins. `rules`: rewrites.
+//! * [`free`]: outer references. `disjunction`: factors ORs. [`prune`]: removes unused columns.
+//! * [`eval`] evaluates an expression on one row. [`result`] has the types that the server and a session exchange.
 
 pub mod access;
-pub mod append;
 pub mod build;
-pub mod catalog_key;
+pub mod cost;
 mod disjunction;
-mod empty;
+mod environment;
+mod estimate;
 pub mod eval;
+mod finish;
 pub mod free;
-pub mod inverted;
+mod guard;
 mod join;
-mod leakproof;
 pub mod node;
-pub mod order;
-mod postpone;
+mod order;
+mod planner;
 pub mod prune;
 pub mod result;
-pub mod semi;
+mod rules;
+
+pub use environment::Environment;
+pub use finish::{GuardedPlan, plan, plan_subquery};

@@ -3,9 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
-use pontoon_bind::tree::{AggCall, Column, Expr, RowLock, SetOp, SortKey, WindowCall};
+use pontoon_bind::tree::{
+    AggCall, ColId, Column, Expr, RowLock, SetOp, SortKey, SubqueryId, WindowCall,
+};
 use pontoon_catalog::desc::{IndexDesc, TableDesc};
 use pontoon_catalog::listing::KeyKind;
+use pontoon_catalog::table::entry::EntryDecoder;
 use pontoon_catalog::virtual_tables::VirtualTable;
 use pontoon_kv::Span;
 use pontoon_types::registry::Function;
@@ -21,6 +24,36 @@ pub struct Plan {
     pub columns: Vec<Column>,
     /// Estimated row count.
     pub rows: f64,
+    /// Estimated time, with that of its inputs.
+    pub cost: Cost,
+    /// Unique in the process for an operator that the planner has made, and 0 for any other.
+    pub id: u64,
+    /// The plans of the subqueries in its own expressions.
+    pub subplans: Vec<Arc<SubPlan>>,
+}
+
+/// Estimated microseconds.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Cost {
+    /// Before the first row.
+    pub first: f64,
+    /// For all rows.
+    pub total: f64,
+}
+
+/// A planned subquery.
+#[derive(Debug)]
+pub struct SubPlan {
+    /// The subquery.
+    pub id: SubqueryId,
+    /// Produces exactly the subquery's columns.
+    pub plan: Arc<Plan>,
+    /// Columns of enclosing rows that it uses.
+    pub free: Vec<ColId>,
+    /// CTEs that it reads and that are computed outside of it.
+    pub ctes: Vec<u32>,
+    /// It calls a volatile function.
+    pub is_volatile: bool,
 }
 
 impl Clone for Plan {
@@ -30,6 +63,9 @@ impl Clone for Plan {
             op: pontoon_base::stack::with_stack(|| self.op.clone()),
             columns: self.columns.clone(),
             rows: self.rows,
+            cost: self.cost,
+            id: self.id,
+            subplans: self.subplans.clone(),
         }
     }
 }
@@ -125,6 +161,20 @@ pub enum Op {
         /// The right side names columns of the left and is run for each left row.
         lateral: bool,
     },
+    /// The rows that match an enclosing row. Once its runs have cost as much as a hash table of all rows, it builds one.
+    Lookup {
+        /// Finds the rows for one enclosing row.
+        input: Box<Plan>,
+        /// The alternative.
+        hashed: Box<HashedLookup>,
+    },
+    /// Passes on rows that are in order. The sort or aggregate above takes each run of equal keys separately.
+    Presorted {
+        /// Input.
+        input: Box<Plan>,
+        /// Its order.
+        keys: Vec<SortKey>,
+    },
     /// Grouping and aggregation.
     Aggregate {
         /// Input.
@@ -170,6 +220,8 @@ pub enum Op {
         offset: Option<Expr>,
         /// WITH TIES: the sort keys that define a tie.
         with_ties: Option<Vec<SortKey>>,
+        /// It is known to take few rows.
+        is_short: bool,
     },
     /// Locks the rows that pass.
     Lock {
@@ -189,12 +241,14 @@ pub enum Op {
         /// Right input.
         right: Box<Plan>,
     },
-    /// The rows of the tables of an inheritance tree, in turn.
+    /// The rows of several plans, such as the tables of an inheritance tree.
     Append {
-        /// One for each table. Each is a projection to the same columns, with the same ids.
+        /// Each is a projection to the same columns, with the same ids.
         branches: Vec<Plan>,
         /// Selects the branches for an execution; `None` if all run.
-        pruning: Option<Arc<crate::append::Pruning>>,
+        pruning: Option<Arc<crate::access::Pruning>>,
+        /// The order by which the branches are merged. If it is empty they are read in turn.
+        merge: Vec<SortKey>,
     },
     /// Materializes a CTE, then runs the body.
     With {
@@ -206,6 +260,8 @@ pub enum Op {
         recursive: Option<(Box<Plan>, bool)>,
         /// The plan that references the CTE.
         body: Box<Plan>,
+        /// Its name.
+        name: Arc<str>,
     },
     /// Rows of a CTE.
     CteRef {
@@ -217,6 +273,19 @@ pub enum Op {
     /// In a fragment (the part of a distributed plan that one node runs): the rows received from other
     /// fragments. The number is the index among the fragment's inputs.
     ExchangeInput(usize),
+}
+
+/// The hash table of an [`Op::Lookup`].
+#[derive(Clone, Debug)]
+pub struct HashedLookup {
+    /// All rows that can match. It uses no enclosing row.
+    pub all: Plan,
+    /// `left` is over the enclosing rows, and `right` over `all`.
+    pub keys: Vec<JoinKey>,
+    /// The other conditions that use enclosing rows.
+    pub residual: Vec<Expr>,
+    /// The CTEs that `all` reads.
+    pub ctes: Vec<u32>,
 }
 
 /// A scan of a stored table.
@@ -232,6 +301,18 @@ pub struct TableScan {
     pub filter: Vec<Expr>,
     /// Scan in descending key order.
     pub reverse: bool,
+    /// The statement's name for the table, if it has given one.
+    pub alias: Option<Arc<str>>,
+    /// The columns in the conditions of its access, which it need not produce, for EXPLAIN.
+    pub key_columns: Vec<Column>,
+    /// Set if the entries of its index have all its columns, so that it reads no row.
+    pub entries: Option<Arc<EntryDecoder>>,
+    /// The operators above rely on its order.
+    pub is_ordered: bool,
+    /// It reads so many rows that it runs on DataFusion.
+    pub is_batched: bool,
+    /// It finds the candidates of SKIP LOCKED, which decides what is validated of its reads.
+    pub is_provisional: bool,
 }
 
 /// Which keys a scan reads.
@@ -241,17 +322,34 @@ pub enum Access {
     Full,
     /// Some keys of the primary storage (the rows, keyed by primary key or row id) or of a secondary index.
     Key(KeyAccess),
-    /// The rows that a search of inverted indexes finds.
-    Inverted(InvertedAccess),
+    /// The rows that a search of inverted indexes, or of several b-trees, finds.
+    Search(SearchAccess),
     /// One plan fragment's share of a full or key scan.
     Part(SpanPart),
 }
 
 impl TableScan {
+    /// A forward scan in batches, without a filter.
+    pub fn new(table: Arc<TableDesc>, positions: Vec<usize>, access: Access) -> Self {
+        Self {
+            table,
+            positions,
+            access,
+            filter: Vec::new(),
+            reverse: false,
+            alias: None,
+            key_columns: Vec::new(),
+            entries: None,
+            is_ordered: false,
+            is_batched: true,
+            is_provisional: false,
+        }
+    }
+
     /// Whether its keys are entries of a secondary b-tree, whose rows it looks up.
     pub fn through_index(&self) -> bool {
         match &self.access {
-            Access::Full | Access::Inverted(_) => false,
+            Access::Full | Access::Search(_) => false,
             Access::Key(access) => access.index.is_some(),
             Access::Part(part) => part.through_index,
         }
@@ -272,7 +370,7 @@ pub struct SpanPart {
 }
 
 /// Keys given by conditions on the leading columns.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct KeyAccess {
     /// The secondary index; `None` is the primary storage.
     pub index: Option<Arc<IndexDesc>>,
@@ -282,7 +380,9 @@ pub struct KeyAccess {
     pub range: Option<KeyRange>,
     /// Each combination of terms matches at most one row.
     pub unique: bool,
-    /// The conditions that the access consumes, for EXPLAIN.
+    /// If there are any, the keys are those of all these accesses to the same index instead.
+    pub alternatives: Vec<KeyAccess>,
+    /// The conditions that the keys come from, for EXPLAIN.
     pub conditions: Vec<Expr>,
 }
 
@@ -295,17 +395,21 @@ pub enum KeyTerm {
     AnyOf(Vec<Expr>),
     /// Any element of this array.
     AnyElement(Expr),
+    /// Any row of this `IN (subquery)`.
+    AnyRow(Expr),
     /// NULL.
     IsNull,
 }
 
-/// Bounds of a key column, each with an inclusive flag.
+/// Bounds of a key column, each with an inclusive flag. Without any, the column is not NULL.
 #[derive(Clone, Debug, Default)]
 pub struct KeyRange {
     /// Lower bounds.
     pub low: Vec<(Expr, bool)>,
     /// Upper bounds.
     pub high: Vec<(Expr, bool)>,
+    /// Texts that the column starts with. With the flag, it is the start of a LIKE pattern.
+    pub prefixes: Vec<(Expr, bool)>,
 }
 
 /// The values that a key column of a catalog table can have in the rows that a query needs.
@@ -317,13 +421,22 @@ pub struct CatalogKey {
     pub values: Expr,
 }
 
-/// A search of inverted indexes.
+/// A search that combines the rows of several index lookups.
 #[derive(Clone, Debug)]
-pub struct InvertedAccess {
+pub struct SearchAccess {
     /// One search for each condition, combined as the conditions are.
-    pub search: TermQuery<TermSearch>,
+    pub search: TermQuery<IndexSearch>,
     /// The conditions that it serves, for EXPLAIN. The scan's filter has them too.
     pub conditions: Vec<Expr>,
+}
+
+/// The part of a search that reads one index.
+#[derive(Clone, Debug)]
+pub enum IndexSearch {
+    /// An inverted index.
+    Terms(TermSearch),
+    /// A b-tree, or the primary storage.
+    Keys(KeyAccess),
 }
 
 /// The search for one condition `indexed_column operator operand`.

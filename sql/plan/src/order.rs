@@ -1,201 +1,157 @@
-//! Removes sorts whose order the underlying scan already provides.
-//!
-//! The primary storage (the table's rows) is ordered by primary key or row id, an index by its columns.
-//! Leading key columns that the scan fixes to one value are left out of its order. A sort in exactly the
-//! opposite order reverses the scan.
+//! Plans ORDER BY and LIMIT. An order comes from an index, from an index for its first keys and a sort of each
+//! run, or from a sort.
 
-use std::sync::Arc;
+use pontoon_bind::tree::{Expr, Rel, SortKey};
 
-use pontoon_base::stack::with_stack;
-use pontoon_bind::tree::{ColId, Column, Expr, SortKey};
-use pontoon_catalog::desc::IndexDesc;
+use crate::node::{Cost, Op, Plan};
+use crate::planner::{Goal, Planner};
+use crate::rules::late_projection;
+use crate::{cost, prune};
 
-use crate::node::{Access, KeyTerm, Op, Plan, TableScan};
-use crate::prune;
+/// The longest start of an order that is looked for in an index.
+const PRESORTED_KEYS_MAX: usize = 3;
+/// The guessed rows of a LIMIT or OFFSET whose value is not known.
+const UNKNOWN_COUNT: f64 = 100.0;
+/// The largest LIMIT, with its OFFSET, whose rows the row engine may collect.
+const SHORT_LIMIT_MAX: f64 = 10_000.0;
 
-/// One column of a scan's output order.
-struct OrderColumn {
-    column: ColId,
-    descending: bool,
-    /// Where NULLs are; `None` if the column has none.
-    nulls_first: Option<bool>,
+fn sort(input: Plan, keys: &[SortKey]) -> Plan {
+    let (rows, mut keys) = (input.rows, keys.to_vec());
+    if matches!(input.op, Op::Distinct { .. }) {
+        // Break ties by the remaining columns, to match PostgreSQL, which sorts by all columns for DISTINCT.
+        for column in &input.columns {
+            if !keys
+                .iter()
+                .any(|key| matches!(key.expr, Expr::Column(id, _) if id == column.id))
+            {
+                keys.push(SortKey {
+                    expr: Expr::Column(column.id, column.ty),
+                    descending: false,
+                    nulls_first: false,
+                });
+            }
+        }
+    }
+    input.below(rows, |input| Op::Sort { input, keys })
 }
 
-/// Removes needless sorts in the whole plan.
-pub fn remove_sorts(plan: &mut Plan) {
-    for child in prune::children_mut(plan) {
-        with_stack(|| remove_sorts(child));
+impl Planner<'_> {
+    /// Plans `rel` in the goal's order.
+    pub(crate) fn sorted(&mut self, rel: &Rel, conditions: Vec<Expr>, goal: Goal<'_>) -> Plan {
+        if goal.order.is_empty() {
+            return self.build(rel, conditions, goal.rows);
+        }
+        let mut ordered = self
+            .explores()
+            .then(|| self.build_for(rel, conditions.clone(), goal))
+            .flatten();
+        if let Some(plan) = ordered.take_if(|plan| plan.cost_of(goal.rows) < cost::NEGLIGIBLE) {
+            return plan;
+        }
+        let mut best = goal.cheaper(
+            sort(self.build(rel, conditions.clone(), None), goal.order),
+            ordered,
+        );
+        for count in (1..goal.order.len()).take(PRESORTED_KEYS_MAX) {
+            if self.explores() && best.cost.first > cost::BATCH_SETUP {
+                let start = Goal {
+                    order: goal.order.split_at(count).0,
+                    ..goal
+                };
+                best = goal.cheaper(
+                    best,
+                    self.presorted(rel, conditions.clone(), start)
+                        .map(|runs| sort(runs, goal.order)),
+                );
+            }
+        }
+        best
     }
-    if let Op::Limit { input, .. } = &mut plan.op
-        && let Op::Sort {
-            input: sorted,
-            keys,
-        } = &mut input.op
-        && sort_below_volatile_filter(sorted, keys)
-    {
-        **input = take(sorted);
-    }
-    let Op::Sort { input, keys } = &mut plan.op else {
-        return;
-    };
-    let Some(reverse) = scan_direction_for(input, keys) else {
-        return;
-    };
-    let mut below = take(input);
-    if reverse && let Some(scan) = scan_below(&mut below) {
-        scan.reverse = true;
-    }
-    *plan = below;
-}
 
-fn take(plan: &mut Plan) -> Plan {
-    let (op, columns, rows) = (Op::Empty, Vec::new(), 0.0);
-    std::mem::replace(plan, Plan { op, columns, rows })
-}
+    /// Plans `rel` for an operator that takes its first rows in runs of equal sort keys.
+    pub(crate) fn presorted(
+        &mut self,
+        rel: &Rel,
+        conditions: Vec<Expr>,
+        goal: Goal<'_>,
+    ) -> Option<Plan> {
+        goal.rows.filter(|rows| *rows <= SHORT_LIMIT_MAX)?;
+        let input = self.build_for(rel, conditions, goal)?;
+        // With keys that the conditions fix, all rows would be one run.
+        let first =
+            std::iter::successors(Some(&input), |plan| prune::children(plan).first().copied())
+                .last()?;
+        if !matches!(&first.op, Op::Scan(scan) if scan.is_ordered) {
+            return None;
+        }
+        let (rows, runs) = (
+            input.rows,
+            self.groups(goal.order.iter().map(|key| &key.expr), input.rows),
+        );
+        let cost = Cost {
+            first: input.cost.of_share(1.0 / runs),
+            ..input.cost
+        };
+        Some(Plan {
+            cost,
+            ..input.below(rows, |input| Op::Presorted {
+                input,
+                keys: goal.order.to_vec(),
+            })
+        })
+    }
 
-/// The keys over the input of a projection, if it only passes them on.
-fn keys_below(columns: &[Column], exprs: &[Expr], keys: &[SortKey]) -> Option<Vec<SortKey>> {
-    let moved = keys.iter().map(|key| {
-        let Expr::Column(id, _) = &key.expr else {
+    /// Plans `rel` if it is a limit. With `may_project`, the plan may end with a projection instead.
+    pub(crate) fn limit(&mut self, rel: &Rel, may_project: bool) -> Option<Plan> {
+        let Rel::Limit {
+            input,
+            limit,
+            offset,
+            with_ties,
+        } = rel
+        else {
             return None;
         };
-        let expr = exprs.get(columns.iter().position(|c| c.id == *id)?)?;
-        matches!(expr, Expr::Column(..)).then(|| SortKey {
-            expr: expr.clone(),
-            ..key.clone()
+        let mut count = |expr: &Expr| {
+            self.count(expr)
+                .or(self.env.value(expr).is_none().then_some(UNKNOWN_COUNT))
+        };
+        let (taken, skipped) = (
+            limit.as_ref().and_then(&mut count),
+            offset.as_ref().and_then(count).unwrap_or(0.0).max(0.0),
+        );
+        let needed = taken
+            .map(|taken| taken.max(1.0) + skipped)
+            .filter(|_| with_ties.is_none());
+        let split = (may_project && needed.is_some())
+            .then(|| late_projection::split(input))
+            .flatten();
+        let plan = self.build(
+            split.as_ref().map_or(input, |(early, _)| early),
+            Vec::new(),
+            needed,
+        );
+        let cost = Cost {
+            first: plan.cost_of(Some(skipped)),
+            total: plan.cost_of(needed),
+        };
+        let rows = (plan.rows - skipped)
+            .min(taken.unwrap_or(f64::MAX))
+            .max(1.0);
+        let op = |input| Op::Limit {
+            input,
+            limit: limit.clone(),
+            offset: offset.clone(),
+            with_ties: with_ties.clone(),
+            is_short: needed.is_some_and(|rows| rows <= SHORT_LIMIT_MAX),
+        };
+        let limited = Plan {
+            cost,
+            ..plan.below(rows, op)
+        };
+        Some(match split {
+            Some((_, late)) => late.compute(limited, rel),
+            None => limited,
         })
-    });
-    moved.collect()
-}
-
-/// Sorts the input of a volatile filter, if an index has the order; returns whether it did. PostgreSQL would read
-/// that index, and call the function for no row beyond a LIMIT.
-fn sort_below_volatile_filter(plan: &mut Plan, keys: &[SortKey]) -> bool {
-    match (&mut plan.op, keys.first().map(|key| &key.expr)) {
-        (Op::Project { input, exprs }, _) => keys_below(&plan.columns, exprs, keys)
-            .is_some_and(|keys| with_stack(|| sort_below_volatile_filter(input, &keys))),
-        (Op::Filter { input, conditions }, Some(Expr::Column(first, _)))
-            if conditions
-                .iter()
-                .any(pontoon_bind::analysis::walk::is_volatile)
-                && is_indexed(input, *first) =>
-        {
-            let (columns, rows) = (input.columns.clone(), input.rows);
-            let op = Op::Sort {
-                input: Box::new(take(input)),
-                keys: keys.to_vec(),
-            };
-            **input = Plan { op, columns, rows };
-            true
-        }
-        _ => false,
     }
-}
-
-/// Whether a column comes from a scan whose table has it in a b-tree.
-fn is_indexed(plan: &Plan, column: ColId) -> bool {
-    let Op::Scan(scan) = &plan.op else {
-        return prune::children(plan)
-            .into_iter()
-            .any(|input| with_stack(|| is_indexed(input, column)));
-    };
-    let at = plan.columns.iter().position(|own| own.id == column);
-    let position = at.and_then(|at| scan.positions.get(at));
-    let ordered = scan
-        .table
-        .indexes
-        .iter()
-        .filter(|index| !index.is_inverted());
-    ordered
-        .flat_map(|index| &index.columns)
-        .any(|key| Some(&key.column) == position)
-}
-
-/// The scan under operators that keep the order of rows.
-fn scan_below(plan: &mut Plan) -> Option<&mut TableScan> {
-    match &mut plan.op {
-        Op::Scan(scan) => Some(scan),
-        Op::Filter { input, .. } | Op::Project { input, .. } => scan_below(input),
-        _ => None,
-    }
-}
-
-/// Whether the scan under `plan` must be reversed to yield the order of `keys`; `None` if neither way does.
-fn scan_direction_for(plan: &Plan, keys: &[SortKey]) -> Option<bool> {
-    match &plan.op {
-        Op::Filter { input, .. } => scan_direction_for(input, keys),
-        Op::Project { input, exprs } => {
-            scan_direction_for(input, &keys_below(&plan.columns, exprs, keys)?)
-        }
-        Op::Scan(scan) if !scan.reverse => {
-            let order = order_of(scan, &plan.columns)?;
-            let matches = |reverse: bool| {
-                keys.len() <= order.len()
-                    && keys.iter().zip(&order).all(|(key, have)| {
-                        matches!(&key.expr, Expr::Column(id, _) if *id == have.column)
-                            && key.descending == (have.descending != reverse)
-                            && have
-                                .nulls_first
-                                .is_none_or(|n| key.nulls_first == (n != reverse))
-                    })
-            };
-            if matches(false) {
-                Some(false)
-            } else if matches(true) {
-                Some(true)
-            } else {
-                None
-            }
-        }
-        _ => None,
-    }
-}
-
-fn order_of(scan: &TableScan, columns: &[Column]) -> Option<Vec<OrderColumn>> {
-    let (index, fixed): (Option<&Arc<IndexDesc>>, usize) = match &scan.access {
-        Access::Full => (None, 0),
-        Access::Inverted(_) => return None,
-        Access::Part(part) if part.through_index => return None,
-        Access::Part(_) => (None, 0),
-        Access::Key(access) => {
-            let single = |t: &KeyTerm| matches!(t, KeyTerm::Equal(_) | KeyTerm::IsNull);
-            if access.unique || !access.equal.iter().all(single) {
-                return None;
-            }
-            (access.index.as_ref(), access.equal.len())
-        }
-    };
-    let column_at = |position: usize| -> Option<ColId> {
-        let at = scan.positions.iter().position(|p| *p == position)?;
-        columns.get(at).map(|c| c.id)
-    };
-    let mut order = Vec::new();
-    match index {
-        None => {
-            for position in scan.table.storage_key.iter().skip(fixed) {
-                let Some(column) = column_at(*position) else {
-                    break;
-                };
-                order.push(OrderColumn {
-                    column,
-                    descending: false,
-                    nulls_first: None,
-                });
-            }
-        }
-        Some(index) => {
-            for c in index.columns.iter().skip(fixed) {
-                let Some(column) = column_at(c.column) else {
-                    break;
-                };
-                let not_null = scan.table.columns.get(c.column).is_some_and(|d| d.not_null);
-                order.push(OrderColumn {
-                    column,
-                    descending: c.descending,
-                    nulls_first: (!not_null).then_some(c.nulls_first),
-                });
-            }
-        }
-    }
-    Some(order)
 }

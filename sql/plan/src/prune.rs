@@ -7,13 +7,16 @@ use pontoon_base::stack::with_stack;
 use pontoon_bind::tree::{ColId, Expr, FrameBound, SortKey};
 
 use crate::free;
-use crate::node::{Access, KeyTerm, Op, Plan};
+use crate::node::{Access, IndexSearch, KeyAccess, KeyTerm, Op, Plan};
 
 type Needed = BTreeSet<ColId>;
 
 fn add<'a>(needed: &mut Needed, exprs: impl IntoIterator<Item = &'a Expr>) {
     for expr in exprs {
-        needed.append(&mut free::of_expr(expr));
+        match expr {
+            Expr::Column(id, _) => drop(needed.insert(*id)),
+            other => needed.extend(free::of_expr(other)),
+        }
     }
 }
 
@@ -21,29 +24,48 @@ fn add_keys(needed: &mut Needed, keys: &[SortKey]) {
     add(needed, keys.iter().map(|k| &k.expr));
 }
 
-/// The expressions of a key access.
+/// The operands that the keys of an access are computed from.
 pub fn access_exprs(access: &Access) -> Vec<&Expr> {
-    let Access::Key(key) = access else {
-        return Vec::new();
-    };
-    let mut out = Vec::new();
-    for term in &key.equal {
-        match term {
-            KeyTerm::Equal(e) | KeyTerm::AnyElement(e) => out.push(e),
-            KeyTerm::AnyOf(items) => out.extend(items),
-            KeyTerm::IsNull => {}
-        }
+    fn add<'a>(keys: &'a KeyAccess, out: &mut Vec<&'a Expr>) {
+        out.extend(keys.equal.iter().flat_map(KeyTerm::operands));
+        out.extend(keys.range.iter().flat_map(|range| range.operands()));
+        keys.alternatives
+            .iter()
+            .for_each(|alternative| add(alternative, out));
     }
-    if let Some(range) = &key.range {
-        out.extend(range.low.iter().chain(&range.high).map(|(e, _)| e));
+    let mut out = Vec::new();
+    match access {
+        Access::Full | Access::Part(_) => {}
+        Access::Key(keys) => add(keys, &mut out),
+        Access::Search(access) => access
+            .search
+            .leaves()
+            .into_iter()
+            .for_each(|leaf| match leaf {
+                IndexSearch::Keys(keys) => add(keys, &mut out),
+                IndexSearch::Terms(terms) => out.push(&terms.operand),
+            }),
     }
     out
+}
+
+/// The scan by key with which each run of a plan begins. A nested loop fetches its first rows for many runs at once.
+pub fn leading_scan(mut plan: &Plan) -> Option<&Plan> {
+    loop {
+        plan = match &plan.op {
+            Op::Scan(scan) => {
+                return (matches!(scan.access, Access::Key(_)) && !scan.is_batched).then_some(plan);
+            }
+            Op::Append { .. } | Op::With { .. } => return None,
+            _ => children(plan).first()?,
+        };
+    }
 }
 
 /// Collects the columns that a plan references and produces. The difference is its outer references.
 fn collect_column_usage(plan: &Plan, used: &mut Needed, produced: &mut Needed) {
     produced.extend(plan.columns.iter().map(|c| c.id));
-    for_each_expr(plan, &mut |e| used.append(&mut free::of_expr(e)));
+    for_each_expr(plan, &mut |e| add(used, [e]));
     for child in children(plan) {
         collect_column_usage(child, used, produced);
     }
@@ -52,7 +74,7 @@ fn collect_column_usage(plan: &Plan, used: &mut Needed, produced: &mut Needed) {
 /// Defines the shared and the mutable accessor for an operator's inputs.
 macro_rules! inputs {
     ($children:ident, $iter:ident, $as:ident, $($mutable:tt)?) => {
-        /// The inputs of an operator.
+        /// The inputs of an operator, without the hashed alternative of a lookup.
         pub fn $children(plan: &$($mutable)? Plan) -> Vec<&$($mutable)? Plan> {
             match &$($mutable)? plan.op {
                 Op::Unit
@@ -71,6 +93,8 @@ macro_rules! inputs {
                 | Op::Distinct { input, .. }
                 | Op::Sort { input, .. }
                 | Op::Limit { input, .. }
+                | Op::Lookup { input, .. }
+                | Op::Presorted { input, .. }
                 | Op::Lock { input, .. } => vec![input],
                 Op::Join { left, right, .. } | Op::SetOp { left, right, .. } => vec![left, right],
                 Op::Append { branches, .. } => branches.$iter().collect(),
@@ -98,7 +122,7 @@ pub fn for_each_expr<'a>(plan: &'a Plan, f: &mut dyn FnMut(&'a Expr)) {
     match &plan.op {
         Op::Unit | Op::Empty | Op::SetOp { .. } | Op::With { .. } => {}
         // The operands that prune the branches of an `Append`, or the objects of a catalog, are in conditions too.
-        Op::Append { .. } | Op::Virtual { .. } | Op::CteRef { .. } | Op::ExchangeInput(_) => {}
+        Op::Virtual { .. } | Op::CteRef { .. } | Op::ExchangeInput(_) => {}
         Op::Scan(scan) => {
             scan.filter.iter().for_each(&mut *f);
             access_exprs(&scan.access).into_iter().for_each(f);
@@ -140,7 +164,15 @@ pub fn for_each_expr<'a>(plan: &'a Plan, f: &mut dyn FnMut(&'a Expr)) {
         }
         Op::Distinct { on, .. } => on.iter().for_each(f),
         Op::Lock { locks, .. } => locks.iter().flat_map(|lock| &lock.key).for_each(f),
-        Op::Sort { keys, .. } => keys.iter().for_each(|k| f(&k.expr)),
+        Op::Lookup { hashed, .. } => hashed
+            .keys
+            .iter()
+            .flat_map(|key| [&key.left, &key.right])
+            .chain(&hashed.residual)
+            .for_each(f),
+        Op::Sort { keys, .. } | Op::Presorted { keys, .. } | Op::Append { merge: keys, .. } => {
+            keys.iter().for_each(|k| f(&k.expr))
+        }
         Op::Limit {
             limit,
             offset,
@@ -162,7 +194,9 @@ pub fn prune(plan: &mut Plan, needed: &Needed) {
 #[expect(clippy::too_many_lines, reason = "one arm for each operator")]
 fn pruned(plan: &mut Plan, needed: &Needed) {
     let mut input_needs = needed.clone();
-    for_each_expr(plan, &mut |e| input_needs.append(&mut free::of_expr(e)));
+    if !matches!(plan.op, Op::Project { .. }) {
+        for_each_expr(plan, &mut |e| add(&mut input_needs, [e]));
+    }
     let Plan { op, columns, .. } = plan;
     match op {
         Op::Unit | Op::Empty | Op::Values(_) | Op::Function { .. } | Op::ExchangeInput(_) => {}
@@ -193,8 +227,14 @@ fn pruned(plan: &mut Plan, needed: &Needed) {
         Op::Filter { input, .. }
         | Op::Sort { input, .. }
         | Op::Limit { input, .. }
+        | Op::Presorted { input, .. }
         | Op::Lock { input, .. } => {
             prune(input, &input_needs);
+            columns.clone_from(&input.columns);
+        }
+        Op::Lookup { input, hashed } => {
+            prune(input, needed);
+            prune(&mut hashed.all, &input_needs);
             columns.clone_from(&input.columns);
         }
         Op::Distinct { input, on } => {
@@ -211,13 +251,13 @@ fn pruned(plan: &mut Plan, needed: &Needed) {
             kind,
             ..
         } => {
+            prune(right, &input_needs);
             if *lateral {
                 let (mut used, mut produced) = (Needed::new(), Needed::new());
                 collect_column_usage(right, &mut used, &mut produced);
                 input_needs.append(&mut (&used - &produced));
             }
             prune(left, &input_needs);
-            prune(right, &input_needs);
             columns.clone_from(&left.columns);
             if !matches!(
                 kind,
@@ -257,8 +297,10 @@ fn pruned(plan: &mut Plan, needed: &Needed) {
             prune(input, &used);
         }
         Op::Append { branches, .. } => {
-            branches.iter_mut().for_each(|branch| prune(branch, needed));
-            columns.retain(|column| needed.contains(&column.id));
+            branches
+                .iter_mut()
+                .for_each(|branch| prune(branch, &input_needs));
+            columns.retain(|column| input_needs.contains(&column.id));
         }
         Op::SetOp { left, right, .. } => {
             for side in [left, right] {

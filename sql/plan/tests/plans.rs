@@ -1,4 +1,5 @@
-//! The shapes of plans over a small catalog. They need neither a store nor an executor.
+//! Golden plans over a small catalog, which need neither a store nor an executor. A file in `golden` has statements,
+//! each followed by its indented plan. `PONTOON_REWRITE=1` rewrites the plans.
 
 #![cfg(test)]
 
@@ -8,12 +9,13 @@ use pontoon_bind::BindContext;
 use pontoon_catalog::desc::{
     CatalogSnapshot, ColumnDesc, IndexColumn, IndexDesc, IndexKind, PUBLIC, SchemaDesc, TableDesc,
 };
+use pontoon_catalog::statistics::TableEstimate;
 use pontoon_functions as _;
 use pontoon_plan::node::{Access, Op, Plan, TableScan};
-use pontoon_plan::{build, prune};
+use pontoon_plan::{Environment, prune};
 use pontoon_types::acl::{Grants, POSTGRES_ROLE};
 use pontoon_types::testing::FixedContext;
-use pontoon_types::{Oid, PgType};
+use pontoon_types::{Datum, Oid, PgType};
 
 fn index(id: u32, name: &str, column: usize, kind: IndexKind) -> Arc<IndexDesc> {
     let key = IndexColumn {
@@ -33,7 +35,8 @@ fn index(id: u32, name: &str, column: usize, kind: IndexKind) -> Arc<IndexDesc> 
     })
 }
 
-/// The tables `t` and `u`, each `(id int PRIMARY KEY, k int NOT NULL, v int NOT NULL)` with an index `by_k`.
+/// The tables `t` and `u`, each `(id int PRIMARY KEY, k int NOT NULL, v int NOT NULL, m int NOT NULL)` with the
+/// indexes `by_k` and `by_m`.
 fn catalog() -> CatalogSnapshot {
     let mut catalog = CatalogSnapshot::default();
     let schema = SchemaDesc {
@@ -54,12 +57,13 @@ fn catalog() -> CatalogSnapshot {
             name: name.to_owned(),
             schema: PUBLIC,
             owner: POSTGRES_ROLE,
-            columns: (1..).zip(["id", "k", "v"]).map(column).collect(),
+            columns: (1..).zip(["id", "k", "v", "m"]).map(column).collect(),
             storage,
             storage_key: vec![0],
             indexes: vec![
                 index(1, "pkey", 0, IndexKind::Primary),
                 index(2, "by_k", 1, IndexKind::Plain),
+                index(3, "by_m", 3, IndexKind::Plain),
             ],
             ..TableDesc::default()
         };
@@ -74,18 +78,32 @@ fn scan_shape(scan: &TableScan) -> String {
     if let Access::Key(key) = &scan.access {
         words.push(key.index.as_ref().map_or("pkey", |index| &index.name));
         words.extend(key.range.is_some().then_some("range"));
+        words.extend((!key.alternatives.is_empty()).then_some("spans"));
     }
+    words.extend(matches!(scan.access, Access::Search(_)).then_some("search"));
+    words.extend(scan.entries.is_some().then_some("only"));
+    words.extend(scan.is_provisional.then_some("provisional"));
     words.extend(scan.reverse.then_some("reverse"));
     words.extend((!scan.filter.is_empty()).then_some("filter"));
     words.join(" ")
 }
 
-/// The operators of a plan, without projections.
+/// The operators of a plan, without projections. Each has its subqueries after it, in brackets.
 fn shape(plan: &Plan) -> String {
+    plan.subplans
+        .iter()
+        .fold(operator_shape(plan), |text, subplan| {
+            format!("{text} [{}]", shape(&subplan.plan))
+        })
+}
+
+fn operator_shape(plan: &Plan) -> String {
     let inputs = Vec::from_iter(prune::children(plan).into_iter().map(shape)).join(", ");
     let name = match &plan.op {
         Op::Project { .. } => return inputs,
         Op::Scan(scan) => return scan_shape(scan),
+        Op::Lookup { hashed, .. } => return format!("{inputs} or Hash({})", shape(&hashed.all)),
+        Op::Append { merge, .. } if !merge.is_empty() => "Merge".to_owned(),
         Op::Join {
             kind,
             lateral: true,
@@ -101,81 +119,47 @@ fn shape(plan: &Plan) -> String {
     format!("{name}({inputs})")
 }
 
-/// Plans `SELECT t.v FROM ...` with a million rows in each table.
-#[track_caller]
-fn assert_plan(from: &str, expected: &str) {
+/// Plans a statement for a million rows in each table. `$1` is 1, and `$2` is NULL.
+fn plan_of(sql: &str) -> String {
     let cx = BindContext {
         catalog: &catalog(),
         search_path: &["public".to_owned()],
-        params: &[],
+        params: &[Oid::INT4; 2],
         eval: &FixedContext::UTC,
         virtual_table: |_, _| None,
     };
-    let parsed = pontoon_parse::split(&format!("SELECT t.v FROM {from}")).unwrap();
+    let parsed = pontoon_parse::split(sql).unwrap();
     let bound = cx.bind_statement(
         |binder| binder.statement(&parsed[0].statement),
         |bound, _| Ok(bound.statement),
     );
     let bound = bound.unwrap();
     let (rel, wanted) = bound.source().unwrap();
-    let plan = build::plan(rel, &wanted, &|_| Some(1e6)).unwrap();
-    assert_eq!(shape(&plan), expected, "{from}");
+    let env = Environment {
+        table: &|_| TableEstimate {
+            counted: Some(1e6),
+            ..TableEstimate::default()
+        },
+        eval: &FixedContext::UTC,
+        params: &[Datum::Int4(1), Datum::Null],
+        has_peers: false,
+        allows_full_scans: true,
+        cache_bytes: 0.0,
+    };
+    shape(&pontoon_plan::plan(rel, &wanted, env).unwrap().plan)
 }
 
 #[test]
-fn conditions_on_keys_become_spans() {
-    assert_plan("t WHERE v = 1", "t filter");
-    assert_plan("t WHERE id IN (1, 2)", "t pkey");
-    assert_plan("t WHERE id BETWEEN 1 AND 9", "t pkey range");
-    assert_plan("t WHERE k = 1 AND v = 2", "t by_k filter");
-    assert_plan("t WHERE k = 1 AND id = 2", "t pkey filter");
-}
-
-#[test]
-fn a_condition_common_to_all_alternatives_becomes_a_span() {
-    assert_plan(
-        "t WHERE k = 1 AND v = 2 OR k = 1 AND v > 3",
-        "t by_k filter",
-    );
-}
-
-#[test]
-fn conditions_enter_subqueries_but_do_not_pass_a_limit() {
-    assert_plan("(SELECT * FROM u) t WHERE id = 1", "u pkey");
-    assert_plan(
-        "(SELECT * FROM u LIMIT 5) t WHERE id = 1",
-        "Filter(Limit(u))",
-    );
-}
-
-#[test]
-fn the_order_of_the_key_replaces_a_sort() {
-    assert_plan("t ORDER BY id LIMIT 5", "Limit(t)");
-    assert_plan("t ORDER BY id DESC LIMIT 5", "Limit(t reverse)");
-    assert_plan("t ORDER BY v LIMIT 5", "Limit(Sort(t))");
-}
-
-#[test]
-fn few_rows_are_joined_by_lookups_and_many_by_a_hash_table() {
-    assert_plan(
-        "t JOIN u ON u.id = t.v WHERE t.id = 1",
-        "InnerLookup(t pkey, u pkey)",
-    );
-    assert_plan("t LEFT JOIN u ON u.v = t.v", "LeftHash(t, u)");
-}
-
-#[test]
-fn correlated_subqueries_become_semi_and_anti_joins() {
-    assert_plan(
-        "t WHERE v IN (SELECT v FROM u WHERE u.v = t.k)",
-        "SemiHash(t, u)",
-    );
-    assert_plan(
-        "t WHERE v NOT IN (SELECT v FROM u WHERE u.v = t.k)",
-        "Filter(t)",
-    );
-    assert_plan(
-        "t WHERE NOT EXISTS (SELECT FROM u WHERE u.v = t.v)",
-        "AntiHash(t, u)",
-    );
+fn plans_match_the_golden_files() {
+    for entry in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden")).unwrap() {
+        let path = entry.unwrap().path();
+        let expected = std::fs::read_to_string(&path).unwrap();
+        let statements = expected.lines().filter(|line| !line.starts_with(' '));
+        let actual =
+            Vec::from_iter(statements.map(|sql| format!("{sql}\n    {}\n", plan_of(sql)))).concat();
+        match std::env::var_os("PONTOON_REWRITE") {
+            Some(_) => std::fs::write(path, actual).unwrap(),
+            None => assert!(actual == expected, "{} is now:\n{actual}", path.display()),
+        }
+    }
 }

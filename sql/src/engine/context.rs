@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
@@ -80,6 +81,8 @@ pub(crate) struct SharedSession {
     /// Locked before `state`.
     pub(super) sequence_calls: Mutex<SequenceCalls>,
     pub(super) retry: RetryFlags,
+    /// Set when a statement reads the clock or uses a service of the session.
+    pub(crate) was_consulted: AtomicBool,
 }
 
 impl SharedSession {
@@ -109,6 +112,7 @@ impl SharedSession {
             messages: Mutex::default(),
             sequence_calls: Mutex::default(),
             retry: RetryFlags::default(),
+            was_consulted: AtomicBool::default(),
         }
     }
 
@@ -298,10 +302,12 @@ impl EvalContext for StatementContext {
     }
 
     fn clock(&self) -> &dyn Clock {
+        self.shared.was_consulted.store(true, Ordering::Relaxed);
         self
     }
 
     fn services(&self) -> Services<'_> {
+        self.shared.was_consulted.store(true, Ordering::Relaxed);
         Services {
             session: Some(self),
             transaction: Some(self),

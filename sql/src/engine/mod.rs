@@ -21,6 +21,7 @@
 //! * `STATEMENT_LOG`: the tracing target of the log lines that users enable through settings.
 
 pub(crate) mod advisory;
+pub(crate) mod analyze;
 pub(crate) mod binding;
 pub(crate) mod cancel;
 pub(crate) mod catalog_view;

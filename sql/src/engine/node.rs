@@ -111,6 +111,12 @@ impl Engine {
             engine.node_resources.set_store(engine.db.clone());
             let txn = engine.begin_reading().await?;
             engine.catalogs.of(POSTGRES_DATABASE).load(&txn).await?;
+            pontoon_catalog::statistics::stored::refresh(
+                &engine.db,
+                &engine.node_resources.statistics,
+            )
+            .await?;
+            tokio::spawn(super::analyze::run(Arc::downgrade(&engine)));
             let wake = Arc::clone(&engine.removal);
             tokio::spawn(super::removal::run(Arc::downgrade(&engine), wake));
             engine.removal.notify_one();

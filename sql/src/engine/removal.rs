@@ -12,6 +12,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use pontoon_base::error::{SqlError, SqlState};
+use pontoon_catalog::statistics::stored;
 use pontoon_catalog::store::rows;
 use pontoon_kv::{Key, ScanOptions, Span, Timestamp, Txn, TxnOptions, Value, keys};
 use tokio::sync::Notify;
@@ -172,6 +173,10 @@ impl Engine {
         mark: &RemovalMarker,
         history_state: &'static [u8],
     ) -> Result<(), SqlError> {
+        if mark.index.is_none() {
+            stored::write(&self.db, mark.storage, None).await?;
+            self.node_resources.statistics.forget(mark.storage);
+        }
         // Removes the SPLIT AT points, which are row keys. The splits that discarding makes at the ends of an
         // index are bare index prefixes, so shorter, and remain until `forget_history`.
         let is_at_a_row = |key: &Key| key.len() > keys::INDEX_PREFIX_LEN;

@@ -84,6 +84,8 @@ impl Runner {
             params,
             node_resources: Arc::clone(&self.shared.engine.node_resources),
             fast_path: self.values.fast_path,
+            allows_full_scans: self.values.allows_full_scans,
+            measurements: None,
             distribute: self.values.distribute,
             broadcast_max_bytes: self.values.broadcast_max_bytes,
             fragment_stats: None,

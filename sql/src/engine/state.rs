@@ -168,6 +168,8 @@ impl SharedSession {
             activity: _,
             cursor_keys: _,
             listed_statements: _,
+            // Reset before each use.
+            was_consulted: _,
             // Constant, or not the session's own.
             engine: _,
             catalog: _,

@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::scheduling;
 use pontoon_bind::tree::OutputColumn;
-use pontoon_parse::{self as parse, Parsed, Statement};
+use pontoon_parse::{Parsed, Statement};
 use pontoon_plan::result::{Format, Outcome, ResultStream, StatementDescription, WireValue};
 use pontoon_types::encoding::binary_is_text;
 use pontoon_types::registry::EvalContext;
@@ -73,20 +73,22 @@ impl Session {
         types: &'a [Oid],
     ) -> BoxFuture<'a, Result<(), SqlError>> {
         Box::pin(async move {
-            let mut parsed = parse::split(sql)?;
+            let mut parsed = self.recent.split(sql)?;
             if parsed.len() > 1 {
                 return Err(SqlError::new(
                     SqlState::SYNTAX_ERROR,
                     "cannot insert multiple commands into a prepared statement",
                 ));
             }
-            let parsed = parsed.pop().unwrap_or_else(|| Parsed {
-                text: Arc::from(""),
-                fingerprint: 0,
-                statement: Statement::Empty,
-                as_of: None,
-                offset: 0,
-                notices: Vec::new(),
+            let parsed = parsed.pop().unwrap_or_else(|| {
+                Arc::new(Parsed {
+                    text: Arc::from(""),
+                    fingerprint: 0,
+                    statement: Statement::Empty,
+                    as_of: None,
+                    offset: 0,
+                    notices: Vec::new(),
+                })
             });
             self.shared.notice_all(&parsed.notices);
             self.check_not_failed(&parsed.statement)?;
@@ -98,7 +100,7 @@ impl Session {
                     format!("prepared statement \"{name}\" already exists"),
                 ));
             }
-            let prepared = self.make_prepared(Arc::new(parsed), types).await?;
+            let prepared = self.make_prepared(parsed, types).await?;
             self.put_statement(name, prepared, None);
             Ok(())
         })
@@ -141,14 +143,21 @@ impl Session {
                 .dependencies)
         })
         .await?;
-        let prepared = Prepared::query_or_dml(Arc::clone(&parsed), &types, &runner, &catalog)?;
+        let recent = self.recent.of(&parsed);
+        let prepared = Prepared::query_or_dml(
+            Arc::clone(&parsed),
+            recent.as_deref(),
+            &types,
+            &runner,
+            &catalog,
+        )?;
         if !(prepared.is_long() && scheduling::is_on_session_thread()) {
             return Ok(prepared);
         }
         // The statement calls a potentially slow function. The binder does not constant-fold such a call on a
         // thread that serves other sessions, so bind again on the thread pool for long statements.
         scheduling::move_to_pool().await;
-        Prepared::query_or_dml(parsed, &types, &runner, &catalog)
+        Prepared::query_or_dml(parsed, recent.as_deref(), &types, &runner, &catalog)
     }
 
     /// Describe of a statement.

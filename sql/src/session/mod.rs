@@ -32,6 +32,7 @@ mod past;
 mod prefetch;
 mod prepared;
 mod ranges;
+mod recent;
 mod redact;
 mod replay;
 mod schema_change;

@@ -12,6 +12,7 @@ use pontoon_parse::{Parsed, Statement};
 use pontoon_types::Oid;
 use pontoon_types::context::backend::ListedStatement;
 
+use super::recent::RecentStatement;
 use super::state::Session;
 use crate::engine::binding::BindCache;
 use crate::engine::context::now_micros;
@@ -80,14 +81,16 @@ impl Prepared {
     /// Prepares a query or DML by binding it. `declared` are the parameter types that the client specified.
     pub(crate) fn query_or_dml(
         parsed: Arc<Parsed>,
+        recent: Option<&RecentStatement>,
         declared: &[Oid],
         runner: &Runner,
         catalog: &Arc<CatalogSnapshot>,
     ) -> Result<Self, SqlError> {
         let as_of = parsed.as_of.as_ref();
         let cache = BindCache::default();
-        let bound = cache.get_or_bind(runner, catalog, || {
-            runner.bind_as_of(catalog, &parsed.statement, as_of, declared)
+        let bound = cache.get_or_bind(runner, catalog, || match recent {
+            Some(recent) => recent.bound(runner, catalog, declared),
+            None => runner.bind_as_of(catalog, &parsed.statement, as_of, declared),
         })?;
         let (output, params) = (output_of(&bound.statement), bound.params);
         Ok(Self {

@@ -13,6 +13,7 @@
 //! Invariant: a replay covers the whole transaction. It is refused if the log lacks a statement, such as a
 //! change of a permanent object or COPY FROM, or if the client has not read a result to its end.
 
+use std::borrow::Borrow;
 use std::fmt::{self, Write as _};
 use std::hash::{DefaultHasher, Hasher};
 use std::sync::Arc;
@@ -27,6 +28,7 @@ use pontoon_parse as parse;
 use pontoon_plan::result::{CommandTag, Outcome, RowBatch, RowSource};
 use pontoon_types::{Datum, arrow};
 use sqlparser::ast::{Query, SetExpr};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::prepared::{Prepared, is_query_or_dml};
 use super::state::{Session, StatementToRun};
@@ -94,6 +96,30 @@ struct Digest {
     ended: bool,
 }
 
+/// Appends bytes that identify a value among those of its type, also when others follow.
+fn append_value(value: &Datum, out: &mut Vec<u8>) {
+    let start = out.len();
+    match value {
+        Datum::Null => return out.extend(u32::MAX.to_le_bytes()),
+        Datum::Bool(value) => out.push(u8::from(*value)),
+        Datum::Int4(value) | Datum::Date(value) => out.extend(value.to_le_bytes()),
+        Datum::Int8(value) | Datum::Timestamp(value) | Datum::Timestamptz(value) => {
+            out.extend(value.to_le_bytes())
+        }
+        Datum::Numeric(value) => value.append_bytes(out),
+        Datum::Uuid(bytes) => out.extend(bytes),
+        Datum::Text(text) | Datum::Json(text) => out.extend(xxh3_64(text.as_bytes()).to_le_bytes()),
+        Datum::Bytea(bytes) => out.extend(xxh3_64(bytes).to_le_bytes()),
+        other => {
+            let mut hasher = Hashing(DefaultHasher::new());
+            // Neither formatting nor hashing fails.
+            let _ = write!(hasher, "{other:?}");
+            out.extend(hasher.0.finish().to_le_bytes());
+        }
+    }
+    out.extend(u32::try_from(out.len() - start).unwrap_or(0).to_le_bytes());
+}
+
 /// Feeds formatted text to a hasher.
 struct Hashing(DefaultHasher);
 
@@ -113,21 +139,19 @@ impl Digest {
         }
     }
 
-    fn add_row(&mut self, row: impl Iterator<Item = Datum>) {
-        let mut hasher = Hashing(DefaultHasher::new());
+    fn add_row(&mut self, row: impl Iterator<Item = impl Borrow<Datum>>, bytes: &mut Vec<u8>) {
+        bytes.clear();
         if self.is_ordered {
-            hasher.0.write_u64(self.rows);
+            bytes.extend(self.rows.to_le_bytes());
         }
-        for value in row {
-            // Neither formatting nor hashing fails.
-            let _ = write!(hasher, "{value:?}\0");
-        }
+        row.for_each(|value| append_value(value.borrow(), bytes));
         self.rows += 1;
-        self.sum = self.sum.wrapping_add(hasher.0.finish());
+        self.sum = self.sum.wrapping_add(xxh3_64(bytes));
     }
 
     /// Adds rows; `None` marks the end of the result.
     fn add(&mut self, batch: Option<&RowBatch>, columns: &[OutputColumn]) {
+        let bytes = &mut Vec::with_capacity(256);
         match batch {
             None => self.ended = self.rows <= ROWS_MAX,
             Some(batch) if self.rows.saturating_add(batch.len() as u64) > ROWS_MAX => {
@@ -135,7 +159,7 @@ impl Digest {
             }
             Some(RowBatch::Rows(rows)) => {
                 for row in rows {
-                    self.add_row(row.iter().cloned());
+                    self.add_row(row.iter(), bytes);
                 }
             }
             Some(RowBatch::Columns {
@@ -146,6 +170,7 @@ impl Digest {
                     let values = arrays.iter().zip(columns);
                     self.add_row(
                         values.map(|(array, c)| arrow::datum_at(array.as_ref(), row, c.ty.oid)),
+                        bytes,
                     );
                 }
             }
@@ -273,7 +298,9 @@ impl Session {
         // A query outside a block usually ends its transaction, so it is not logged.
         let is_loggable = self.in_block() || may_write;
         let prepared = match work {
-            StatementToRun::Unprepared(_) | StatementToRun::Embedded(..) => None,
+            StatementToRun::Unprepared(_)
+            | StatementToRun::Recent(_)
+            | StatementToRun::Embedded(..) => None,
             StatementToRun::Prepared(prepared) => Some(prepared),
         };
         if let Some(tx) = self.transaction.as_mut().filter(|_| !is_loggable) {

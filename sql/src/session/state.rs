@@ -31,7 +31,7 @@ use pontoon_catalog::settings::modes::DeclaredModes;
 use pontoon_exec as exec;
 use pontoon_kv::Timestamp;
 use pontoon_parse::statement::StatementClass;
-use pontoon_parse::{self as parse, Parsed, Statement};
+use pontoon_parse::{Parsed, Statement};
 use pontoon_plan::result::{Outcome, RowsTag, SideMessage, TransactionStatus};
 use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, Oid};
@@ -40,6 +40,7 @@ use super::calls::{Caller, Nesting};
 use super::cursor::Cursor;
 use super::extended::Portal;
 use super::prepared::Prepared;
+use super::recent::{RecentStatement, RecentStatements};
 use super::transaction::Transaction;
 use crate::engine::binding::EmbeddedBinding;
 use crate::engine::catalog_view::{is_ahead, valid_at};
@@ -64,6 +65,8 @@ const PAUSE_MAX: Duration = Duration::from_millis(50);
 pub(crate) enum StatementToRun<'a> {
     /// An unprepared statement, bound at execution.
     Unprepared(&'a Statement),
+    /// One that the session has run before.
+    Recent(&'a RecentStatement),
     /// A prepared one.
     Prepared(Arc<Prepared>),
     /// One of a function.
@@ -74,6 +77,7 @@ impl StatementToRun<'_> {
     pub(super) fn statement(&self) -> &Statement {
         match self {
             Self::Unprepared(statement) | Self::Embedded(statement, _) => statement,
+            Self::Recent(recent) => &recent.parsed.statement,
             Self::Prepared(prepared) => &prepared.parsed.statement,
         }
     }
@@ -81,7 +85,7 @@ impl StatementToRun<'_> {
     /// The `statement` nested in this DECLARE or EXPLAIN, in its prepared form if it has one.
     pub(super) fn inner<'s>(&self, statement: &'s Statement) -> StatementToRun<'s> {
         let prepared = match self {
-            Self::Unprepared(_) | Self::Embedded(..) => None,
+            Self::Unprepared(_) | Self::Recent(_) | Self::Embedded(..) => None,
             Self::Prepared(prepared) => prepared.inner.clone(),
         };
         prepared.map_or(
@@ -97,6 +101,7 @@ impl StatementToRun<'_> {
     ) -> Result<BoundExecutable, SqlError> {
         match self {
             Self::Unprepared(statement) => runner.bind(catalog, statement, &[]),
+            Self::Recent(recent) => recent.bound(runner, catalog, &[]),
             Self::Prepared(prepared) => prepared.bound(runner, catalog),
             Self::Embedded(statement, binding) => binding.bound(statement, runner, catalog),
         }
@@ -109,6 +114,7 @@ pub struct Session {
     pub(crate) shared: Arc<SharedSession>,
     pub(crate) transaction: Option<Transaction>,
     pub(crate) statements: HashMap<String, Arc<Prepared>>,
+    pub(super) recent: RecentStatements,
     pub(crate) portals: HashMap<String, Portal>,
     pub(crate) cursors: HashMap<String, Cursor>,
     /// The text of the latest statement that is not a prepared query or write. A replay parses it again.
@@ -168,6 +174,7 @@ impl Session {
             shared,
             transaction: None,
             statements: HashMap::new(),
+            recent: RecentStatements::default(),
             portals: HashMap::new(),
             cursors: HashMap::new(),
             text: Arc::from(""),
@@ -183,10 +190,10 @@ impl Session {
     }
 
     /// Parses a whole query string.
-    pub fn split(&mut self, sql: &str) -> Result<Vec<Parsed>, SqlError> {
+    pub fn split(&mut self, sql: &str) -> Result<Vec<Arc<Parsed>>, SqlError> {
         self.reset_cancel_and_deadline();
         self.report_active(sql, now_micros());
-        let statements = self.interrupts().sync_scope(|| parse::split(sql))?;
+        let statements = self.interrupts().sync_scope(|| self.recent.split(sql))?;
         for statement in &statements {
             self.shared.notice_all(&statement.notices);
         }
@@ -209,7 +216,11 @@ impl Session {
                     .transaction
                     .as_ref()
                     .is_none_or(|t| !t.block && t.statements == 0);
-            let work = StatementToRun::Unprepared(&statement.statement);
+            let recent = self.recent.of(statement);
+            let work = recent.as_deref().map_or(
+                StatementToRun::Unprepared(&statement.statement),
+                StatementToRun::Recent,
+            );
             let as_of_applied = match statement.as_of {
                 Some(_) => Box::pin(self.apply_as_of(statement, &[], &[])).await,
                 None => Ok(()),

@@ -20,6 +20,7 @@ use pontoon_plan::result::{Outcome, RowsTag};
 use pontoon_types::{Datum, Oid, PgType};
 
 use super::prepared::Prepared;
+use super::recent::RecentStatements;
 use super::state::{Session, StatementToRun, read_only_error};
 use crate::engine::channels::ChannelChange;
 use crate::engine::identity::is_guarded_variable;
@@ -407,13 +408,17 @@ impl Session {
                 self.shared.channels.discard();
                 self.portals.clear();
                 self.cursors.clear();
+                self.recent = RecentStatements::default();
                 self.clear_statements();
                 self.shared.settings().discard_all();
                 self.shared.forget_sequences();
                 self.shared.advisory.unlock_all().boxed().await;
                 done("DISCARD ALL")
             }
-            DiscardWhat::Plans => done("DISCARD PLANS"),
+            DiscardWhat::Plans => {
+                self.recent = RecentStatements::default();
+                done("DISCARD PLANS")
+            }
             DiscardWhat::Sequences => {
                 self.shared.forget_sequences();
                 done("DISCARD SEQUENCES")

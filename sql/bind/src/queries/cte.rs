@@ -409,6 +409,7 @@ impl Binder<'_> {
                 continue;
             }
             rel = Rel::With {
+                name: entry.name.into(),
                 cte: entry.id,
                 query: Box::new(query),
                 recursive: entry.recursive.map(|(r, all)| (Box::new(r), all)),

@@ -565,6 +565,9 @@ impl Binder<'_> {
     ) -> Result<BoundFromItem, SqlError> {
         let tree = self.tree_below(&t, only)?;
         let (mut rel, columns) = self.scan(&t, tree.clone(), true);
+        if let Some(alias) = alias {
+            rel.set_alias(&alias.name.value);
+        }
         if let Some(guarded) = self.guarded(&t, self.text.role())? {
             let is_locked = self.locks.covers(self.item_name(&t, alias));
             let commands = match is_locked {
@@ -620,10 +623,12 @@ impl Binder<'_> {
                 self.add_tree_columns(&tree, &mut columns, with_hidden);
                 Rel::TreeScan {
                     tree,
+                    alias: None,
                     columns: columns.clone(),
                 }
             }
             None => Rel::Scan {
+                alias: None,
                 table: Arc::clone(t),
                 columns: columns.clone(),
                 indexes: BoundIndex::bind_non_simple(&self.cx, t),

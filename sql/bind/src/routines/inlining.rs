@@ -1,6 +1,7 @@
-//! Replaces the call of a scalar SQL function of one query by its body, as a view is expanded.
+//! Replaces the call of a SQL function of one query by its body, as a view is expanded.
 //!
-//! A body without FROM becomes an expression, and any other a subquery. Either way it runs with the rights,
+//! A function that returns a set becomes a derived table. Otherwise a body without FROM becomes an expression, and
+//! any other a subquery. Either way it runs with the rights,
 //! policies and snapshot of the calling statement, and the planner sees into it. SQL that is only analyzed, such
 //! as the query of a new view, does not depend on the bodies and inlines none.
 
@@ -18,7 +19,7 @@ use crate::analysis::walk::{any_expr, is_volatile, is_volatile_rel};
 use crate::context::Binder;
 use crate::expressions::coerce::{Context, is_polymorphic};
 use crate::queries::from::VIEW_DEPTH_MAX;
-use crate::tree::{CastKind, Expr, Rel, SubqueryKind};
+use crate::tree::{CastKind, Column, Expr, Rel, SubqueryKind};
 
 /// A call whose body is being bound.
 struct CallFrame {
@@ -67,12 +68,15 @@ impl InliningState {
 /// The query of a function that may be inlined.
 fn sole_query(function: &FunctionDesc) -> Option<Tree<Query>> {
     let is_plain = function.language == Language::Sql
-        && !(function.returns_set || function.is_security_definer)
-        && function.outputs.is_empty()
+        && !function.is_security_definer
         && function.settings.is_empty()
         && function
             .types()
-            .all(|ty| !(is_polymorphic(ty) || ty.is_record() || ty == Oid::VOID));
+            .all(|ty| !(is_polymorphic(ty) || ty == Oid::VOID))
+        && match function.returns_set {
+            true => function.volatility != 'v' && !function.is_strict,
+            false => function.outputs.is_empty() && !function.types().any(Oid::is_record),
+        };
     match is_plain.then(|| split(&function.body))?.ok()?.as_slice() {
         [
             Parsed {
@@ -99,18 +103,76 @@ impl Binder<'_> {
                 || self.uses.function_calls() == FunctionCalls::Volatile)
     }
 
+    fn inlinable_query(&self, function: &FunctionDesc, as_set: bool) -> Option<Tree<Query>> {
+        let may_inline = function.returns_set == as_set
+            && self.folds()
+            && self.policies.are_applied()
+            && !self.inlining.is_within(function)
+            && self.text.depth() < VIEW_DEPTH_MAX;
+        may_inline.then(|| sole_query(function))?
+    }
+
+    /// Whether a function's result, or a field of it, may be of a domain.
+    pub(crate) fn returns_domain(&self, function: &FunctionDesc) -> bool {
+        let outputs = function.outputs.iter().map(|(_, ty)| *ty);
+        outputs.chain([function.result]).any(|ty| {
+            let relation = ty
+                .relation_of_row_type()
+                .and_then(|oid| self.cx.catalog.tables.get(&oid));
+            self.base_type(ty).oid != ty
+                || relation
+                    .is_some_and(|own| own.columns.iter().any(|field| field.domain.is_some()))
+        })
+    }
+
+    /// The rows of a call in FROM as the function's query, under these columns; `None` if the body has to run as a
+    /// statement of its own.
+    pub(crate) fn inlined_rows(
+        &mut self,
+        function: &Arc<FunctionDesc>,
+        arguments: Vec<Expr>,
+        columns: Vec<Column>,
+    ) -> Result<Option<Rel>, SqlError> {
+        let is_repeatable =
+            |e: &Expr| !(is_volatile(e) || e.has_subquery() || e.ty().oid.is_record());
+        let Some(query) = self
+            .inlinable_query(function, true)
+            .filter(|_| arguments.iter().all(is_repeatable))
+        else {
+            return Ok(None);
+        };
+        self.in_function_body(function, arguments, |binder| {
+            let query = binder.clauses.open(&query);
+            let bound = binder.bind_query(query, None, true)?;
+            crate::analysis::size::check_depth(&bound.rel)?;
+            let fits = |(own, declared): (&Column, &Column)| {
+                own.ty == declared.ty
+                    || (declared.ty == PgType::new(own.ty.oid) && own.ty.oid != Oid::BPCHAR)
+            };
+            let is_plain = bound.columns.len() == columns.len()
+                && bound.columns.iter().zip(&columns).all(fits)
+                && !is_volatile_rel(&bound.rel)
+                && !binder.locks.takes_any();
+            let exprs = bound
+                .columns
+                .iter()
+                .map(|own| Expr::Column(own.id, own.ty))
+                .zip(columns)
+                .collect();
+            Ok(is_plain.then(|| Rel::Project {
+                input: Box::new(bound.rel),
+                exprs,
+            }))
+        })
+    }
+
     /// The value of a call as its body; `None` if the body has to run as a statement of its own.
     pub(crate) fn inlined(
         &mut self,
         function: &Arc<FunctionDesc>,
         arguments: &[Expr],
     ) -> Result<Option<Expr>, SqlError> {
-        let is_recursive = self.inlining.is_within(function);
-        let may_inline = self.folds()
-            && self.policies.are_applied()
-            && !is_recursive
-            && self.text.depth() < VIEW_DEPTH_MAX;
-        let Some(query) = may_inline.then(|| sole_query(function)).flatten() else {
+        let Some(query) = self.inlinable_query(function, false) else {
             return Ok(None);
         };
         let mut arguments = arguments.to_vec();
@@ -134,7 +196,8 @@ impl Binder<'_> {
                 negated: false,
             });
         }
-        let Some(mut value) = self.function_body(function, &query, arguments)? else {
+        let body = |binder: &mut Self| binder.first_value(function, &query);
+        let Some(mut value) = self.in_function_body(function, arguments, body)? else {
             return Ok(None);
         };
         let ty = value.ty();
@@ -163,13 +226,13 @@ impl Binder<'_> {
         }))
     }
 
-    /// The result of a function's body.
-    fn function_body(
+    /// Calls `bind` in the scope of a function's body.
+    fn in_function_body<T>(
         &mut self,
         function: &Arc<FunctionDesc>,
-        query: &Tree<Query>,
         arguments: Vec<Expr>,
-    ) -> Result<Option<Expr>, SqlError> {
+        bind: impl FnOnce(&mut Self) -> Result<Option<T>, SqlError>,
+    ) -> Result<Option<T>, SqlError> {
         self.count_view()?;
         let (depth, earlier) = (self.text.depth() + 1, self.requirements.count());
         self.inlining.calls.push(CallFrame {
@@ -177,7 +240,7 @@ impl Binder<'_> {
             arguments,
             depth,
         });
-        let value = self.in_written_text(|binder| binder.first_value(function, query));
+        let value = self.in_written_text(bind);
         self.inlining.calls.pop();
         // Such a function sees the rows that the statement has written so far.
         if self.inlining.is_in_write

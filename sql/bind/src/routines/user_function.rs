@@ -410,6 +410,9 @@ impl<'a> Binder<'a> {
             _ => alias_name(alias).unwrap_or(label),
         };
         let column = self.new_column(name, self.base_type(call.signature.result));
+        // A call tests the constraints of the domains in its result.
+        let is_plain = !ordinality && defined.is_none() && !self.returns_domain(&call.function);
+        let inlinable = is_plain.then(|| (Arc::clone(&call.function), call.arguments.clone()));
         let (function, args) = self.handed_over(call)?;
         // A column definition list has named the fields already.
         let (label, alias) = match defined {
@@ -431,6 +434,11 @@ impl<'a> Binder<'a> {
             ordinality,
         };
         let is_scalar = !self.expand_composite(&mut rel, &mut visible) && visible.len() == 1;
+        if let Some((function, arguments)) = inlinable
+            && let Some(rows) = self.inlined_rows(&function, arguments, rel.output())?
+        {
+            rel = rows;
+        }
         Ok((
             rel,
             aliased_namespace(label.to_owned(), None, visible, alias, is_scalar)?,

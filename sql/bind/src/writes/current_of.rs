@@ -41,7 +41,7 @@ fn output_keys(rel: &mut Rel, is_locked: bool) -> Vec<KeyColumn> {
     };
     with_stack(|| match rel {
         Rel::Scan { table, columns, .. } => of_scan(table.oid, &table.storage_key, columns),
-        Rel::TreeScan { tree, columns } => of_scan(tree.root.oid, &tree.key_positions, columns),
+        Rel::TreeScan { tree, columns, .. } => of_scan(tree.root.oid, &tree.key_positions, columns),
         Rel::Filter { input, .. }
         | Rel::Barrier { input }
         | Rel::Sort { input, .. }

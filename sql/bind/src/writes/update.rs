@@ -224,7 +224,8 @@ impl Binder<'_> {
         let to = self.destination(table, *only, Write::Update)?;
         self.require_update(&to, set);
         let (t, alias) = (&to.table, to.alias(alias.as_ref()));
-        let (rel, target) = self.target_scan(t, to.only)?;
+        let (mut rel, target) = self.target_scan(t, to.only)?;
+        rel.set_alias(alias);
         let mut rel = self.shown_rows(&to, rel, &target.old)?;
         let mut ns = self.target_namespace(&to, alias, &target)?;
         let mut others = Namespace::default();
@@ -417,7 +418,8 @@ impl Binder<'_> {
         } = d;
         let to = self.destination(table, *only, Write::Delete)?;
         self.require_write(&to, Privileges::DELETE, None);
-        let (rel, target) = self.target_scan(&to.table, to.only)?;
+        let (mut rel, target) = self.target_scan(&to.table, to.only)?;
+        rel.set_alias(to.alias(alias.as_ref()));
         let mut rel = self.shown_rows(&to, rel, &target.old)?;
         let mut ns = self.target_namespace(&to, to.alias(alias.as_ref()), &target)?;
         if !using.is_empty() {

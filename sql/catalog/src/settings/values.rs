@@ -101,6 +101,8 @@ pub struct SettingValues {
     pub distribute: bool,
     /// `pontoon.fast_path`: statements that access rows by key bypass the general planner.
     pub fast_path: bool,
+    /// `enable_seqscan`.
+    pub allows_full_scans: bool,
     /// `pontoon.force_replay`.
     pub forces_replay: bool,
     /// Whether `client_min_messages` admits notices.
@@ -143,6 +145,7 @@ impl Default for SettingValues {
             broadcast_max_bytes: 0,
             distribute: true,
             fast_path: true,
+            allows_full_scans: true,
             forces_replay: false,
             notices: true,
             warnings: true,
@@ -211,7 +214,7 @@ impl SettingValues {
         }
     }
 
-    fn is_same_as(&self, other: &Self) -> bool {
+    pub fn is_same_as(&self, other: &Self) -> bool {
         std::ptr::eq(self, other)
             || (self.changed == other.changed && self.identity == other.identity)
     }
@@ -270,6 +273,7 @@ impl SettingValues {
                 self.broadcast_max_bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
             }
             "pontoon.distribute" => self.distribute = canonical == "on",
+            "enable_seqscan" => self.allows_full_scans = canonical == "on",
             "pontoon.fast_path" => self.fast_path = canonical == "on",
             "pontoon.force_replay" => self.forces_replay = canonical == "on",
             "client_min_messages" => {

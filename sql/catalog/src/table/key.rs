@@ -46,6 +46,10 @@ pub fn prefix(storage: u32, index: u32) -> Vec<u8> {
 
 fn put_prefix(storage: u32, index: u32, key: &mut Vec<u8>) {
     key.reserve(USUAL_KEY_BYTES);
+    append_prefix(storage, index, key);
+}
+
+fn append_prefix(storage: u32, index: u32, key: &mut Vec<u8>) {
     key.push(TABLE);
     key.extend_from_slice(&storage.to_be_bytes());
     key.extend_from_slice(&index.to_be_bytes());
@@ -267,7 +271,9 @@ impl<'a> IndexedRow<'a> {
 
 /// The key of the row that an index entry's value points to.
 pub fn row_key_of_entry(storage: u32, value: &[u8]) -> Key {
-    let mut key = prefix(storage, PRIMARY);
+    // With no spare capacity, `Bytes` needs no second allocation.
+    let mut key = Vec::with_capacity(PREFIX_LEN + value.len());
+    append_prefix(storage, PRIMARY, &mut key);
     key.extend_from_slice(value);
     Bytes::from(key)
 }

@@ -13,6 +13,7 @@
 pub mod columns;
 #[cfg(test)]
 mod encoding_tests;
+pub mod entry;
 pub mod inverted;
 pub mod key;
 pub mod layout;

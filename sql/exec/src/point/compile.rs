@@ -7,7 +7,7 @@ use pontoon_bind::definitions::index::BoundIndex;
 use pontoon_bind::tree::{
     BoundDelete, BoundInsert, BoundQuery, BoundStatement, BoundUpdate, ColId, Column, Expr, Rel,
 };
-use pontoon_plan::node::{Access, KeyTerm};
+use pontoon_plan::node::KeyTerm;
 use pontoon_plan::{access, free};
 
 use super::{PointPlan, PointRead};
@@ -45,6 +45,7 @@ fn shape(rel: &Rel) -> Option<Shape<'_>> {
             table,
             columns,
             indexes,
+            ..
         } => Some(Shape {
             table,
             indexes,
@@ -97,24 +98,13 @@ impl Shape<'_> {
         used: impl Iterator<Item = &'e Expr>,
         all_columns: bool,
     ) -> Option<PointRead> {
-        let position_of: BTreeMap<ColId, usize> =
-            self.columns.iter().map(|(p, c)| (c.id, *p)).collect();
-        let (access, _) = access::choose(
-            self.table,
-            self.indexes,
-            &position_of,
-            &mut self.conditions,
-            access::UNKNOWN_ROWS,
-        );
-        let Access::Key(access) = access else {
-            return None;
-        };
-        let is_point_access = access.unique
-            && access.equal.iter().all(|t| match t {
-                KeyTerm::Equal(_) | KeyTerm::AnyElement(_) => true,
-                KeyTerm::AnyOf(items) => items.len() <= TERMS_MAX,
-                KeyTerm::IsNull => false,
-            });
+        let access =
+            access::by_unique_key(self.table, self.indexes, self.columns, &mut self.conditions)?;
+        let is_point_access = access.equal.iter().all(|t| match t {
+            KeyTerm::Equal(_) | KeyTerm::AnyElement(_) => true,
+            KeyTerm::AnyOf(items) => items.len() <= TERMS_MAX,
+            KeyTerm::IsNull | KeyTerm::AnyRow(_) => false,
+        });
         if !is_point_access {
             return None;
         }
@@ -127,7 +117,10 @@ impl Shape<'_> {
             .filter(|(_, c)| all_columns || needed.contains(&c.id))
             .collect();
         let columns: Vec<Column> = kept.iter().map(|(_, c)| c.clone()).collect();
-        if !needed.iter().all(|id| position_of.contains_key(id)) {
+        if !needed
+            .iter()
+            .all(|id| self.columns.iter().any(|(_, own)| own.id == *id))
+        {
             return None;
         }
         Some(PointRead {

@@ -202,8 +202,7 @@ impl PointPlan {
 
 impl PointRead {
     fn keys(&self, cx: &ExecContext) -> Result<Vec<Key>, SqlError> {
-        let (eval, params) = (cx.eval.as_ref(), &cx.params);
-        match resolve(&self.table, &self.access, &NoRow, eval, params)? {
+        match resolve(&self.table, &self.access, cx.operands(&NoRow))? {
             Keys::Points(keys) => Ok(keys),
             Keys::Spans(_) | Keys::Search(_) => Err(SqlError::internal("a point read with spans")),
         }

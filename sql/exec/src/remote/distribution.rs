@@ -97,6 +97,9 @@ pub async fn distribution(
             return Ok(None);
         };
         if run_broadcast_inputs(executor, &draft, &mut broadcast_state).await? {
+            executor
+                .cx
+                .measure(plan.id, |measured| measured.is_distributed = true);
             return distributed(executor, sql_peers, draft, spans, &broadcast_state).map(Some);
         }
     }

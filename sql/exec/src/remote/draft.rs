@@ -190,7 +190,8 @@ impl<'p> Draft<'p> {
         }
         let plan = at.plan;
         match &plan.op {
-            Op::Scan(scan) => {
+            // A fragment runs no subquery, and all its reads are validated.
+            Op::Scan(scan) if plan.subplans.is_empty() && !scan.is_provisional => {
                 let mut filter = scan.filter.clone();
                 let rows = make_portable(&mut filter, params).then(|| TableRows {
                     table: Arc::clone(&scan.table),
@@ -201,7 +202,7 @@ impl<'p> Draft<'p> {
                         Access::Key(access) => {
                             access.index.as_ref().map(|index| index.name.clone())
                         }
-                        Access::Full | Access::Part(_) | Access::Inverted(_) => None,
+                        Access::Full | Access::Part(_) | Access::Search(_) => None,
                     },
                     covers_table: matches!(scan.access, Access::Full),
                 })?;

@@ -92,7 +92,7 @@ impl SharedReadState {
         let end = stream::once(async move {
             if let Some(storage) = self.full_scan_storage {
                 let rows = self.rows_read.load(Ordering::Relaxed);
-                self.node_resources.set_row_estimate(storage, rows);
+                self.node_resources.note_count(storage, rows);
             }
             None
         });

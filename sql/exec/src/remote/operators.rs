@@ -224,11 +224,7 @@ impl FragmentOperators {
 
 /// A fragment's row count is unknown and assumed to be large.
 fn large_plan(op: Op, columns: &[Column]) -> Plan {
-    Plan {
-        op,
-        columns: columns.to_vec(),
-        rows: f64::MAX,
-    }
+    Plan::new(op, columns.to_vec(), f64::MAX)
 }
 
 impl Source {
@@ -242,11 +238,12 @@ impl Source {
                     read: Arc::clone(read),
                 };
                 let scan = TableScan {
-                    table: Arc::clone(&rows.table),
-                    positions: rows.positions.clone(),
-                    access: Access::Part(fragment),
                     filter: rows.filter.clone(),
-                    reverse: false,
+                    ..TableScan::new(
+                        Arc::clone(&rows.table),
+                        rows.positions.clone(),
+                        Access::Part(fragment),
+                    )
                 };
                 large_plan(Op::Scan(Box::new(scan)), &rows.columns)
             }
@@ -272,11 +269,11 @@ impl Step {
                 large_plan(Op::Project { input, exprs }, columns)
             }
             Self::Join(join) => {
-                let exchanged = Box::new(Plan {
-                    op: Op::ExchangeInput(join.exchange_input),
-                    columns: join.exchanged.clone(),
-                    rows: join.rows,
-                });
+                let exchanged = Box::new(Plan::new(
+                    Op::ExchangeInput(join.exchange_input),
+                    join.exchanged.clone(),
+                    join.rows,
+                ));
                 let (left, right) = match join.is_left {
                     true => (exchanged, input),
                     false => (input, exchanged),
@@ -309,6 +306,7 @@ impl Top {
             limit: Some(Expr::Const(row_limit, PgType::new(Oid::INT8))),
             offset: None,
             with_ties: None,
+            is_short: false,
         };
         large_plan(limit, &columns)
     }

@@ -164,7 +164,7 @@ async fn open(
     let end = stream::once(async move {
         for table in finish(&mut producers, tables).await {
             if let Some(storage) = table.storage.filter(|_| table.all) {
-                node_resources.set_row_estimate(storage, table.rows_read.load(Ordering::Relaxed));
+                node_resources.note_count(storage, table.rows_read.load(Ordering::Relaxed));
             }
         }
         None

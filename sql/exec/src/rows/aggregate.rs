@@ -101,6 +101,7 @@ impl Grouper {
             .iter()
             .map(|c| Subqueries::of(c.args.iter().chain(c.order.iter().map(|k| &k.expr))))
             .collect();
+        let (mut values, mut inputs, mut bytes) = (Values::new(), Vec::new(), Vec::new());
         for (n, row) in rows.iter().enumerate() {
             if n % 1_024 == 0 {
                 executor.pause().await?;
@@ -112,28 +113,33 @@ impl Grouper {
                 needed.run(executor, &env).await?
             };
             let env = env.with(&results);
-            let values = keys
-                .iter()
-                .map(|k| executor.eval(k, &env))
-                .collect::<Result<Values, _>>()?;
-            let mut inputs = Vec::with_capacity(calls.len());
+            values.clear();
+            for key in keys {
+                values.push(executor.eval(key, &env)?);
+            }
+            inputs.clear();
             for (call, arg_subqueries) in calls.iter().zip(&call_subqueries) {
                 inputs.push(executor.input(call, arg_subqueries, &env).await?);
             }
             for ((set, index), groups) in
                 self.sets.iter().zip(&mut self.index).zip(&mut self.groups)
             {
-                let mut bytes = Vec::with_capacity(set.len() * 9);
+                bytes.clear();
                 for at in set {
                     if let (Some(value), Some(key)) = (values.get(*at), keys.get(*at)) {
                         append_group_key(value, key.ty().oid, &mut bytes);
                     }
                 }
-                let at = match index.get(&bytes) {
+                let known = if set.is_empty() {
+                    groups.first().map(|_| &0)
+                } else {
+                    index.get(&bytes)
+                };
+                let at = match known {
                     Some(at) => *at,
                     None => {
                         memory_limit::track_allocation(bytes.len())?;
-                        index.insert(bytes, groups.len());
+                        index.insert(bytes.clone(), groups.len());
                         executor.reserve_rows(1, keys.len() + calls.len() * 2)?;
                         groups.push(Group {
                             keys: values.clone(),

@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::analysis::walk::is_volatile;
 use pontoon_bind::tree::Expr;
-use pontoon_catalog::listing::Listing;
+use pontoon_catalog::listing::{KeyKind, Listing};
 use pontoon_catalog::virtual_tables::{VirtualRowSource, VirtualTable};
 use pontoon_kv::cluster::Overview;
 use pontoon_kv::range::Refusal;
-use pontoon_plan::catalog_key::bare_column;
+use pontoon_plan::access::catalog_key::bare_column;
 use pontoon_plan::node::{CatalogKey, Op, Plan};
 use tokio::sync::OnceCell;
 
@@ -36,7 +36,7 @@ pub(super) fn unkeyed_catalog_scan(plan: &Plan) -> Option<(&Plan, &[Expr])> {
         Op::Filter { input, conditions } => (&**input, conditions.as_slice()),
         _ => (plan, &[][..]),
     };
-    matches!(scan.op, Op::Virtual { key: None, .. }).then_some((scan, conditions))
+    matches!(&scan.op, Op::Virtual { key, .. } if key.as_ref().is_none_or(|key| key.kind == KeyKind::Schema)).then_some((scan, conditions))
 }
 
 impl Executor {
@@ -57,7 +57,7 @@ impl Executor {
     pub(super) async fn catalog_rows_matching<'k>(
         &self,
         side: &Plan,
-        mut keys: impl Iterator<Item = (&'k Expr, &'k Expr)>,
+        keys: impl Iterator<Item = (&'k Expr, &'k Expr)>,
         (other, rows): (&Plan, &[Values]),
         outer: Option<&Env<'_>>,
     ) -> Result<Option<Vec<Values>>, SqlError> {
@@ -76,7 +76,8 @@ impl Executor {
         };
         let usable = |(own, value): (&Expr, &'k Expr)| Some((kind_of(own)?, value));
         let Some((kind, value)) = keys
-            .find_map(usable)
+            .filter_map(usable)
+            .min_by_key(|(kind, _)| *kind == KeyKind::Schema)
             .filter(|(_, value)| !is_volatile(value))
         else {
             return Ok(None);
@@ -89,10 +90,18 @@ impl Executor {
             return Ok(None);
         };
         let listing = Listing::of(&self.cx.catalog, kind, &values);
-        let rows = self.computed_table(table, positions, &listing).await?;
-        self.filter(rows, scan, conditions, outer, None)
-            .await
-            .map(Some)
+        let started = self.cx.start_measuring();
+        self.register_subplans(side);
+        let rows = self.computed_table(table, positions, listing).await?;
+        self.cx.measure_rows(
+            scan.id,
+            started.filter(|_| scan.id != side.id),
+            rows.len(),
+            true,
+        );
+        let rows = self.filter(rows, scan, conditions, outer, None).await?;
+        self.cx.measure_rows(side.id, started, rows.len(), true);
+        Ok(Some(rows))
     }
 
     /// The rows of a virtual table, with the columns at these positions.
@@ -100,12 +109,16 @@ impl Executor {
         &self,
         table: &VirtualTable,
         positions: &[usize],
-        listing: &Listing,
+        mut listing: Listing,
     ) -> Result<Vec<Values>, SqlError> {
+        if table.shows_statistics(positions) {
+            self.cx.node_resources.refresh_statistics().await?;
+            listing.statistics = Some(Arc::clone(&self.cx.node_resources.statistics));
+        }
         let (catalog, eval) = (&self.cx.catalog, self.cx.eval.as_ref());
         let rows = match table.rows {
             VirtualRowSource::Catalog(rows) => rows(catalog, eval)?,
-            VirtualRowSource::Listed(rows, _) => rows(catalog, listing, eval)?,
+            VirtualRowSource::Listed(rows, _) => rows(catalog, &listing, eval)?,
             VirtualRowSource::Cluster(rows) => {
                 rows(self.overview().await?.as_ref(), catalog, eval)?
             }

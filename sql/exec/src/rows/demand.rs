@@ -1,5 +1,5 @@
-//! Decides which operators of a plan run as a [`Pipeline`](super::pipeline::Pipeline): those between a volatile
-//! call and a consumer that may stop early.
+//! Decides which operators of a plan run as a [`Pipeline`](super::pipeline::Pipeline): those between a scan or a
+//! volatile call and a consumer that may stop early.
 
 use pontoon_base::stack::with_stack;
 use pontoon_bind::analysis::walk::{is_volatile, reads_cte};
@@ -21,7 +21,13 @@ pub(super) fn streamed_inputs(plan: &Plan) -> impl Iterator<Item = &Plan> {
         | Op::Distinct { input, .. }
         | Op::Limit { input, .. }
         | Op::Lock { input, .. }
+        | Op::Presorted { input, .. }
         | Op::With { body: input, .. } => ([Some(&**input), None], &[]),
+        Op::Sort { input, .. } | Op::Aggregate { input, .. }
+            if matches!(input.op, Op::Presorted { .. }) =>
+        {
+            ([Some(&**input), None], &[])
+        }
         Op::Join {
             kind, left, keys, ..
         } if !matches!(kind, JoinType::Right | JoinType::Full)
@@ -85,6 +91,7 @@ pub(super) fn defines_streamed_cte(plan: &Plan) -> bool {
         query,
         recursive,
         body,
+        ..
     } = &plan.op
     else {
         return false;
@@ -110,11 +117,10 @@ pub(super) fn calls_on_demand(plan: &Plan) -> bool {
 
 /// The LIMIT below a SKIP LOCKED. It counts only the rows that get their locks.
 pub(super) fn limit_of_skip_locked(plan: &Plan) -> Option<&Plan> {
-    let Op::Lock { input, locks } = &plan.op else {
+    let Op::Lock { input, .. } = &plan.op else {
         return None;
     };
-    let skips = locks.iter().any(|lock| lock.wait == LockWait::SkipLocked);
-    (skips
+    (skips_locked(plan)
         && matches!(
             input.op,
             Op::Limit {
@@ -123,6 +129,48 @@ pub(super) fn limit_of_skip_locked(plan: &Plan) -> Option<&Plan> {
             }
         ))
     .then_some(&**input)
+}
+
+pub(super) fn skips_locked(plan: &Plan) -> bool {
+    matches!(&plan.op, Op::Lock { locks, .. } if locks.iter().any(|lock| lock.wait == LockWait::SkipLocked))
+}
+
+/// Whether only a pipeline can run an operator.
+pub(super) fn is_always_streamed(plan: &Plan) -> bool {
+    skips_locked(plan) || matches!(&plan.op, Op::Append { merge, .. } if !merge.is_empty())
+}
+
+/// Whether a plan runs another plan for each row that it returns.
+pub fn works_by_row(plan: &Plan) -> bool {
+    any_streamed(plan, &|own| match own.op {
+        Op::Join { lateral, .. } => lateral,
+        Op::Filter { .. } | Op::Project { .. } => {
+            own.subplans.iter().any(|subplan| !subplan.free.is_empty())
+        }
+        _ => false,
+    })
+}
+
+/// Whether a consumer that takes fewer rows of a plan causes fewer reads.
+pub(super) fn reads_on_demand(plan: &Plan) -> bool {
+    any_streamed(plan, &|own| matches!(own.op, Op::Scan(_))) || works_by_row(plan)
+}
+
+/// Whether a plan runs as a pipeline, for a consumer that does or does not stop early.
+pub(super) fn needs_pipeline(plan: &Plan, stops_early: bool) -> bool {
+    // These know how many rows of their input they need.
+    let passes_limit = matches!(
+        plan.op,
+        Op::Scan(_)
+            | Op::Project { .. }
+            | Op::Limit { .. }
+            | Op::Lock { .. }
+            | Op::Append { .. }
+            | Op::With { .. }
+    );
+    is_always_streamed(plan)
+        || limits_volatile_calls(plan)
+        || (stops_early && ((!passes_limit && reads_on_demand(plan)) || calls_on_demand(plan)))
 }
 
 fn is_limit(plan: &Plan) -> bool {

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use pontoon_bind::tree::{ColId, Column, Subquery, SubqueryId};
 use pontoon_plan::eval::{Row, SubqueryRows};
 use pontoon_types::Datum;
+use smallvec::SmallVec;
 
 /// Position of each column in a row, indexed by [`ColId`].
 #[derive(Clone, Debug, Default)]
-pub struct Slots(Vec<u16>);
+pub struct Slots(SmallVec<[u16; 64]>);
 
 /// The entry of a column that is not in the row.
 const NONE: u16 = u16::MAX;
@@ -16,13 +17,10 @@ const NONE: u16 = u16::MAX;
 impl Slots {
     /// The positions of these columns in this order.
     pub fn new(columns: &[Column]) -> Self {
-        let mut slots = Vec::new();
+        let ids = columns.iter().map(|column| column.id.0 as usize + 1).max();
+        let mut slots = SmallVec::from_elem(NONE, ids.unwrap_or(0));
         for (i, column) in columns.iter().enumerate() {
-            let id = column.id.0 as usize;
-            if slots.len() <= id {
-                slots.resize(id + 1, NONE);
-            }
-            if let Some(slot) = slots.get_mut(id) {
+            if let Some(slot) = slots.get_mut(column.id.0 as usize) {
                 *slot = u16::try_from(i).unwrap_or(NONE);
             }
         }

@@ -1,44 +1,47 @@
 //! The row engine's operator dispatch, row sources, filters and projections.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::{memory_limit, scheduling};
 use pontoon_bind::tree::{Expr, SubqueryId};
-use pontoon_catalog::table::key;
-use pontoon_kv::{ScanOptions, Span};
-use pontoon_plan::access::{Keys, resolve};
-use pontoon_plan::eval::{NoRow, Row, eval};
-use pontoon_plan::inverted;
-use pontoon_plan::node::{Access, Op, Plan, TableScan};
+use pontoon_catalog::table::Layout;
+use pontoon_plan::eval::{Row, eval};
+use pontoon_plan::node::{Op, Plan};
 use pontoon_types::registry::{Function, FunctionBody, SetBody};
 use pontoon_types::{Datum, Oid, RecordValue};
 
 use super::Values;
 use super::computed::Cluster;
 use super::deep::Deep;
-use super::demand::{calls_on_demand, limits_volatile_calls};
+use super::demand::needs_pipeline;
 use super::env::{Env, Slots};
+use super::lookup::LookupState;
 use super::pipeline::Pipeline;
-use super::subquery::SubPlan;
+use super::scan::{READ_AHEAD_RUNS, RowScan};
+use super::subquery::RunningSubquery;
 use crate::context::ExecContext;
-use crate::reader::RowReader;
+
 use crate::remote::ExchangeInput;
 
 pub(super) use super::subquery::Subqueries;
 
 /// Rows between two interrupt checks.
 const CHECK_ROWS: usize = 16;
+const DEFERRED_CTES_MAX: usize = 4;
+
+static NEXT_GENERATION: AtomicU64 = AtomicU64::new(0);
 
 /// The rows of a CTE, with a generation that changes at each evaluation.
 #[derive(Clone)]
 struct CteRows {
     generation: u64,
-    rows: Arc<Vec<Values>>,
+    rows: Shared<BoxFuture<'static, Result<Arc<Vec<Values>>, SqlError>>>,
 }
 
 /// One execution of a statement or plan fragment.
@@ -47,11 +50,16 @@ pub struct Executor {
     pub cx: ExecContext,
     /// The rows that are broadcast or shuffled to a plan fragment; empty for a statement.
     pub exchange_inputs: Vec<ExchangeInput>,
-    /// Planned subqueries by id.
-    pub(super) subplans: Mutex<HashMap<SubqueryId, Arc<SubPlan>>>,
+    /// The subqueries of the operators that have started, shared with nested executors.
+    pub(super) subqueries: Arc<Mutex<HashMap<SubqueryId, Arc<RunningSubquery>>>>,
+    /// By operator id: the state of each lookup, and the scans that are opened for their next run.
+    pub(super) lookups: Mutex<BTreeMap<u64, LookupState>>,
+    pub(super) opened: Mutex<BTreeMap<u64, Box<RowScan>>>,
+    /// By storage id.
+    pub(super) layouts: Mutex<BTreeMap<u32, Arc<Layout>>>,
     /// Computed CTEs by id.
     ctes: Mutex<HashMap<u32, CteRows>>,
-    next_generation: AtomicU64,
+
     pub(super) reserved_bytes: AtomicUsize,
     /// The cluster overview for virtual tables, fetched at most once.
     pub(super) cluster: Cluster,
@@ -67,40 +75,48 @@ impl Executor {
 
     /// An executor for a fragment with these exchange inputs.
     pub fn for_fragment(cx: ExecContext, exchange_inputs: Vec<ExchangeInput>) -> Arc<Self> {
-        Self::at_depth(cx, exchange_inputs, 0)
+        Arc::new(Self::outermost(cx, exchange_inputs))
     }
 
-    /// An executor for a vectorized subquery of this one's plan.
+    /// An executor for a vectorized part of this one's plan, which may read the CTEs computed so far.
     pub(super) fn nested(&self) -> Arc<Self> {
-        Self::at_depth(self.cx.clone(), Vec::new(), self.depth + 1)
+        Arc::new(Self {
+            subqueries: Arc::clone(&self.subqueries),
+            ctes: Mutex::new(self.ctes.lock().clone()),
+            depth: self.depth + 1,
+            ..Self::outermost(self.cx.clone(), Vec::new())
+        })
     }
 
-    /// The same for a part of the plan, which may read the CTEs computed so far.
-    pub(super) fn nested_with_ctes(&self) -> Arc<Self> {
-        let (nested, generation) = (self.nested(), self.next_generation.load(Ordering::Relaxed));
-        nested.ctes.lock().clone_from(&self.ctes.lock());
-        nested.next_generation.store(generation, Ordering::Relaxed);
-        nested
+    /// An executor that runs the same plan again, without other nodes.
+    pub(crate) fn undistributed(&self) -> Arc<Self> {
+        let cx = ExecContext {
+            distribute: false,
+            ..self.cx.clone()
+        };
+        Arc::new(Self {
+            ctes: Mutex::new(self.ctes.lock().clone()),
+            ..Self::outermost(cx, Vec::new())
+        })
     }
 
-    fn at_depth(
-        mut cx: ExecContext,
-        exchange_inputs: Vec<ExchangeInput>,
-        depth: usize,
-    ) -> Arc<Self> {
+    fn outermost(mut cx: ExecContext, exchange_inputs: Vec<ExchangeInput>) -> Self {
         if let Some(reader) = &cx.reader {
             cx.txn = reader.clone();
         }
-        Arc::new(Self {
+        Self {
             cx,
             exchange_inputs,
-            subplans: Mutex::default(),
+            subqueries: Arc::default(),
+            lookups: Mutex::default(),
+            opened: Mutex::default(),
+            layouts: Mutex::default(),
             ctes: Mutex::default(),
-            next_generation: AtomicU64::new(0),
+
             reserved_bytes: AtomicUsize::new(0),
             cluster: Cluster::default(),
-            depth,
-        })
+            depth: 0,
+        }
     }
 
     /// Accounts for rows of `width` values that are held until the running operator ends, at a rough 24 bytes
@@ -134,6 +150,30 @@ impl Executor {
         Ok(true)
     }
 
+    /// [`Self::all_true`] for conditions that may have subqueries. These are tested last, since they cost most.
+    pub(super) async fn satisfies(
+        &self,
+        conditions: &[Expr],
+        env: &Env<'_>,
+    ) -> Result<bool, SqlError> {
+        for has_subquery in [false, true] {
+            for condition in conditions {
+                if condition.has_subquery() == has_subquery {
+                    let results = Subqueries::of(has_subquery.then_some(condition))
+                        .run(self, env)
+                        .await?;
+                    if !matches!(
+                        self.eval(condition, &env.with(&results))?,
+                        Datum::Bool(true)
+                    ) {
+                        return Ok(false);
+                    }
+                }
+            }
+        }
+        Ok(true)
+    }
+
     /// Runs a plan within the enclosing rows `outer`. Only `wanted` rows are needed; it may return more.
     pub fn run<'a>(
         &'a self,
@@ -141,7 +181,11 @@ impl Executor {
         outer: Option<&'a Env<'a>>,
         wanted: Option<u64>,
     ) -> Deep<'a, Result<Vec<Values>, SqlError>> {
-        if limits_volatile_calls(plan) || (wanted.is_some() && calls_on_demand(plan)) {
+        // A pipeline hands a large scan to the nodes that hold its rows.
+        let is_distributed = matches!(&plan.op, Op::Scan(scan) if scan.is_batched)
+            && outer.is_none()
+            && self.cx.node_resources.has_peers();
+        if is_distributed || needs_pipeline(plan, wanted.is_some()) {
             return Deep::new(Pipeline::new(self, plan, outer).first_rows(wanted));
         }
         self.run_whole(plan, outer, wanted)
@@ -157,7 +201,10 @@ impl Executor {
         Deep::new(async move {
             self.pause().await?;
             let before = self.reserved_bytes.load(Ordering::Relaxed);
+            self.register_subplans(plan);
+            let started = self.cx.start_measuring();
             let rows = self.run_op(plan, outer, wanted).await?;
+            self.cx.measure_rows(plan.id, started, rows.len(), true);
             // Release the operator's memory. Then reserve its result only to check it against the limit: a
             // caller that keeps the rows reserves them itself.
             self.reserved_bytes.fetch_min(before, Ordering::Relaxed);
@@ -193,14 +240,18 @@ impl Executor {
         match &plan.op {
             Op::Unit => Ok(vec![Vec::new()]),
             Op::Empty => Ok(Vec::new()),
-            Op::Scan(scan) => self.scan(scan, plan, outer, wanted).await,
+            Op::Scan(scan) => self.scan((plan, scan), outer, wanted).await,
+            Op::Lookup { input, hashed } => {
+                self.lookup((plan.id, input, hashed), outer, wanted).await
+            }
+            Op::Presorted { input, .. } => self.run(input, outer, wanted).await,
             Op::Virtual {
                 table,
                 positions,
                 key,
             } => {
                 let listing = self.listing(key.as_deref(), outer);
-                self.computed_table(table, positions, &listing).await
+                Box::pin(self.computed_table(table, positions, listing)).await
             }
             Op::Values(rows) => {
                 let slots = Slots::default();
@@ -216,7 +267,7 @@ impl Executor {
                 ordinality,
             } => {
                 let args = self.eval_all(args, &Slots::default(), &[], outer).await?;
-                let mut rows = self.call_set(function, &args).await?;
+                let mut rows = Box::pin(self.call_set(function, &args)).await?;
                 if *ordinality {
                     let _reservation = memory_limit::reserve(rows.len() * size_of::<Datum>())?;
                     for (i, row) in rows.iter_mut().enumerate() {
@@ -227,53 +278,42 @@ impl Executor {
                 Ok(rows)
             }
             Op::Project { input, exprs } => {
-                let rows = self.run(input, outer, wanted).await?;
-                let slots = Slots::new(&input.columns);
-                let simple: Option<Vec<usize>> = exprs
-                    .iter()
-                    .map(|e| match e {
-                        Expr::Column(id, _) => slots.get(*id),
-                        _ => None,
-                    })
-                    .collect();
-                if let Some(order) = simple {
-                    return memory_limit::collect_rows(
-                        rows.into_iter().map(|row| columns_at(&row, &order)),
-                    );
-                }
-                let subqueries = Subqueries::of(exprs);
-                let mut out = Vec::with_capacity(rows.len());
-                for (n, row) in rows.iter().enumerate() {
-                    self.check_interrupt(n)?;
-                    let env = Env::new(&slots, row, outer);
-                    let results = subqueries.run(self, &env).await?;
-                    let env = env.with(&results);
-                    let mut values = Vec::with_capacity(exprs.len());
-                    for expr in exprs {
-                        values.push(self.eval(expr, &env)?);
-                    }
-                    memory_limit::push_row(&mut out, values)?;
-                }
-                Ok(out)
+                let mut rows = self.run(input, outer, wanted).await?;
+                rows.truncate(
+                    wanted
+                        .and_then(|rows| usize::try_from(rows).ok())
+                        .unwrap_or(usize::MAX),
+                );
+                self.project(plan, exprs, (&Slots::new(&input.columns), rows), outer)
+                    .await
             }
             Op::ProjectSet { input, sets } => {
                 let rows = self.run(input, outer, None).await?;
-                self.project_set(rows, input, sets, outer).await
+                Box::pin(self.project_set(rows, input, sets, outer)).await
             }
             Op::Filter { input, conditions } => {
                 let rows = self.run(input, outer, None).await?;
-                self.filter(rows, input, conditions, outer, wanted).await
+                Box::pin(self.filter(rows, input, conditions, outer, wanted)).await
             }
-            Op::Join { .. } => self.join(plan, outer).await,
-            Op::Aggregate { .. } => self.aggregate(plan, outer).await,
-            Op::Window { input, calls } => self.window(input, calls, outer).await,
-            Op::Distinct { input, on } => self.distinct(input, on, outer).await,
-            Op::Sort { input, keys } => self.sort(input, keys, outer).await,
+            Op::Join { .. } => Box::pin(self.join(plan, outer)).await,
+            Op::Aggregate { .. } => Box::pin(self.aggregate(plan, outer)).await,
+            Op::Window { input, calls } => Box::pin(self.window(input, calls, outer)).await,
+            Op::Distinct { input, on } => Box::pin(self.distinct(input, on, outer)).await,
+            Op::Sort { input, keys } => {
+                self.sort(
+                    self.run(input, outer, None).await?,
+                    &input.columns,
+                    keys,
+                    outer,
+                )
+                .await
+            }
             Op::Limit {
                 input,
                 limit,
                 offset,
                 with_ties,
+                ..
             } => {
                 self.limit(
                     input,
@@ -284,14 +324,16 @@ impl Executor {
                 )
                 .await
             }
-            Op::Lock { input, locks } => self.lock(input, locks, outer, wanted).boxed().await,
+            Op::Lock { input, locks } => Box::pin(self.lock(input, locks, outer, wanted)).await,
             Op::SetOp {
                 op,
                 all,
                 left,
                 right,
-            } => self.set_operation(*op, *all, left, right, outer).await,
-            Op::Append { branches, pruning } => {
+            } => Box::pin(self.set_operation(*op, *all, left, right, outer)).await,
+            Op::Append {
+                branches, pruning, ..
+            } => {
                 let outer_row = outer.map(|env| env as &(dyn Row + Sync));
                 let selected = self
                     .cx
@@ -305,13 +347,20 @@ impl Executor {
                 body,
                 ..
             } => {
-                self.compute_cte(*cte, (&**query, recursive.as_ref()), body, outer)
+                Box::pin(self.compute_cte(*cte, (&**query, recursive.as_ref()), body, outer))
                     .await?;
                 self.run(body, outer, wanted).await
             }
             Op::CteRef { cte, positions } => {
-                let rows = self.ctes.lock().get(cte).map(|c| Arc::clone(&c.rows));
-                let rows = rows.or_else(|| self.cx.step.as_ref()?.state.result(*cte));
+                let own = self.ctes.lock().get(cte).map(|c| c.rows.clone());
+                let rows = match own {
+                    Some(rows) => Some(rows.await?),
+                    None => self
+                        .cx
+                        .step
+                        .as_ref()
+                        .and_then(|step| step.state.result(*cte)),
+                };
                 let rows = rows.ok_or_else(|| SqlError::internal("a CTE was not computed"))?;
                 memory_limit::collect_rows(rows.iter().map(|row| columns_at(row, positions)))
             }
@@ -319,6 +368,54 @@ impl Executor {
                 "the row executor cannot read an exchange input",
             )),
         }
+    }
+
+    /// Computes the expressions of the projection `plan` for each row.
+    pub(super) async fn project(
+        &self,
+        plan: &Plan,
+        exprs: &[Expr],
+        (slots, rows): (&Slots, Vec<Values>),
+        outer: Option<&Env<'_>>,
+    ) -> Result<Vec<Values>, SqlError> {
+        let position = |expr: &Expr| match expr {
+            Expr::Column(id, _) => slots.get(*id),
+            _ => None,
+        };
+        if let Some(order) = exprs.iter().map(position).collect::<Option<Vec<_>>>() {
+            return match rows
+                .first()
+                .is_none_or(|row| order.iter().copied().eq(0..row.len()))
+            {
+                true => Ok(rows),
+                false => rearranged(rows, &order),
+            };
+        }
+        let (subqueries, mut out) = (Subqueries::of(exprs), Vec::with_capacity(rows.len()));
+        for rows in rows.chunks(READ_AHEAD_RUNS) {
+            let mut ahead = Vec::new();
+            for subplan in &plan.subplans {
+                if !subplan.free.is_empty() {
+                    ahead.push(
+                        self.read_ahead(&subplan.plan, (slots, rows), outer, None)
+                            .await?,
+                    );
+                }
+            }
+            for (n, row) in rows.iter().enumerate() {
+                self.check_interrupt(n)?;
+                let _offered =
+                    Vec::from_iter(ahead.iter_mut().filter_map(|ahead| ahead.next_run(self)));
+                let env = Env::new(slots, row, outer);
+                let results = subqueries.run(self, &env).await?;
+                let (env, mut values) = (env.with(&results), Vec::with_capacity(exprs.len()));
+                for expr in exprs {
+                    values.push(self.eval(expr, &env)?);
+                }
+                memory_limit::push_row(&mut out, values)?;
+            }
+        }
+        Ok(out)
     }
 
     /// The first `wanted` of `rows`, which have the columns of `input`, that satisfy all conditions.
@@ -349,38 +446,41 @@ impl Executor {
             });
             return failed.map_or(Ok(rows), Err);
         }
-        // Conditions without subqueries first: they are cheaper.
-        let (heavy, light): (Vec<_>, Vec<_>) = conditions.iter().partition(|c| c.has_subquery());
         let mut out = Vec::new();
-        'rows: for (n, row) in rows.into_iter().enumerate() {
+        for (n, row) in rows.into_iter().enumerate() {
             if wanted == Some(out.len() as u64) {
                 break;
             }
             self.check_interrupt(n)?;
-            let env = Env::new(&slots, &row, outer);
-            for condition in &light {
-                if !matches!(self.eval(condition, &env)?, Datum::Bool(true)) {
-                    continue 'rows;
-                }
+            if self
+                .satisfies(conditions, &Env::new(&slots, &row, outer))
+                .await?
+            {
+                memory_limit::push_row(&mut out, row)?;
             }
-            for condition in &heavy {
-                let results = Subqueries::of(std::iter::once(*condition))
-                    .run(self, &env)
-                    .await?;
-                let env = env.with(&results);
-                if !matches!(self.eval(condition, &env)?, Datum::Bool(true)) {
-                    continue 'rows;
-                }
-            }
-            memory_limit::push_row(&mut out, row)?;
         }
         Ok(out)
     }
 
     /// Sets the rows of a CTE, invalidating cached results of the subqueries that read it.
     pub fn set_cte(&self, cte: u32, rows: Vec<Values>) {
-        let generation = self.next_generation.fetch_add(1, Ordering::Relaxed);
-        let rows = Arc::new(rows);
+        self.defer_cte(cte, std::future::ready(Ok(rows)));
+    }
+
+    /// The executor for a CTE that runs when it is first read; `None` if such CTEs might nest deeply.
+    pub(crate) fn for_deferred_cte(&self) -> Option<Arc<Self>> {
+        let is_shallow = self.depth == 0 && self.ctes.lock().len() < DEFERRED_CTES_MAX;
+        is_shallow.then(|| self.nested())
+    }
+
+    /// [`Self::set_cte`] with rows that their first reader computes. They must not own this executor.
+    pub(crate) fn defer_cte(
+        &self,
+        cte: u32,
+        rows: impl Future<Output = Result<Vec<Values>, SqlError>> + Send + 'static,
+    ) {
+        let generation = NEXT_GENERATION.fetch_add(1, Ordering::Relaxed);
+        let rows = rows.map(|rows| rows.map(Arc::new)).boxed().shared();
         self.ctes.lock().insert(cte, CteRows { generation, rows });
     }
 
@@ -459,91 +559,31 @@ impl Executor {
         }
         Ok(out)
     }
-
-    /// The keys that a scan reads.
-    pub fn keys_of(&self, scan: &TableScan, env: Option<&Env<'_>>) -> Result<Keys, SqlError> {
-        keys_of(&self.cx, scan, env)
-    }
-
-    async fn scan(
-        &self,
-        scan: &TableScan,
-        plan: &Plan,
-        outer: Option<&Env<'_>>,
-        wanted: Option<u64>,
-    ) -> Result<Vec<Values>, SqlError> {
-        let layout = self.cx.layout(&scan.table)?;
-        let keys = self.keys_of(scan, outer)?;
-        let is_unfiltered = scan.filter.is_empty();
-        let through_index = scan.through_index();
-        let most = usize::try_from(wanted.unwrap_or(u64::MAX)).unwrap_or(usize::MAX);
-        let options = ScanOptions {
-            reverse: scan.reverse,
-            limit: wanted.filter(|_| is_unfiltered),
-            batch_rows: most
-                .saturating_mul(2)
-                .clamp(16, ScanOptions::default().batch_rows),
-        };
-        let wanted = most;
-        let mut reader = RowReader::new(
-            self.cx.txn.clone(),
-            scan.table.storage,
-            keys,
-            through_index,
-            options,
-        );
-        let slots = Slots::new(&plan.columns);
-        let mut out = Vec::new();
-        let mut read = 0;
-        while let Some(block) = reader.next().await? {
-            self.pause().await?;
-            read += block.len();
-            let before = out.len();
-            for i in 0..block.len() {
-                self.check_interrupt(i)?;
-                let view = layout.view(block.value(i))?;
-                let row = scan
-                    .positions
-                    .iter()
-                    .map(|p| layout.datum(&view, *p))
-                    .collect::<Result<Values, _>>()?;
-                if is_unfiltered || self.all_true(&scan.filter, &Env::new(&slots, &row, outer))? {
-                    memory_limit::track_allocation(row.iter().map(Datum::estimated_memory).sum())?;
-                    memory_limit::push_row(&mut out, row)?;
-                    if out.len() >= wanted {
-                        return Ok(out);
-                    }
-                }
-            }
-            self.reserve_rows(out.len() - before, plan.columns.len())?;
-        }
-        if matches!(scan.access, Access::Full) && (wanted == usize::MAX || !is_unfiltered) {
-            self.cx
-                .node_resources
-                .set_row_estimate(scan.table.storage, read);
-        }
-        Ok(out)
-    }
 }
 
-/// The keys that a scan reads, with columns of enclosing rows from `env`.
-pub fn keys_of(
-    cx: &ExecContext,
-    scan: &TableScan,
-    env: Option<&Env<'_>>,
-) -> Result<Keys, SqlError> {
-    let (outer, eval) = (env.map_or(&NoRow as &dyn Row, |env| env), cx.eval.as_ref());
-    match &scan.access {
-        Access::Full => {
-            let span: Span = key::index_span(scan.table.storage, key::PRIMARY);
-            Ok(Keys::Spans(vec![span]))
-        }
-        Access::Part(part) => Ok(Keys::Spans(part.spans.to_vec())),
-        Access::Key(access) => resolve(&scan.table, access, outer, eval, &cx.params),
-        Access::Inverted(access) => {
-            inverted::resolve(&scan.table, access, outer, eval, &cx.params).map(Keys::Search)
-        }
+/// [`columns_at`] for each row. It moves the values unless a position repeats.
+pub(crate) fn rearranged(
+    mut rows: Vec<Values>,
+    positions: &[usize],
+) -> Result<Vec<Values>, SqlError> {
+    if positions
+        .iter()
+        .enumerate()
+        .any(|(at, position)| positions.iter().take(at).any(|earlier| earlier == position))
+    {
+        return memory_limit::collect_rows(rows.into_iter().map(|row| columns_at(&row, positions)));
     }
+    let mut spare = Vec::new();
+    for row in &mut rows {
+        spare.clear();
+        spare.extend(
+            positions
+                .iter()
+                .map(|at| row.get_mut(*at).map(std::mem::take).unwrap_or_default()),
+        );
+        std::mem::swap(row, &mut spare);
+    }
+    Ok(rows)
 }
 
 pub(super) fn columns_at(row: &[Datum], positions: &[usize]) -> Values {

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use pontoon_base::error::SqlError;
 use pontoon_base::memory_limit;
-use pontoon_bind::tree::Expr;
+use pontoon_bind::tree::{Column, Expr};
 use pontoon_plan::node::{JoinKey, JoinType, Op, Plan};
 use pontoon_types::Datum;
 use pontoon_types::order::sort_key;
@@ -13,14 +13,23 @@ use pontoon_types::order::sort_key;
 use super::Values;
 use super::computed::unkeyed_catalog_scan;
 use super::env::{Env, Slots};
-use super::executor::{Executor, Subqueries};
+use super::executor::Executor;
+use super::scan::{READ_AHEAD_RUNS, ReadAhead};
 use crate::vector::keys::widen_integer;
 
-/// The right side of a join and its hash table.
-struct BuildSide<'a> {
-    rows: &'a [Values],
-    /// Indexes into `rows` by encoded join key; `None` if the join has no keys, so every row is a candidate.
-    by_key: Option<HashMap<Vec<u8>, Vec<u32>>>,
+/// The right side of a join and its hash table. Without keys, all rows have the empty one.
+pub(super) struct HashedRows {
+    pub(super) rows: Vec<Values>,
+    pub(super) slots: Slots,
+    by_key: HashMap<Vec<u8>, Vec<u32>>,
+}
+
+impl HashedRows {
+    /// The numbers of the rows with an encoded join key.
+    pub(super) fn positions_of(&self, key: Option<Vec<u8>>) -> &[u32] {
+        key.and_then(|key| self.by_key.get(&key))
+            .map_or(&[], Vec::as_slice)
+    }
 }
 
 /// Row pairs between two yield and interrupt checks.
@@ -75,7 +84,9 @@ impl Executor {
             None if left_rows.is_empty() && !keeps_right => Vec::new(),
             None => self.run(right, outer, None).await?,
         };
-        self.join_rows(plan, left_rows, right_rows, outer).await
+        self.reserve_rows(right_rows.len(), right.columns.len())?;
+        let hashed = self.hash_rows(keys, right_rows, &right.columns, outer)?;
+        self.join_rows(plan, left_rows, &hashed, outer).await
     }
 
     /// Joins the rows of the two inputs of `plan`.
@@ -83,7 +94,7 @@ impl Executor {
         &self,
         plan: &Plan,
         left_rows: Vec<Values>,
-        right_rows: Vec<Values>,
+        hashed: &HashedRows,
         outer: Option<&Env<'_>>,
     ) -> Result<Vec<Values>, SqlError> {
         let Op::Join {
@@ -97,22 +108,10 @@ impl Executor {
         else {
             return Err(SqlError::internal("not a join"));
         };
-        let (left_slots, right_slots) = (Slots::new(&left.columns), Slots::new(&right.columns));
-        let width = right.columns.len();
-        let residual_subqueries = Subqueries::of(residual.iter());
-        let mut out = Vec::new();
-        self.reserve_rows(right_rows.len(), width)?;
-        let by_key = if keys.is_empty() {
-            None
-        } else {
-            let by_key = self.hash_rows(keys, &right_rows, &right_slots, outer)?;
-            Some(by_key)
-        };
-        let build_side = BuildSide {
-            rows: &right_rows,
-            by_key,
-        };
-        let mut right_matched = vec![false; right_rows.len()];
+        let (left_slots, width) = (Slots::new(&left.columns), right.columns.len());
+        let (has_subquery, mut out) = (residual.iter().any(Expr::has_subquery), Vec::new());
+        let keeps_right = matches!(kind, JoinType::Right | JoinType::Full);
+        let mut right_matched = vec![false; if keeps_right { hashed.rows.len() } else { 0 }];
         // Counts pairs as well as rows, because one row may be compared with a million others.
         let mut steps = 0_usize;
         for row in left_rows {
@@ -121,32 +120,21 @@ impl Executor {
             }
             steps += 1;
             let env = Env::new(&left_slots, &row, outer);
-            let candidates: Box<dyn Iterator<Item = usize> + Send + '_> = match &build_side.by_key {
-                None => Box::new(0..build_side.rows.len()),
-                Some(by_key) => match self.join_key(keys, true, &env)? {
-                    Some(key) => match by_key.get(&key) {
-                        Some(found) => Box::new(found.iter().map(|i| *i as usize)),
-                        None => Box::new(std::iter::empty()),
-                    },
-                    None => Box::new(std::iter::empty()),
-                },
-            };
             let mut matched = false;
             let before = out.len();
-            for i in candidates {
-                let Some(other) = build_side.rows.get(i) else {
+            for i in hashed.positions_of(self.join_key(keys, true, &env)?) {
+                let i = *i as usize;
+                let Some(other) = hashed.rows.get(i) else {
                     continue;
                 };
                 if steps.is_multiple_of(PAUSE_PAIRS) {
                     self.pause().await?;
                 }
                 steps += 1;
-                let env = Env::new(&right_slots, other, Some(&env));
-                let holds = if residual_subqueries.is_empty() {
-                    self.all_true(residual, &env)?
-                } else {
-                    let results = residual_subqueries.run(self, &env).await?;
-                    self.all_true(residual, &env.with(&results))?
+                let env = Env::new(&hashed.slots, other, Some(&env));
+                let holds = match has_subquery {
+                    true => self.satisfies(residual, &env).await?,
+                    false => self.all_true(residual, &env)?,
                 };
                 if holds {
                     matched = true;
@@ -161,8 +149,8 @@ impl Executor {
             unmatched_left(*kind, matched, row, width, &mut out)?;
             self.reserve_rows(out.len() - before, plan.columns.len())?;
         }
-        if matches!(kind, JoinType::Right | JoinType::Full) {
-            for (row, right_matched) in right_rows.iter().zip(right_matched) {
+        if keeps_right {
+            for (row, right_matched) in hashed.rows.iter().zip(right_matched) {
                 if !right_matched {
                     let mut new = vec![Datum::Null; left.columns.len()];
                     new.extend_from_slice(row);
@@ -191,17 +179,33 @@ impl Executor {
             return Err(SqlError::internal("not a join"));
         };
         let [left_slots, right_slots] = [left, right].map(|side| Slots::new(&side.columns));
-        let residual_subqueries = Subqueries::of(residual.iter());
+        let wanted = (kind.rows_per_match().is_some() && residual.is_empty()).then_some(1);
         let (mut out, width) = (Vec::new(), right.columns.len());
-        for row in left_rows {
-            self.pause().await?;
-            let env = Env::new(&left_slots, &row, outer);
-            let right_rows = self.run(right, Some(&env), None).await?;
+        let (mut left_rows, mut ahead) = (left_rows.into_iter(), ReadAhead::default());
+        for n in 0_usize.. {
+            if n.is_multiple_of(READ_AHEAD_RUNS)
+                && let Some(rows) = left_rows.as_slice().chunks(READ_AHEAD_RUNS).next()
+            {
+                ahead = self
+                    .read_ahead(right, (&left_slots, rows), outer, wanted)
+                    .await?;
+            }
+            let Some(mut row) = left_rows.next() else {
+                break;
+            };
+            let (env, _offered) = (Env::new(&left_slots, &row, outer), ahead.next_run(self));
+            let mut right_rows = self.run(right, Some(&env), wanted).await?;
+            if let ([only], [], None) = (right_rows.as_mut_slice(), residual.as_slice(), wanted) {
+                row.reserve_exact(width);
+                row.append(only);
+                memory_limit::push_row(&mut out, row)?;
+                self.reserve_rows(1, plan.columns.len())?;
+                continue;
+            }
             let (mut matched, before) = (false, out.len());
             for other in right_rows {
                 let env = Env::new(&right_slots, &other, Some(&env));
-                let results = residual_subqueries.run(self, &env).await?;
-                if self.all_true(residual, &env.with(&results))? {
+                if self.satisfies(residual, &env).await? {
                     matched = true;
                     if emit(*kind, &row, &other, &mut out)? {
                         break;
@@ -214,18 +218,20 @@ impl Executor {
         Ok(out)
     }
 
-    /// The positions of the build side's rows by join key.
+    /// Builds the hash table of a right side with these columns.
     pub(super) fn hash_rows(
         &self,
         keys: &[JoinKey],
-        right_rows: &[Values],
-        right_slots: &Slots,
+        rows: Vec<Values>,
+        columns: &[Column],
         outer: Option<&Env<'_>>,
-    ) -> Result<HashMap<Vec<u8>, Vec<u32>>, SqlError> {
-        let mut by_key: HashMap<Vec<u8>, Vec<u32>> = HashMap::with_capacity(right_rows.len());
-        for (i, row) in right_rows.iter().enumerate() {
+    ) -> Result<HashedRows, SqlError> {
+        let slots = Slots::new(columns);
+        let mut by_key: HashMap<Vec<u8>, Vec<u32>> =
+            HashMap::with_capacity(if keys.is_empty() { 1 } else { rows.len() });
+        for (i, row) in rows.iter().enumerate() {
             self.check_interrupt(i)?;
-            let env = Env::new(right_slots, row, outer);
+            let env = Env::new(&slots, row, outer);
             if let Some(key) = self.join_key(keys, false, &env)? {
                 by_key
                     .entry(key)
@@ -233,7 +239,11 @@ impl Executor {
                     .push(u32::try_from(i).unwrap_or(u32::MAX));
             }
         }
-        Ok(by_key)
+        Ok(HashedRows {
+            rows,
+            slots,
+            by_key,
+        })
     }
 
     /// The hash key of one side, `None` if a part is NULL.

@@ -2,6 +2,9 @@
 //!
 //! Locking a row that changed after the transaction's snapshot advances that snapshot. The rows read so far
 //! may then be stale, so the statement runs again.
+//!
+//! With SKIP LOCKED, a serializable transaction validates only the rows that it takes: any row that a concurrent
+//! transaction writes might have been skipped. If it finds no candidate at all, it validates the whole search.
 
 use std::collections::HashSet;
 
@@ -9,7 +12,7 @@ use pontoon_base::error::SqlError;
 use pontoon_bind::tree::RowLock;
 use pontoon_catalog::table::key;
 use pontoon_kv::{Key, LockWait};
-use pontoon_plan::node::{Op, Plan};
+use pontoon_plan::node::Plan;
 use pontoon_types::Datum;
 
 use super::Values;
@@ -19,8 +22,7 @@ use crate::error::rerun;
 use crate::write::lock_wait;
 
 impl Executor {
-    /// Runs [`Op::Lock`]. The caller needs at most `wanted` rows, and only those are locked. With SKIP
-    /// LOCKED, the rows that OFFSET discards are locked too.
+    /// Runs a lock operator without SKIP LOCKED. The caller needs at most `wanted` rows, and only those are locked.
     pub(super) async fn lock<'a>(
         &'a self,
         input: &'a Plan,
@@ -28,37 +30,14 @@ impl Executor {
         outer: Option<&'a Env<'a>>,
         wanted: Option<u64>,
     ) -> Result<Vec<Values>, SqlError> {
-        let as_count = |rows: u64| usize::try_from(rows).unwrap_or(usize::MAX);
-        if !locks.iter().any(|lock| lock.wait == LockWait::SkipLocked) {
-            let mut rows = self.run(input, outer, wanted).await?;
-            rows.truncate(wanted.map_or(usize::MAX, as_count));
-            return self
-                .lock_rows(rows, locks, &Slots::new(&input.columns))
-                .await;
-        }
-        // Rows that other transactions hold do not count against LIMIT.
-        let (input, (limit, offset)) = match &input.op {
-            Op::Limit {
-                input,
-                limit,
-                offset,
-                with_ties: None,
-            } => (
-                &**input,
-                self.limit_and_offset(limit.as_ref(), offset.as_ref(), outer)
-                    .await?,
-            ),
-            _ => (input, (None, 0)),
-        };
-        let enough = limit.into_iter().chain(wanted).min();
-        let enough = enough.map_or(usize::MAX, |rows| as_count(rows.saturating_add(offset)));
-        let mut rows = self.run(input, outer, None).await?.into_iter();
-        let (slots, mut kept) = (Slots::new(&input.columns), Vec::new());
-        while kept.len() < enough && rows.len() > 0 {
-            let next = rows.by_ref().take(enough - kept.len()).collect();
-            kept.extend(self.lock_rows(next, locks, &slots).await?);
-        }
-        Ok(kept.split_off(as_count(offset).min(kept.len())))
+        let mut rows = self.run(input, outer, wanted).await?;
+        rows.truncate(
+            wanted
+                .and_then(|rows| usize::try_from(rows).ok())
+                .unwrap_or(usize::MAX),
+        );
+        self.lock_rows(rows, locks, &Slots::new(&input.columns))
+            .await
     }
 
     /// Takes each of `locks`, one per table, for each row. Returns the rows that SKIP LOCKED does not skip.
@@ -81,10 +60,18 @@ impl Executor {
                 wait => wait,
             };
             let before = txn.read_timestamp();
-            let locked = txn.lock(&requested, lock.strength, wait).await?;
-            if txn.read_timestamp() != before {
-                return Err(rerun());
+            let locked = txn.lock(&requested, lock.strength, wait).await;
+            let locked = locked.map_err(SqlError::from).and_then(|keys| {
+                if txn.read_timestamp() == before {
+                    Ok(keys)
+                } else {
+                    Err(rerun())
+                }
+            });
+            if wait == LockWait::SkipLocked {
+                txn.settle_provisional_reads(Some(locked.as_deref().unwrap_or_default()))?;
             }
+            let locked = locked?;
             if locked.len() < requested.len() {
                 let (locked, mut keys): (HashSet<Key>, _) =
                     (locked.into_iter().collect(), keys.iter());

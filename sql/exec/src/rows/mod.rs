@@ -7,7 +7,8 @@
 //!
 //! * `computed`: the rows of virtual tables. `watch`: changes of the cluster metadata, as rows.
 //! * `diff`: compares a table at two timestamps. `sets`: set operations, DISTINCT, LIMIT and recursive CTEs.
-//! * `Pipeline`: runs operators one row at a time. `demand`: selects those that need it.
+//! * `Pipeline`: computes only the rows that are asked for. `demand`: selects the operators that need it.
+//! * `scan`: reads a table. `lookup`: replaces many reads by a hash table. `merge`: uses sorted inputs.
 //! * `Deep`: a future that grows the stack for nested plans.
 //! * `Env`: the current row and its outer rows. `Slots`: the position of each column in a row.
 //! * `RowFilter`: the hash-based filter of DISTINCT and the set operations.
@@ -22,9 +23,12 @@ mod env;
 mod executor;
 mod join;
 mod lock;
+mod lookup;
+mod merge;
 mod order;
 mod pipeline;
 mod row_filter;
+mod scan;
 mod sets;
 mod subquery;
 mod watch;
@@ -32,12 +36,13 @@ mod window;
 
 pub use aggregate::Grouper;
 pub use deep::Deep;
-pub use demand::limits_volatile_calls;
+pub use demand::{limits_volatile_calls, works_by_row};
 pub use env::{Env, Slots};
-pub use executor::{Executor, keys_of};
+pub use executor::Executor;
 pub use order::{append_group_key, sort_rows};
 pub use pipeline::Pipeline;
 pub use row_filter::RowFilter;
+pub use scan::keys_of;
 pub(crate) use subquery::Subqueries;
 
 /// One row of values.

@@ -5,7 +5,7 @@ use pontoon_base::error::SqlError;
 use pontoon_base::{interrupt, memory_limit};
 use pontoon_bind::tree::{Column, Expr, SortKey};
 use pontoon_catalog::table::key::append_secondary;
-use pontoon_plan::node::Plan;
+
 use pontoon_types::{Datum, Oid};
 
 use super::Values;
@@ -69,12 +69,12 @@ impl Executor {
 
     pub(super) async fn sort(
         &self,
-        input: &Plan,
+        rows: Vec<Values>,
+        columns: &[Column],
         keys: &[SortKey],
         outer: Option<&Env<'_>>,
     ) -> Result<Vec<Values>, SqlError> {
-        let rows = self.run(input, outer, None).await?;
-        let mut keyed = self.keyed(rows, &input.columns, keys, outer).await?;
+        let mut keyed = self.keyed(rows, columns, keys, outer).await?;
         sort_rows(&mut keyed)?;
         Ok(keyed.into_iter().map(|(_, row)| row).collect())
     }

@@ -1,39 +1,44 @@
-//! [`Pipeline`]: runs operators one row at a time, so that a volatile function is called only for the rows that
-//! LIMIT, EXISTS or a cursor takes. [`super::demand`] selects the operators; their inputs run on either engine.
+//! [`Pipeline`]: computes rows as they are asked for, so that LIMIT, EXISTS, SKIP LOCKED or a cursor reads little more
+//! than it takes. A volatile function is called for exactly the rows that are taken. [`super::demand`] selects the
+//! operators; their inputs run on either engine.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use pontoon_base::error::SqlError;
 use pontoon_base::memory_limit;
-use pontoon_bind::tree::Expr;
-use pontoon_kv::ScanOptions;
+use pontoon_bind::tree::{Expr, SortKey};
 use pontoon_plan::eval::Row;
 use pontoon_plan::node::{JoinKey, Op, Plan, TableScan};
 use pontoon_plan::result::{RowBatch, RowSource};
 
 use super::Values;
+use super::aggregate::Grouper;
 use super::deep::Deep;
 use super::demand::{
-    any_streamed, calls_on_demand, defines_streamed_cte, is_reference, limit_of_skip_locked,
-    streamed_inputs,
+    any_streamed, calls_on_demand, defines_streamed_cte, is_always_streamed, is_reference,
+    limit_of_skip_locked, reads_on_demand, skips_locked, streamed_inputs, works_by_row,
 };
 use super::env::{Env, Slots};
 use super::executor::{Executor, Subqueries, columns_at};
+use super::join::HashedRows;
+use super::merge::{KeyedRow, MergedInputs, SortedRuns};
 use super::row_filter::{RowFilter, row_key};
+use super::scan::ScanCursor;
 use crate::query::{is_scan, is_worth_vectorizing};
-use crate::reader::RowReader;
 use crate::vector;
 
-/// Rows that a scan reads at a time.
-const SCAN_ROWS: usize = 128;
+/// The most rows that an operator passes on at a time.
+const STEP_ROWS_MAX: usize = 1_024;
 
 /// Where an operator gets its next rows.
 enum Source<'a> {
     Unopened,
     Ended,
-    Scan(&'a TableScan, Box<RowReader>),
+    Scan(&'a TableScan, ScanCursor),
+    Merge(MergedInputs<'a>),
+    Runs(Box<SortedRuns<'a>>),
     Batches(Box<dyn RowSource>),
     Values(std::slice::Iter<'a, Vec<Expr>>),
     /// The inputs that have rows left.
@@ -50,9 +55,6 @@ struct Recursion<'a> {
     /// `None` for UNION ALL.
     distinct: Option<RowFilter>,
 }
-
-/// The right side of a join, and the positions of its rows by key.
-type HashedRows = (Vec<Values>, HashMap<Vec<u8>, Vec<u32>>);
 
 /// An operator that computes rows as they are asked for.
 pub struct Pipeline<'a> {
@@ -71,6 +73,13 @@ pub struct Pipeline<'a> {
     /// The keys of the rows that DISTINCT has returned, or that of the last row of WITH TIES.
     keys: HashSet<Vec<u8>>,
     right_side: Option<HashedRows>,
+    /// The rows that it has taken from its inputs, and returned.
+    taken: usize,
+    returned: usize,
+    /// It takes one row at a time.
+    is_exact: bool,
+    /// Another engine runs, and measures, the operator.
+    is_delegated: bool,
 }
 
 impl<'a> Pipeline<'a> {
@@ -88,6 +97,10 @@ impl<'a> Pipeline<'a> {
             offset: 0,
             keys: HashSet::new(),
             right_side: None,
+            taken: 0,
+            returned: 0,
+            is_exact: false,
+            is_delegated: false,
         }
     }
 
@@ -95,54 +108,102 @@ impl<'a> Pipeline<'a> {
     pub(super) async fn first_rows(mut self, wanted: Option<u64>) -> Result<Vec<Values>, SqlError> {
         let (mut rows, executor) = (Vec::new(), self.executor);
         let before = executor.reserved_bytes.load(Ordering::Relaxed);
-        while wanted != Some(rows.len() as u64)
-            && let Some(row) = self.next_row().await?
+        let wanted = wanted
+            .and_then(|rows| usize::try_from(rows).ok())
+            .unwrap_or(usize::MAX);
+        while rows.len() < wanted
+            && let Some(more) = self.next_rows(wanted - rows.len()).await?
         {
-            executor.reserve_rows(1, row.len())?;
-            memory_limit::push_row(&mut rows, row)?;
+            executor.reserve_rows(more.len(), self.plan.columns.len())?;
+            more.into_iter()
+                .try_for_each(|row| memory_limit::push_row(&mut rows, row))?;
         }
         executor.reserved_bytes.fetch_min(before, Ordering::Relaxed);
         Ok(rows)
     }
 
-    /// `None` at the end.
-    pub fn next_row(&mut self) -> Deep<'_, Result<Option<Values>, SqlError>> {
+    /// The next rows with their sort keys: about `wanted`, and more as it goes on. Empty at the end.
+    pub(super) async fn next_keyed(
+        &mut self,
+        wanted: usize,
+        keys: &[SortKey],
+    ) -> Result<Vec<KeyedRow>, SqlError> {
+        let rows = self
+            .next_rows(wanted.max(self.returned / 2))
+            .await?
+            .unwrap_or_default();
+        self.executor
+            .keyed(rows, &self.plan.columns, keys, self.outer)
+            .await
+    }
+
+    /// At least one row and at most `wanted`; `None` at the end.
+    pub fn next_rows(&mut self, wanted: usize) -> Deep<'_, Result<Option<Vec<Values>>, SqlError>> {
         Deep::new(async move {
-            let executor = self.executor;
+            let (executor, wanted) = (self.executor, wanted.clamp(1, STEP_ROWS_MAX));
+            let (started, is_first) = (
+                executor.cx.start_measuring(),
+                matches!(self.source, Source::Unopened),
+            );
             while self.ready.is_empty() && !matches!(self.source, Source::Ended) {
                 executor.pause().await?;
                 let before = executor.reserved_bytes.load(Ordering::Relaxed);
-                match self.advance().await? {
+                match self.advance(wanted).await? {
                     Some(rows) => self.ready = rows.into(),
                     None => self.source = Source::Ended,
                 }
                 executor.reserved_bytes.fetch_min(before, Ordering::Relaxed);
             }
-            Ok(self.ready.pop_front())
+            let rows = Vec::from_iter(self.ready.drain(..wanted.min(self.ready.len())));
+            self.returned += rows.len();
+            executor.cx.measure_rows(
+                self.plan.id,
+                started.filter(|_| !self.is_delegated),
+                rows.len(),
+                is_first,
+            );
+            Ok((!rows.is_empty()).then_some(rows))
         })
     }
 
+    /// How many rows to take from an input for `wanted` rows of output.
+    fn step(&self, wanted: usize) -> usize {
+        let count = |rows: u64| usize::try_from(rows).unwrap_or(usize::MAX);
+        match self.plan.op {
+            _ if self.is_exact => 1,
+            Op::Limit {
+                with_ties: Some(_), ..
+            } => 1,
+            // The more rows it has dropped, the more it asks for.
+            Op::Filter { .. } | Op::Join { .. } | Op::Distinct { .. } => {
+                wanted.max(self.taken.saturating_sub(self.returned) / 2)
+            }
+            _ => wanted
+                .min(self.limit.map_or(usize::MAX, count))
+                .saturating_add(count(self.offset)),
+        }
+    }
+
     /// The output for the next part of the source, which may be empty; `None` at the end.
-    async fn advance(&mut self) -> Result<Option<Vec<Values>>, SqlError> {
+    async fn advance(&mut self, wanted: usize) -> Result<Option<Vec<Values>>, SqlError> {
         let (executor, plan, outer) = (self.executor, self.plan, self.outer);
-        let mut rows = Vec::new();
+        let (mut rows, step) = (Vec::new(), self.step(wanted));
         match &mut self.source {
             Source::Unopened => rows = Box::pin(self.open()).await?,
             Source::Ended => return Ok(None),
-            Source::Scan(scan, reader) => {
-                let Some(block) = reader.next().await? else {
-                    return Ok(None);
-                };
-                let layout = executor.cx.layout(&scan.table)?;
-                for at in 0..block.len() {
-                    let view = layout.view(block.value(at))?;
-                    let values = scan.positions.iter().map(|p| layout.datum(&view, *p));
-                    rows.push(values.collect::<Result<Values, _>>()?);
+            Source::Scan(scan, cursor) => {
+                if !cursor
+                    .read(executor, (plan, scan), outer, wanted, &mut rows)
+                    .await?
+                {
+                    self.source = Source::Ended;
                 }
-                rows = executor
-                    .filter(rows, plan, &scan.filter, outer, None)
-                    .await?;
             }
+            Source::Merge(inputs) => return Box::pin(inputs.next(wanted)).await,
+            Source::Runs(runs) => match Box::pin(runs.next(wanted)).await? {
+                Some(runs) => rows = self.output_for(runs).await?,
+                None => return Ok(None),
+            },
             Source::Batches(batches) => match batches.next().await? {
                 Some(RowBatch::Rows(batch)) => rows = batch,
                 Some(RowBatch::Columns {
@@ -161,11 +222,17 @@ impl<'a> Pipeline<'a> {
             },
             Source::Inputs(inputs) => {
                 let Some(input) = inputs.front_mut() else {
+                    if skips_locked(plan) {
+                        executor
+                            .cx
+                            .txn
+                            .settle_provisional_reads((self.taken > 0).then_some(&[]))?;
+                    }
                     return Ok(None);
                 };
-                let next = input.next_row().await?;
+                let next = input.next_rows(step).await?;
                 match next {
-                    Some(row) => rows = self.output_for(row).await?,
+                    Some(more) => rows = self.output_for(more).await?,
                     None => drop(inputs.pop_front()),
                 }
             }
@@ -179,9 +246,7 @@ impl<'a> Pipeline<'a> {
                     return Ok(None);
                 }
                 executor.set_cte(recursion.cte, working.clone());
-                for row in working {
-                    rows.extend(self.output_for(row).await?);
-                }
+                rows = self.output_for(working).await?;
             }
         }
         Ok(Some(rows))
@@ -190,21 +255,24 @@ impl<'a> Pipeline<'a> {
     /// Chooses the source. Returns the rows of a plan that runs at once.
     async fn open(&mut self) -> Result<Vec<Values>, SqlError> {
         let (executor, plan, outer) = (self.executor, self.plan, self.outer);
+        executor.register_subplans(plan);
+        self.is_exact = calls_on_demand(plan)
+            || (!self.streamed_ctes.is_empty()
+                && any_streamed(plan, &|own| self.definition_of(own).is_some()));
+        let is_batched = outer.is_none()
+            && (executor.cx.node_resources.has_peers() || !is_scan(plan))
+            && is_worth_vectorizing(plan);
         let is_streamed = streamed_inputs(plan).next().is_some()
-            && (is_scan(plan)
-                || calls_on_demand(plan)
-                || any_streamed(plan, &|own| self.definition_of(own).is_some()));
+            && (self.is_exact
+                || is_always_streamed(plan)
+                || if is_batched {
+                    works_by_row(plan)
+                } else {
+                    reads_on_demand(plan)
+                });
         self.source = match (&plan.op, self.definition_of(plan)) {
-            (Op::Scan(scan), _) => {
-                let options = ScanOptions {
-                    reverse: scan.reverse,
-                    limit: None,
-                    batch_rows: SCAN_ROWS,
-                };
-                let (txn, keys) = (executor.cx.txn.clone(), executor.keys_of(scan, outer)?);
-                let reader =
-                    RowReader::new(txn, scan.table.storage, keys, scan.through_index(), options);
-                Source::Scan(scan, Box::new(reader))
+            (Op::Scan(scan), _) if !is_batched => {
+                Source::Scan(scan, executor.open_scan((plan, scan), outer).await?)
             }
             (Op::Values(list), _) => Source::Values(list.iter()),
             (
@@ -228,12 +296,13 @@ impl<'a> Pipeline<'a> {
                 let inputs = self.prepare_inputs().await?;
                 self.source_of(inputs)
             }
-            _ if outer.is_none() && is_worth_vectorizing(plan, &executor.cx.node_resources) => {
-                let (nested, copy) = (executor.nested_with_ctes(), Arc::new(plan.clone()));
+            _ if is_batched => {
+                self.is_delegated = true;
+                let (nested, copy) = (executor.nested(), Arc::new(plan.clone()));
                 Source::Batches(vector::stream(&nested, &copy, &plan.columns).await?)
             }
             _ => {
-                self.source = Source::Ended;
+                (self.source, self.is_delegated) = (Source::Ended, true);
                 return executor.run_whole(plan, outer, None).await;
             }
         };
@@ -250,11 +319,23 @@ impl<'a> Pipeline<'a> {
     }
 
     fn source_of(&self, inputs: Vec<&'a Plan>) -> Source<'a> {
-        let pipelines = inputs.into_iter().map(|input| Self {
+        let mut pipelines = inputs.into_iter().map(|input| Self {
             streamed_ctes: self.streamed_ctes.clone(),
             ..Self::new(self.executor, input, self.outer)
         });
-        Source::Inputs(pipelines.collect())
+        match &self.plan.op {
+            Op::Append { merge, .. } if !merge.is_empty() => {
+                Source::Merge(MergedInputs::new(pipelines, merge))
+            }
+            Op::Sort { input, .. } | Op::Aggregate { input, .. }
+                if let Op::Presorted { keys, .. } = &input.op =>
+            {
+                pipelines.next().map_or(Source::Ended, |input| {
+                    Source::Runs(Box::new(SortedRuns::new(input, keys)))
+                })
+            }
+            _ => Source::Inputs(pipelines.collect()),
+        }
     }
 
     /// Computes what the operator needs before its first row, and returns the inputs to read.
@@ -267,7 +348,9 @@ impl<'a> Pipeline<'a> {
                     .limit_and_offset(limit.as_ref(), offset.as_ref(), outer)
                     .await?;
             }
-            Op::Append { branches, pruning } => {
+            Op::Append {
+                branches, pruning, ..
+            } => {
                 let outer = outer.map(|env| env as &(dyn Row + Sync));
                 return Ok(executor
                     .cx
@@ -281,6 +364,7 @@ impl<'a> Pipeline<'a> {
                 query,
                 recursive,
                 body,
+                ..
             } => {
                 executor
                     .compute_cte(*cte, (&**query, recursive.as_ref()), body, outer)
@@ -293,78 +377,101 @@ impl<'a> Pipeline<'a> {
             .collect())
     }
 
-    /// The output for one row of an input.
-    async fn output_for(&mut self, row: Values) -> Result<Vec<Values>, SqlError> {
+    /// The output for some rows of an input.
+    async fn output_for(&mut self, rows: Vec<Values>) -> Result<Vec<Values>, SqlError> {
         let (executor, plan, outer) = (self.executor, self.plan, self.outer);
-        let key = match &plan.op {
+        self.taken += rows.len();
+        match &plan.op {
             Op::Project { exprs, .. } => {
-                return Ok(vec![
-                    executor.eval_all(exprs, &self.slots, &row, outer).await?,
-                ]);
+                executor
+                    .project(plan, exprs, (&self.slots, rows), outer)
+                    .await
             }
             Op::ProjectSet { input, sets } => {
-                return Box::pin(executor.project_set(vec![row], input, sets, outer)).await;
+                Box::pin(executor.project_set(rows, input, sets, outer)).await
             }
             Op::Filter { input, conditions } => {
-                return executor
-                    .filter(vec![row], input, conditions, outer, None)
-                    .await;
+                executor.filter(rows, input, conditions, outer, None).await
             }
             Op::Join { lateral: true, .. } => {
-                return Box::pin(executor.lateral_join(plan, vec![row], outer)).await;
+                Box::pin(executor.lateral_join(plan, rows, outer)).await
             }
-            Op::Join { right, keys, .. } => return Box::pin(self.joined(row, right, keys)).await,
-            Op::CteRef { positions, .. } => return Ok(vec![columns_at(&row, positions)]),
-            Op::Limit { .. } | Op::Lock { .. } => {
-                return Box::pin(self.locked_and_counted(vec![row])).await;
+            Op::Join { right, keys, .. } => Box::pin(self.joined(rows, right, keys)).await,
+            Op::CteRef { positions, .. } => {
+                Ok(rows.iter().map(|row| columns_at(row, positions)).collect())
             }
-            Op::Distinct { on, .. } if !on.is_empty() => {
-                let (env, subqueries) = (Env::new(&self.slots, &row, outer), Subqueries::of(on));
-                let results = subqueries.run(executor, &env).await?;
-                executor.key_of(on, &env.with(&results))?
+            Op::Limit { .. } | Op::Lock { .. } => Box::pin(self.locked_and_counted(rows)).await,
+            Op::Distinct { on, .. } => Box::pin(self.first_of_each(rows, on)).await,
+            Op::SetOp { all: false, .. } => Box::pin(self.first_of_each(rows, &[])).await,
+            Op::Sort { keys, .. } => {
+                Box::pin(executor.sort(rows, &plan.columns, keys, outer)).await
             }
-            Op::Distinct { .. } | Op::SetOp { all: false, .. } => row_key(&row, &plan.columns)?,
-            _ => return Ok(vec![row]),
-        };
-        Ok(Vec::from_iter(self.keys.insert(key).then_some(row)))
+            Op::Aggregate { .. } => {
+                let mut grouper = Grouper::new(plan)?;
+                Box::pin(grouper.feed(plan, executor, &rows, outer)).await?;
+                grouper.finish(plan, executor.cx.eval.as_ref())
+            }
+            _ => Ok(rows),
+        }
     }
 
-    /// The output of a join for one left row.
+    /// The rows whose values of `on`, or of all columns if that is empty, are new.
+    async fn first_of_each(
+        &mut self,
+        rows: Vec<Values>,
+        on: &[Expr],
+    ) -> Result<Vec<Values>, SqlError> {
+        let (subqueries, mut out) = (Subqueries::of(on), Vec::new());
+        for row in rows {
+            let env = Env::new(&self.slots, &row, self.outer);
+            let results = subqueries.run(self.executor, &env).await?;
+            let key = match on {
+                [] => row_key(&row, &self.plan.columns)?,
+                _ => self.executor.key_of(on, &env.with(&results))?,
+            };
+            out.extend(self.keys.insert(key).then_some(row));
+        }
+        Ok(out)
+    }
+
+    /// The output of a join for some left rows.
     async fn joined(
         &mut self,
-        row: Values,
+        rows: Vec<Values>,
         right: &Plan,
         keys: &[JoinKey],
     ) -> Result<Vec<Values>, SqlError> {
         let (executor, outer) = (self.executor, self.outer);
         let side = match self.right_side.take() {
             Some(side) => side,
-            None => {
-                let rows = executor.run(right, outer, None).await?;
-                let by_key = executor.hash_rows(keys, &rows, &Slots::new(&right.columns), outer)?;
-                (rows, by_key)
-            }
+            None => executor.hash_rows(
+                keys,
+                executor.run(right, outer, None).await?,
+                &right.columns,
+                outer,
+            )?,
         };
-        let (rows, by_key) = &*self.right_side.insert(side);
-        let key = executor.join_key(keys, true, &Env::new(&self.slots, &row, outer))?;
-        let positions = key.and_then(|key| by_key.get(&key)).into_iter().flatten();
-        let candidates = Vec::from_iter(positions.filter_map(|at| rows.get(*at as usize).cloned()));
         executor
-            .join_rows(self.plan, vec![row], candidates, outer)
+            .join_rows(self.plan, rows, self.right_side.insert(side), outer)
             .await
     }
 
-    /// Applies the operator's locks, OFFSET and LIMIT to a single row.
+    /// Applies the operator's locks, OFFSET and LIMIT to at most the rows of [`Self::step`].
     async fn locked_and_counted(&mut self, mut rows: Vec<Values>) -> Result<Vec<Values>, SqlError> {
         let (executor, plan) = (self.executor, self.plan);
         if let Op::Lock { locks, .. } = &plan.op {
             rows = executor.lock_rows(rows, locks, &self.slots).await?;
         }
-        if rows.is_empty() || self.offset > 0 {
-            self.offset -= rows.len() as u64;
-            return Ok(Vec::new());
-        }
-        self.limit = self.limit.map(|limit| limit.saturating_sub(1));
+        self.offset -= rows
+            .drain(
+                ..rows
+                    .len()
+                    .min(usize::try_from(self.offset).unwrap_or(usize::MAX)),
+            )
+            .len() as u64;
+        self.limit = self
+            .limit
+            .map(|limit| limit.saturating_sub(rows.len() as u64));
         if self.limit != Some(0) {
             return Ok(rows);
         }

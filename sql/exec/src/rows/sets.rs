@@ -129,9 +129,16 @@ impl Executor {
         with_ties: Option<&[SortKey]>,
         outer: Option<&Env<'_>>,
     ) -> Result<Vec<Values>, SqlError> {
-        let (limit, offset) = self.limit_and_offset(limit, offset, outer).await?;
+        let (limit, mut offset) = self.limit_and_offset(limit, offset, outer).await?;
         if limit == Some(0) {
             return Ok(Vec::new());
+        }
+        let skipped = match usize::try_from(offset) {
+            Ok(rows @ 1..) => Box::pin(self.skip_rows(input, outer, rows)).await?,
+            _ => None,
+        };
+        if skipped.is_some() {
+            offset = 0;
         }
         let wanted = limit
             .map(|l| l.saturating_add(offset))
@@ -208,6 +215,7 @@ impl Executor {
             limit,
             offset,
             with_ties: None,
+            ..
         } = &body.op
         else {
             return Ok(usize::MAX);

@@ -15,22 +15,24 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use pontoon_base::error::SqlError;
 use pontoon_base::memory_limit;
+use pontoon_bind::analysis::comparable::share_sort_keys;
 use pontoon_bind::analysis::walk;
-use pontoon_bind::tree::{ColId, Expr, Subquery, SubqueryId, SubqueryKind};
+use pontoon_bind::tree::{Expr, Subquery, SubqueryId, SubqueryKind};
 use pontoon_plan::eval::{Row, SubqueryRows};
-use pontoon_plan::node::Plan;
-use pontoon_plan::{build, free};
+use pontoon_plan::node::{Plan, SubPlan};
+use pontoon_plan::plan_subquery;
 use pontoon_types::Datum;
 use pontoon_types::array::write_datum;
-use pontoon_types::order::sort_key;
+
 use pontoon_types::registry::Comparison;
 
 use super::Values;
 use super::deep::Deep;
-use super::env::{Env, Slots};
+use super::demand::works_by_row;
+use super::env::Env;
 use super::executor::Executor;
-use crate::context::ExecContext;
-use crate::query::{collect_by_batches, is_scan, is_worth_vectorizing};
+
+use crate::query::{collect_by_batches, is_worth_vectorizing};
 
 /// Cached results per subquery at which the cache is cleared.
 const CACHED_RESULTS_MAX: usize = 10_000;
@@ -42,18 +44,9 @@ const VECTORIZED_DEPTH_MAX: usize = 3;
 /// Results of subqueries for one row, by subquery id.
 pub(crate) type Results = Vec<(SubqueryId, Arc<SubqueryRows>)>;
 
-/// A planned subquery.
-pub(super) struct SubPlan {
-    plan: Arc<Plan>,
-    /// Positions of the output columns in the plan's rows.
-    order: Vec<usize>,
-    /// Columns of enclosing rows that it uses.
-    free: Vec<ColId>,
-    /// CTEs that it reads and that are computed outside of it.
-    ctes: Vec<u32>,
-    /// Whether a result is reused for the same enclosing values: the subquery is not volatile, or is
-    /// uncorrelated. A [`SubqueryKind::PerRow`] that is volatile runs for each row.
-    is_cacheable: bool,
+/// A subquery in one execution.
+pub(super) struct RunningSubquery {
+    planned: Arc<SubPlan>,
     results: Mutex<SubqueryCache>,
 }
 
@@ -65,33 +58,11 @@ struct SubqueryCache {
     rows: HashMap<Vec<u8>, Arc<SubqueryRows>>,
 }
 
-impl SubPlan {
-    fn new(query: &Subquery, cx: &ExecContext) -> Result<Self, SqlError> {
-        let sizes = |storage| cx.node_resources.row_estimate(storage);
-        let plan = build::plan(&query.rel, &query.columns, &sizes)?;
-        let slots = Slots::new(&plan.columns);
-        let order = query
-            .columns
-            .iter()
-            .map(|c| slots.get(c.id))
-            .collect::<Option<Vec<_>>>()
-            .ok_or_else(|| SqlError::internal("a subquery lacks a column"))?;
-        let free: Vec<ColId> = free::of_subquery(query).into_iter().collect();
-        Ok(Self {
-            plan: Arc::new(plan),
-            order,
-            is_cacheable: !walk::is_volatile_rel(&query.rel)
-                || (free.is_empty() && !matches!(query.kind, SubqueryKind::PerRow)),
-            free,
-            ctes: free::ctes_of(&query.rel).into_iter().collect(),
-            results: Mutex::default(),
-        })
-    }
-
+impl RunningSubquery {
     /// The enclosing values that a result depends on.
     fn key(&self, env: &Env<'_>) -> Result<Vec<u8>, SqlError> {
         let mut key = Vec::new();
-        for id in &self.free {
+        for id in &self.planned.free {
             let value = env
                 .column(*id)
                 .ok_or_else(|| SqlError::internal(format!("column {} is not in scope", id.0)))?;
@@ -112,48 +83,58 @@ impl SubqueryCache {
 }
 
 impl Executor {
+    /// Makes the plans of an operator's subqueries known, before it evaluates an expression.
+    pub(crate) fn register_subplans(&self, plan: &Plan) {
+        for planned in &plan.subplans {
+            self.register(planned);
+        }
+    }
+
+    fn register(&self, planned: &Arc<SubPlan>) -> Arc<RunningSubquery> {
+        let running = || {
+            Arc::new(RunningSubquery {
+                planned: Arc::clone(planned),
+                results: Mutex::default(),
+            })
+        };
+        Arc::clone(
+            self.subqueries
+                .lock()
+                .entry(planned.id)
+                .or_insert_with(running),
+        )
+    }
+
     /// Runs a subquery for a row.
     pub async fn subquery(
         &self,
         query: &Subquery,
         env: &Env<'_>,
     ) -> Result<Arc<SubqueryRows>, SqlError> {
-        let known = self.subplans.lock().get(&query.id).cloned();
-        let subplan = match known {
+        let known = self.subqueries.lock().get(&query.id).cloned();
+        let running = match known {
             Some(known) => known,
-            None => {
-                let made = Arc::new(SubPlan::new(query, &self.cx)?);
-                self.subplans.lock().insert(query.id, Arc::clone(&made));
-                made
-            }
+            None => self.register(&self.cx.planning(|env| plan_subquery(query, env))?),
         };
-        let key = subplan.key(env)?;
+        let (subplan, key) = (&running.planned, running.key(env)?);
+        let is_cacheable = !subplan.is_volatile
+            || (subplan.free.is_empty() && !matches!(query.kind, SubqueryKind::PerRow));
         let generations: Vec<_> = subplan
             .ctes
             .iter()
             .map(|cte| self.generation_of(*cte))
             .collect();
-        if subplan.is_cacheable {
-            let mut results = subplan.results.lock();
+        if is_cacheable {
+            let mut results = running.results.lock();
             results.renew(&generations);
             if let Some(found) = results.rows.get(&key) {
                 return Ok(Arc::clone(found));
             }
         }
-        let rows = self.run_subplan(query, &subplan, env).await?;
-        let rows: Vec<Values> = rows
-            .into_iter()
-            .map(|row| {
-                subplan
-                    .order
-                    .iter()
-                    .map(|i| row.get(*i).cloned().unwrap_or_default())
-                    .collect()
-            })
-            .collect();
+        let rows = self.run_subplan(query, subplan, env).await?;
         let found = Arc::new(gathered(query, rows)?);
-        if subplan.is_cacheable {
-            let mut results = subplan.results.lock();
+        if is_cacheable {
+            let mut results = running.results.lock();
             results.renew(&generations);
             if results.rows.len() >= CACHED_RESULTS_MAX {
                 results.rows.clear();
@@ -178,11 +159,10 @@ impl Executor {
             _ => None,
         };
         let is_vectorized = subplan.free.is_empty()
-            && subplan.ctes.is_empty()
             && self.depth < VECTORIZED_DEPTH_MAX
-            && is_worth_vectorizing(plan, &self.cx.node_resources)
-            && !(wanted.is_some() && is_scan(plan))
-            && !walk::is_volatile_rel(&query.rel);
+            && is_worth_vectorizing(plan)
+            && !(wanted.is_some() && works_by_row(plan))
+            && !subplan.is_volatile;
         if !is_vectorized {
             return self.run(plan, Some(env), wanted);
         }
@@ -327,7 +307,7 @@ fn gathered(query: &Subquery, rows: Vec<Values>) -> Result<SubqueryRows, SqlErro
     ) && left
         .iter()
         .zip(&query.columns)
-        .all(|(l, c)| l.ty().oid == c.ty.oid);
+        .all(|(l, c)| share_sort_keys(l.ty().oid, c.ty.oid));
     if !by_key {
         return Ok(SubqueryRows {
             rows,
@@ -341,10 +321,7 @@ fn gathered(query: &Subquery, rows: Vec<Values>) -> Result<SubqueryRows, SqlErro
             has_null = true;
             continue;
         }
-        let mut key = Vec::new();
-        for (value, column) in row.iter().zip(&query.columns) {
-            sort_key::append(value, column.ty.oid, &mut key);
-        }
+        let key = SubqueryRows::key_of(query, row);
         memory_limit::track_allocation(key.len())?;
         keys.insert(key);
     }

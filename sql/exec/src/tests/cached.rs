@@ -42,13 +42,7 @@ impl Fixture {
         db.node_resources = Arc::new(
             NodeResources::new(64 << 20, SpillFiles::in_memory(), cache).expect("runtime"),
         );
-        let scan = TableScan {
-            table: table(),
-            positions: vec![2, 0],
-            access: Access::Full,
-            filter: Vec::new(),
-            reverse: false,
-        };
+        let scan = TableScan::new(table(), vec![2, 0], Access::Full);
         Self {
             db,
             scan,

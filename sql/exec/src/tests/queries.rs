@@ -6,10 +6,11 @@ use pontoon_bind::tree::{
     BoundStatement, Column, Expr, JoinKind, Rel, SetOp, Subquery, SubqueryId, SubqueryKind,
 };
 use pontoon_catalog::desc::TableDesc;
-use pontoon_plan::build;
+
 use pontoon_plan::result::RowBatch;
 use pontoon_types::registry::Comparison;
 
+use super::setup::plan_of;
 use super::setup::*;
 use super::writes::{filled, insert, row};
 use crate::query::collect_by_rows;
@@ -19,14 +20,11 @@ use crate::vector;
 /// Runs a relation on both engines. `expected` is sorted, with `|` between values and `-` for NULL.
 async fn check_engines(db: &Database, rel: Rel, columns: &[Column], expected: &[&str]) {
     let cx = db.context(Vec::new()).await;
-    let plan = Arc::new(build::plan(&rel, columns, &|_| None).unwrap());
+    let plan = plan_of(&rel, columns);
     let rows = collect_by_rows(&plan, columns, &cx).await.expect("rows");
     let mut by_rows: Vec<String> = rows.iter().map(|r| row_text(r)).collect();
     by_rows.sort();
     assert_eq!(by_rows, expected, "row engine: {plan:#?}");
-    // Fresh node resources have no table sizes. Sizes known to be small would send the plan to the row engine.
-    let mut cx = cx.clone();
-    cx.node_resources = Database::new().node_resources;
     let executor = Executor::new(cx);
     let mut source = vector::stream(&executor, &plan, columns)
         .await
@@ -266,7 +264,7 @@ async fn order_by_the_primary_key_needs_no_sort() {
         offset: None,
         with_ties: None,
     };
-    let plan = build::plan(&top, &c[..1], &|_| None).unwrap();
+    let plan = plan_of(&top, &c[..1]);
     assert!(!format!("{plan:?}").contains("Sort"), "{plan:#?}");
     let found = db.run(query(top, &c[..1])).await.expect("select");
     assert_eq!(found.rows, ["4", "3"]);
@@ -293,7 +291,7 @@ async fn correlated_exists_is_a_join() {
             (exists, &["3"])
         };
         let rel = filter(scan, condition);
-        let plan = format!("{:?}", build::plan(&rel, &c[..1], &|_| None).unwrap());
+        let plan = format!("{:?}", plan_of(&rel, &c[..1]));
         assert!(
             plan.contains(if negated { "Anti" } else { "Semi" }),
             "{plan}"

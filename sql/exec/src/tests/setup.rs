@@ -140,6 +140,8 @@ impl Database {
             distribute: true,
             broadcast_max_bytes: 8 << 20,
             fragment_stats: None,
+            allows_full_scans: true,
+            measurements: None,
             deferred: Arc::default(),
             locks: Arc::new(crate::write::table_lock::TransactionLocks::new(
                 &self.db,
@@ -322,6 +324,7 @@ impl Ids {
         let plain = columns.iter().map(|(_, c)| c.clone()).collect();
         (
             Rel::Scan {
+                alias: None,
                 table: Arc::clone(table),
                 columns,
                 indexes: Vec::new(),
@@ -377,4 +380,17 @@ pub(crate) fn query(rel: Rel, columns: &[Column]) -> BoundStatement {
             .collect(),
         takes_locks: false,
     })
+}
+
+/// A plan for tables of unknown size, whose full scans run in batches.
+pub(crate) fn plan_of(rel: &Rel, wanted: &[Column]) -> Arc<pontoon_plan::node::Plan> {
+    let env = pontoon_plan::Environment {
+        table: &|_| Default::default(),
+        eval: &FixedContext::UTC,
+        params: &[],
+        has_peers: false,
+        allows_full_scans: true,
+        cache_bytes: 0.0,
+    };
+    pontoon_plan::plan(rel, wanted, env).unwrap().plan
 }

@@ -8,13 +8,14 @@ use pontoon_base::error::SqlError;
 use pontoon_bind::BindContext;
 use pontoon_bind::tree::BoundStatement;
 use pontoon_catalog::desc::{CatalogSnapshot, PUBLIC, SchemaDesc};
-use pontoon_plan::build;
+
 use pontoon_plan::node::{Op, Plan};
 use pontoon_plan::prune::children;
 use pontoon_plan::result::RowBatch;
 use pontoon_types::Oid;
 use pontoon_types::testing::FixedContext;
 
+use super::setup::plan_of;
 use super::setup::*;
 use super::writes::{filled, insert};
 use crate::query::collect_by_rows;
@@ -81,15 +82,11 @@ async fn answers(db: &Database, sql: &str) -> Vec<Result<Vec<String>, String>> {
         out.push(shown.map(|s| s.rows).map_err(|e| e.to_string()));
     }
     let cx = db.context(Vec::new()).await;
-    let plan = Arc::new(build::plan(&query.rel, &query.columns, &|_| None).unwrap());
+    let plan = plan_of(&query.rel, &query.columns);
     let rows = collect_by_rows(&plan, &query.columns, &cx).await;
     let texts = |rows: Vec<Vec<pontoon_types::Datum>>| rows.iter().map(|r| row_text(r)).collect();
     out.push(rows.map(texts).map_err(|e| e.to_string()));
     let by_vector = async {
-        // A fresh runtime does not know that the tables are small, which would send the plan to the row
-        // engine.
-        let mut cx = cx.clone();
-        cx.node_resources = Database::new().node_resources;
         let executor = Executor::new(cx);
         let mut source = vector::stream(&executor, &plan, &query.columns).await?;
         let mut found = Vec::new();
@@ -274,7 +271,7 @@ fn equalities_become_keys_of_joins() {
         let BoundStatement::Query(query) = &statement.statement else {
             panic!("{sql}")
         };
-        let plan = build::plan(&query.rel, &query.columns, &|_| None).unwrap();
+        let plan = plan_of(&query.rel, &query.columns);
         assert_eq!(nested_loop_joins(&plan), 0, "{sql}: {plan:#?}");
     }
 }

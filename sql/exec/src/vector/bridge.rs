@@ -33,7 +33,7 @@ static NEXT_INPUT: AtomicU32 = AtomicU32::new(0x8000_0000);
 pub fn detach(input: &mut Plan) -> u32 {
     let cte = NEXT_INPUT.fetch_add(1, Ordering::Relaxed) | 0x8000_0000;
     let positions = (0..input.columns.len()).collect();
-    input.op = Op::CteRef { cte, positions };
+    (input.op, input.id) = (Op::CteRef { cte, positions }, 0);
     cte
 }
 

@@ -69,6 +69,11 @@ impl ColumnCache {
         }
     }
 
+    /// Its capacity in bytes.
+    pub fn budget(&self) -> usize {
+        self.budget
+    }
+
     /// Rows after which a chunk is closed.
     pub fn chunk_rows(&self) -> usize {
         self.chunk_rows

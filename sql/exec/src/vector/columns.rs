@@ -14,10 +14,13 @@ use std::sync::Arc;
 
 use arrow::array::ArrayRef;
 use pontoon_base::error::SqlError;
+use pontoon_catalog::table::entry::EntryDecoder;
 use pontoon_catalog::table::{Layout, columns};
 use pontoon_kv::{Key, ScanOptions, Span, Txn, Value, Watch};
 use pontoon_plan::access::Keys;
 use pontoon_plan::node::{Access, TableScan};
+use pontoon_types::Oid;
+use pontoon_types::arrow::build_array;
 
 use super::batch_size::BATCH_ROWS;
 use super::cache::ChunkLookup;
@@ -48,6 +51,8 @@ pub struct ColumnReader {
     storage: u32,
     /// The columns to read, by position in the table's descriptor.
     positions: Vec<usize>,
+    /// For an index-only scan, its decoder and the types of the columns.
+    entries: Option<(Arc<EntryDecoder>, Vec<Oid>)>,
     /// Spans of the table not read yet, in order.
     spans: VecDeque<Span>,
     /// The open read of the store, which ends before the next of `spans` begins.
@@ -82,17 +87,12 @@ impl ColumnReader {
     ) -> Self {
         let storage = scan.table.storage;
         let through_index = scan.through_index();
-        let options = ScanOptions {
-            reverse: scan.reverse,
-            limit,
-            batch_rows: BATCH_ROWS,
-        };
         let (spans, store) = match keys {
             Keys::Spans(spans) if !through_index && !scan.reverse && limit.is_none() => {
                 (spans.into(), None)
             }
             keys => {
-                let rows = RowReader::new(cx.txn.clone(), storage, keys, through_index, options);
+                let rows = RowReader::of_scan(cx, scan, keys, limit, BATCH_ROWS);
                 (
                     VecDeque::new(),
                     Some(StoreRead {
@@ -105,15 +105,24 @@ impl ColumnReader {
         let reads_all = match &scan.access {
             Access::Full => true,
             Access::Part(part) => part.is_full_scan,
-            Access::Key(_) | Access::Inverted(_) => false,
+            Access::Key(_) | Access::Search(_) => false,
         };
         let fills_cache = reads_all
-            && cx.node_resources.row_estimate(storage).is_none_or(|rows| {
+            && cx.estimate(storage).counted.is_none_or(|rows| {
                 let least = cx.node_resources.column_cache().rows_min();
                 rows >= least as f64
             });
         Self {
-            txn: cx.txn.clone(),
+            txn: cx.txn_for(scan),
+            entries: scan.entries.clone().map(|decoder| {
+                (
+                    decoder,
+                    scan.table
+                        .columns_at(&scan.positions)
+                        .map(|column| column.ty.oid)
+                        .collect(),
+                )
+            }),
             node_resources: Arc::clone(&cx.node_resources),
             layout,
             storage,
@@ -225,6 +234,27 @@ impl ColumnReader {
             return Ok(None);
         };
         let rows = block.len();
+        if let Some((decoder, types)) = &self.entries {
+            let decoded = (0..rows)
+                .map(|i| decoder.decode(block.key(i), block.value(i)))
+                .collect::<Result<Vec<_>, _>>()?;
+            let array = |(at, ty): (usize, &Oid)| {
+                build_array(
+                    *ty,
+                    decoded
+                        .iter()
+                        .map(|row| row.get(at).unwrap_or(&pontoon_types::Datum::Null)),
+                )
+            };
+            return Ok(Some(Columns {
+                arrays: types
+                    .iter()
+                    .enumerate()
+                    .map(array)
+                    .collect::<Result<_, _>>()?,
+                rows,
+            }));
+        }
         let Some(pending) = &mut store.pending_chunk else {
             let values = (0..rows).map(|i| block.value(i));
             let arrays = decode(&self.layout, values, &self.positions)?;

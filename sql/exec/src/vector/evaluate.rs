@@ -7,19 +7,22 @@
 use std::sync::Arc;
 
 use arrow::array::{
-    Array, ArrayRef, BooleanArray, Float32Array, Float64Array, RecordBatch, Scalar, UInt32Array,
+    Array, ArrayRef, AsArray, BinaryArray, BooleanArray, Float32Array, Float64Array, RecordBatch,
+    Scalar, UInt32Array,
 };
 use arrow::compute::kernels::{boolean, cmp};
 use arrow::compute::{filter_record_batch, interleave, take};
+use arrow::datatypes::DataType;
 use pontoon_base::error::SqlError;
 use pontoon_base::memory_limit;
 use pontoon_base::stack::with_stack;
+use pontoon_bind::routines::user_function::as_user_call;
 use pontoon_bind::tree::{CastKind, ColId, Column, Expr, Subquery, SubqueryId};
-use pontoon_plan::eval::{NoRow, Row, SubqueryRows, eval};
+use pontoon_plan::eval::{NoRow, Row, SubqueryRows, eval, satisfies};
 use pontoon_types::arrow::{arrow_type, build_array, datum_at};
 use pontoon_types::column_builder::BytesBuilder;
 use pontoon_types::order::sort_key;
-use pontoon_types::registry::{Comparison, Function, FunctionBody};
+use pontoon_types::registry::{Comparison, Function, FunctionBody, VectorFn, Volatility};
 use pontoon_types::{Datum, Oid};
 
 use crate::context::ExecContext;
@@ -28,6 +31,8 @@ use crate::rows::Slots;
 
 /// Rows between two interrupt checks in row-wise evaluation; a row may take milliseconds.
 const CHECK_ROWS: usize = 16;
+/// A longer list is searched row by row, in a hash set.
+const COMPARED_ITEMS_MAX: usize = 16;
 
 /// Results of uncorrelated subqueries, by id.
 pub type SubqueryResults = Vec<(SubqueryId, Arc<SubqueryRows>)>;
@@ -48,6 +53,15 @@ pub struct Evaluator {
 enum Value {
     Column(ArrayRef),
     Single(Datum),
+}
+
+impl Value {
+    fn single(&self) -> Option<Datum> {
+        match self {
+            Self::Column(_) => None,
+            Self::Single(value) => Some(value.clone()),
+        }
+    }
 }
 
 /// One row of a batch.
@@ -175,19 +189,7 @@ impl Evaluator {
                 {
                     return Ok(done);
                 }
-                match &function.body {
-                    FunctionBody::Scalar {
-                        vector: Some(kernel),
-                        ..
-                    } => {
-                        let columns = args
-                            .iter()
-                            .map(|a| self.array(a, batch))
-                            .collect::<Result<Vec<_>, _>>()?;
-                        kernel(self.cx.eval.as_ref(), &columns, batch.num_rows()).map(Value::Column)
-                    }
-                    _ => self.call(function, args, ty.oid, batch),
-                }
+                self.call(function, args, ty.oid, batch)
             }
             Expr::Cast {
                 arg,
@@ -205,18 +207,18 @@ impl Evaluator {
                 kind: CastKind::Function(function),
                 ty,
                 ..
-            } => match &function.body {
-                FunctionBody::Scalar {
-                    vector: Some(kernel),
-                    ..
-                } => {
-                    let column = self.array(arg, batch)?;
-                    kernel(self.cx.eval.as_ref(), &[column], batch.num_rows()).map(Value::Column)
-                }
-                // It also takes the typmod.
-                _ if function.args.len() > 1 => self.by_rows(expr, batch),
-                _ => self.call(function, std::slice::from_ref(arg.as_ref()), ty.oid, batch),
-            },
+            } if function.args.len() == 1 || kernel_of(function).is_some() => {
+                self.call(function, std::slice::from_ref(arg.as_ref()), ty.oid, batch)
+            }
+            Expr::ArrayCompare {
+                left,
+                comparison: Some(comparison),
+                array,
+                all,
+                ..
+            } => self
+                .compare_with_list(*comparison, left, array, *all, batch)?
+                .map_or_else(|| self.by_rows(expr, batch), Ok),
             Expr::Case {
                 whens,
                 otherwise,
@@ -248,7 +250,7 @@ impl Evaluator {
         build_array(expr.ty().oid, values.iter()).map(Value::Column)
     }
 
-    /// A function without kernel, over columns of its arguments.
+    /// Calls a function: once if its result is the same for all rows, else by its kernel or for each row.
     fn call(
         &self,
         function: &Function,
@@ -260,7 +262,25 @@ impl Evaluator {
             .iter()
             .map(|a| self.value(a, batch))
             .collect::<Result<Vec<_>, _>>()?;
-        let mut values = Vec::with_capacity(batch.num_rows());
+        let (cx, rows) = (self.cx.eval.as_ref(), batch.num_rows());
+        if rows > 0
+            && function.volatility != Volatility::Volatile
+            && as_user_call(function, args).is_none()
+            && let Some(singles) = columns
+                .iter()
+                .map(Value::single)
+                .collect::<Option<Vec<_>>>()
+        {
+            return pontoon_types::call(function, &singles, cx).map(Value::Single);
+        }
+        if let Some(kernel) = kernel_of(function) {
+            let arrays = columns
+                .into_iter()
+                .zip(args)
+                .map(|(value, arg)| self.to_array(value, arg.ty().oid, rows));
+            return kernel(cx, &arrays.collect::<Result<Vec<_>, _>>()?, rows).map(Value::Column);
+        }
+        let mut values = Vec::with_capacity(rows);
         let mut row_args: Vec<Datum> = Vec::with_capacity(args.len());
         for row in 0..batch.num_rows() {
             if row % CHECK_ROWS == CHECK_ROWS - 1 {
@@ -295,26 +315,24 @@ impl Evaluator {
         batch: &RecordBatch,
     ) -> Result<Option<Value>, SqlError> {
         let (a, b) = (left.ty().oid, right.ty().oid);
-        // `FixedSizeBinary(12)` is timetz.
-        let native = |oid: Oid| {
-            !sort_key::needs_key(oid)
-                && !matches!(
-                    arrow_type(oid),
-                    arrow::datatypes::DataType::FixedSizeBinary(12)
-                )
-        };
-        if arrow_type(a) != arrow_type(b) || !native(a) || !native(b) {
+        if (a, b) == (Oid::NUMERIC, Oid::NUMERIC) {
+            return self
+                .compare_numerics(comparison, [left, right], batch)
+                .map(Some);
+        }
+        if !have_kernel(a, b) {
             return Ok(None);
         }
         let (left, right) = (self.value(left, batch)?, self.value(right, batch)?);
         let rows = batch.num_rows();
+        let column = |truths: BooleanArray| Some(Value::Column(Arc::new(truths)));
         if let (Value::Single(_), Value::Single(_)) = (&left, &right) {
             let columns = [
                 self.to_array(left, a, rows)?,
                 self.to_array(right, b, rows)?,
             ];
             let [l, r] = &columns;
-            return compared(comparison, l, false, r, false).map(Some);
+            return compared(comparison, l, false, r, false).map(column);
         }
         let operand = |value: Value, oid: Oid| -> Result<(ArrayRef, bool), SqlError> {
             Ok(match value {
@@ -323,7 +341,68 @@ impl Evaluator {
             })
         };
         let ((l, l_single), (r, r_single)) = (operand(left, a)?, operand(right, b)?);
-        compared(comparison, &l, l_single, &r, r_single).map(Some)
+        compared(comparison, &l, l_single, &r, r_single).map(column)
+    }
+
+    /// The bytes of a `numeric` sort as its value does, except for the last two, which are its scale.
+    fn compare_numerics(
+        &self,
+        comparison: Comparison,
+        [left, right]: [&Expr; 2],
+        batch: &RecordBatch,
+    ) -> Result<Value, SqlError> {
+        fn key(values: &BinaryArray, row: usize) -> Option<&[u8]> {
+            let row = row.min(values.len() - 1);
+            Some(
+                values
+                    .is_valid(row)
+                    .then(|| values.value(row))?
+                    .split_last_chunk::<2>()?
+                    .0,
+            )
+        }
+        let operand = |expr| self.to_array(self.value(expr, batch)?, Oid::NUMERIC, 1);
+        let (left, right) = (operand(left)?, operand(right)?);
+        let (left, right) = (left.as_binary(), right.as_binary());
+        let truths = (0..batch.num_rows())
+            .map(|row| Some(satisfies(comparison, key(left, row)?.cmp(key(right, row)?))));
+        Ok(Value::Column(Arc::new(BooleanArray::from_iter(truths))))
+    }
+
+    /// ANY or ALL of a short list, as one comparison for each item; `None` for other arrays.
+    fn compare_with_list(
+        &self,
+        comparison: Comparison,
+        left: &Expr,
+        array: &Expr,
+        all: bool,
+        batch: &RecordBatch,
+    ) -> Result<Option<Value>, SqlError> {
+        let is_plain = |item: &Expr| {
+            matches!(item, Expr::Const(..) | Expr::Param(..))
+                && have_kernel(left.ty().oid, item.ty().oid)
+        };
+        let items = match array {
+            Expr::Array { items, .. }
+                if items.len() <= COMPARED_ITEMS_MAX && items.iter().all(is_plain) =>
+            {
+                items
+            }
+            _ => return Ok(None),
+        };
+        let column = self.array(left, batch)?;
+        let mut result = BooleanArray::from(vec![all; column.len()]);
+        for item in items {
+            let item = self.to_array(self.value(item, batch)?, item.ty().oid, 1)?;
+            let next = compared(comparison, &column, false, &item, true)?;
+            let join = if all {
+                boolean::and_kleene
+            } else {
+                boolean::or_kleene
+            };
+            result = join(&result, &next).map_err(from_arrow)?;
+        }
+        Ok(Some(Value::Column(Arc::new(result))))
     }
 
     /// AND or OR. `decisive` is the operand value that decides the result: false for AND, true for OR.
@@ -341,8 +420,15 @@ impl Evaluator {
                 continue;
             };
             // Rows that are not decided.
-            let undecided: BooleanArray =
-                before.iter().map(|v| Some(v != Some(decisive))).collect();
+            let mut undecided = if decisive {
+                !before.values()
+            } else {
+                before.values().clone()
+            };
+            if let Some(nulls) = before.nulls() {
+                undecided = &undecided | &!nulls.inner();
+            }
+            let undecided = BooleanArray::new(undecided, None);
             let undecided_count = undecided.true_count();
             if undecided_count == 0 {
                 return Ok(Value::Column(Arc::new(before)));
@@ -417,6 +503,23 @@ impl Evaluator {
     }
 }
 
+fn kernel_of(function: &Function) -> Option<VectorFn> {
+    match function.body {
+        FunctionBody::Scalar { vector, .. } => vector,
+        _ => None,
+    }
+}
+
+/// Whether Arrow compares values of these types as PostgreSQL does.
+fn have_kernel(a: Oid, b: Oid) -> bool {
+    let is_integer = |oid| matches!(oid, Oid::INT2 | Oid::INT4 | Oid::INT8);
+    // `FixedSizeBinary(12)` is timetz.
+    let is_native =
+        |oid| !sort_key::needs_key(oid) && arrow_type(oid) != DataType::FixedSizeBinary(12);
+    (is_integer(a) && is_integer(b))
+        || (arrow_type(a) == arrow_type(b) && is_native(a) && is_native(b))
+}
+
 fn is_array(oid: Oid) -> bool {
     pontoon_types::registry::registry()
         .type_info(oid)
@@ -488,7 +591,18 @@ fn compared(
     left_single: bool,
     right: &ArrayRef,
     right_single: bool,
-) -> Result<Value, SqlError> {
+) -> Result<BooleanArray, SqlError> {
+    if left.data_type() != right.data_type() {
+        let widened =
+            |integers| arrow::compute::cast(integers, &DataType::Int64).map_err(from_arrow);
+        return compared(
+            comparison,
+            &widened(left)?,
+            left_single,
+            &widened(right)?,
+            right_single,
+        );
+    }
     // In PostgreSQL -0 equals 0 and every NaN is the largest value; Arrow orders both by their sign.
     let (left, right) = (&canonical_floats(left), &canonical_floats(right));
     let kernel = match comparison {
@@ -504,7 +618,7 @@ fn compared(
         (_, true) => kernel(left, &Scalar::new(right)),
         _ => kernel(left, right),
     };
-    Ok(Value::Column(Arc::new(done.map_err(from_arrow)?)))
+    done.map_err(from_arrow)
 }
 
 fn canonical_floats(array: &ArrayRef) -> ArrayRef {

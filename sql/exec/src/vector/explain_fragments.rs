@@ -16,7 +16,7 @@ use crate::rows::Executor;
 
 /// Assigns a plan's fragments and records them in the statistics of the executor's context.
 pub fn assign_fragments(executor: &Executor, plan: &Plan) -> Result<(), SqlError> {
-    if !is_worth_vectorizing(plan, &executor.cx.node_resources) {
+    if !is_worth_vectorizing(plan) {
         return Ok(());
     }
     match &plan.op {
@@ -35,6 +35,7 @@ pub fn assign_fragments(executor: &Executor, plan: &Plan) -> Result<(), SqlError
             limit,
             offset,
             with_ties: None,
+            ..
         } => {
             let (source, keys) = match &input.op {
                 Op::Sort { input, keys } => (input, keys.clone()),

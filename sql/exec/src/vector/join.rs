@@ -212,9 +212,10 @@ fn join_by_rows(
         }
     };
     let inputs = vec![input(l, left), input(r, right)];
-    if !matches!(kind, JoinType::Semi | JoinType::Anti) {
-        copy.columns = both;
-    }
+    copy.columns = match kind {
+        JoinType::Semi | JoinType::Anti => l.columns.clone(),
+        _ => both,
+    };
     Ok(on_row_engine(executor, copy, inputs, false))
 }
 

@@ -31,6 +31,7 @@ use super::expr::{Form, VectorExpr};
 use super::filter::filter;
 use super::interruptible::interruptible;
 use super::join::join;
+use super::measured::measured;
 use super::scan::scan;
 use super::sets::{append, distinct_on, distinct_rows, key_positions, set_operation};
 use super::sort::{sort, sort_lowered};
@@ -51,7 +52,7 @@ pub struct Lowered {
     pub columns: Vec<Column>,
 }
 
-/// Lowers a plan. Subplans that read few rows go to the row engine. CTEs and uncorrelated subqueries execute
+/// Lowers a plan. Subplans that read few rows go to the row engine. Small CTEs and uncorrelated subqueries execute
 /// during this call, except in the operators that go to the row engine.
 pub fn lower<'a>(
     executor: &'a Arc<Executor>,
@@ -59,6 +60,15 @@ pub fn lower<'a>(
 ) -> BoxFuture<'a, Result<Lowered, SqlError>> {
     async move {
         executor.cx.eval.check_cancelled()?;
+        if !is_worth_vectorizing(plan) {
+            let Lowered { exec, columns } =
+                on_row_engine(executor, plan.clone(), Vec::new(), false);
+            return Ok(Lowered {
+                exec: interruptible(&executor.cx, exec),
+                columns,
+            });
+        }
+        executor.register_subplans(plan);
         let mut lowering = operator(executor, plan);
         let lowering = poll_fn(|cx| with_ample_stack(|| lowering.poll_unpin(cx)));
         let Lowered { exec, columns } = lowering.await?;
@@ -72,7 +82,7 @@ pub fn lower<'a>(
             | Op::SetOp { .. } => interruptible(&executor.cx, exec),
             _ => exec,
         };
-        Ok(Lowered { exec, columns })
+        Ok(measured(&executor.cx, plan.id, Lowered { exec, columns }))
     }
     .boxed()
 }
@@ -85,17 +95,14 @@ fn operator<'a>(
     plan: &'a Plan,
 ) -> BoxFuture<'a, Result<Lowered, SqlError>> {
     async move {
-        if !is_worth_vectorizing(plan, &executor.cx.node_resources) {
-            return Ok(on_row_engine(executor, plan.clone(), Vec::new(), false));
-        }
         match &plan.op {
-            Op::Scan(s) => {
+            Op::Scan(_) => {
                 let exec = match remote::distribution(executor, plan, RequestedResult::Scan).await?
                 {
                     Some(Distribution::Scan(distributed)) => {
                         gather_ordered(executor, plan, &distributed).await?
                     }
-                    _ => scan(&executor.cx, s, &plan.columns, None)?,
+                    _ => scan(executor, plan, None).exec,
                 };
                 Ok(Lowered {
                     exec,
@@ -143,6 +150,7 @@ fn operator<'a>(
                 limit,
                 offset,
                 with_ties,
+                ..
             } => {
                 if with_ties.is_some() {
                     let below = lower(executor, input).await?;
@@ -163,7 +171,9 @@ fn operator<'a>(
                 let right = lower(executor, right).await?;
                 set_operation(executor, &plan.columns, *op, *all, [left, right])
             }
-            Op::Append { branches, pruning } => {
+            Op::Append {
+                branches, pruning, ..
+            } => {
                 let mut inputs = Vec::new();
                 for branch in executor
                     .cx
@@ -181,6 +191,16 @@ fn operator<'a>(
                 ..
             } => {
                 match recursive {
+                    None if is_worth_vectorizing(query)
+                        && let Some(own) = executor.for_deferred_cte() =>
+                    {
+                        let lowered = lower(&own, query).await?;
+                        let mut rows = async move { collect(&own, lowered).await }.boxed();
+                        executor.defer_cte(
+                            *cte,
+                            poll_fn(move |cx| with_ample_stack(|| rows.poll_unpin(cx))),
+                        );
+                    }
                     None => {
                         let lowered = lower(executor, query).await?;
                         let rows = collect(executor, lowered).await?;
@@ -206,6 +226,8 @@ fn operator<'a>(
             | Op::Values(_)
             | Op::Function { .. }
             | Op::Lock { .. }
+            | Op::Lookup { .. }
+            | Op::Presorted { .. }
             | Op::CteRef { .. } => Ok(on_row_engine(executor, plan.clone(), Vec::new(), false)),
         }
     }
@@ -217,11 +239,7 @@ async fn run_recursive_cte(executor: &Arc<Executor>, plan: &Plan) -> Result<(), 
     let mut without_body = plan.clone();
     without_body.columns.clear();
     if let Op::With { body, .. } = &mut without_body.op {
-        **body = Plan {
-            op: Op::Unit,
-            columns: Vec::new(),
-            rows: 1.0,
-        };
+        **body = Plan::new(Op::Unit, Vec::new(), 1.0);
     }
     executor.run(&without_body, None, None).await?;
     Ok(())
@@ -237,30 +255,36 @@ async fn limited(
 ) -> Result<Lowered, SqlError> {
     if limit == Some(0) {
         // DataFusion's top-N sort rejects a limit of 0, and no input should be read.
-        let none = Plan {
-            op: Op::Empty,
-            columns: plan.columns.clone(),
-            rows: 0.0,
-        };
+        let none = Plan::new(Op::Empty, plan.columns.clone(), 0.0);
         return Ok(on_row_engine(executor, none, Vec::new(), false));
     }
     let wanted = limit.map(|l| l.saturating_add(offset));
-    let below = match &input.op {
+    executor.register_subplans(input);
+    let limited = match &input.op {
         Op::Sort {
             input: sorted,
             keys,
-        } => match push_down_limit(executor, sorted, keys, wanted).await? {
-            Some(below) => sort_lowered(executor, input, below, keys, wanted).await?,
-            None => sort(executor, input, sorted, keys, wanted).await?,
-        },
-        Op::Scan(s) if s.filter.is_empty() => Lowered {
-            exec: scan(&executor.cx, s, &input.columns, wanted)?,
-            columns: input.columns.clone(),
-        },
-        _ => match push_down_limit(executor, input, &[], wanted).await? {
-            Some(below) => below,
-            None => lower(executor, input).await?,
-        },
+        } => Some(
+            match push_down_limit(executor, sorted, keys, wanted).await? {
+                Some(below) => {
+                    sort_lowered(
+                        executor,
+                        input,
+                        measured(&executor.cx, sorted.id, below),
+                        keys,
+                        wanted,
+                    )
+                    .await?
+                }
+                None => sort(executor, input, sorted, keys, wanted).await?,
+            },
+        ),
+        Op::Scan(s) if s.filter.is_empty() => Some(scan(executor, input, wanted)),
+        _ => push_down_limit(executor, input, &[], wanted).await?,
+    };
+    let below = match limited {
+        Some(below) => measured(&executor.cx, input.id, below),
+        None => lower(executor, input).await?,
     };
     let size = |n: u64| usize::try_from(n).unwrap_or(usize::MAX);
     let exec = GlobalLimitExec::new(below.exec, size(offset), limit.map(size));
@@ -536,10 +560,14 @@ fn sequence_calls(expr: &Expr) -> usize {
 /// Runs a plan on the row engine over lowered `inputs`: once, or with `by_batch` once per input batch.
 pub(super) fn on_row_engine(
     executor: &Arc<Executor>,
-    plan: Plan,
+    mut plan: Plan,
     inputs: Vec<Input>,
     by_batch: bool,
 ) -> Lowered {
+    if !inputs.is_empty() {
+        // Its batches are measured, not its runs.
+        plan.id = 0;
+    }
     let columns = plan.columns.clone();
     Lowered {
         exec: bridge(executor, plan, inputs, by_batch),

@@ -6,62 +6,62 @@ use std::sync::atomic::Ordering;
 use arrow::array::{RecordBatch, RecordBatchOptions};
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::SchemaRef;
-use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::stream::try_unfold;
+use futures::{TryFutureExt, TryStreamExt};
 use pontoon_base::error::SqlError;
 use pontoon_base::scheduling;
-use pontoon_bind::tree::Column;
-use pontoon_plan::node::{Access, TableScan};
+use pontoon_plan::access::Keys;
+use pontoon_plan::node::{Access, Op, Plan, TableScan};
 
 use super::columns::{ColumnReader, Columns};
 use super::custom::{CustomExec, schema_of};
 use super::evaluate::Evaluator;
+use super::lower::{Lowered, unexpected};
 use crate::context::ExecContext;
 use crate::error::{from_arrow, into_datafusion};
-use crate::rows::keys_of;
+use crate::rows::Executor;
 
 /// The operator of a scan. `limit` may be given only if the scan has no filter.
-pub fn scan(
-    cx: &ExecContext,
-    scan: &TableScan,
-    columns: &[Column],
-    limit: Option<u64>,
-) -> Result<Arc<dyn ExecutionPlan>, SqlError> {
-    let layout = cx.layout(&scan.table)?;
-    let evaluator = Arc::new(Evaluator::new(cx.clone(), columns, Vec::new()));
-    let schema = schema_of(columns);
-    let (cx, scan) = (cx.clone(), Arc::new(scan.clone()));
+pub(super) fn scan(executor: &Arc<Executor>, plan: &Plan, limit: Option<u64>) -> Lowered {
+    let (executor, shared, schema) = (
+        Arc::clone(executor),
+        Arc::new(plan.clone()),
+        schema_of(&plan.columns),
+    );
     let start_schema = Arc::clone(&schema);
     let start = move |_| {
-        let keys = keys_of(&cx, &scan, None).map_err(into_datafusion)?;
-        let running = RunningScan {
-            reader: ColumnReader::new(&cx, &scan, Arc::clone(&layout), keys, limit),
-            scan: Arc::clone(&scan),
-            evaluator: Arc::clone(&evaluator),
-            schema: Arc::clone(&start_schema),
-            read: 0,
-            whole: limit.is_none() && matches!(scan.access, Access::Full),
+        let (executor, plan) = (Arc::clone(&executor), Arc::clone(&shared));
+        let opened = async move {
+            let Op::Scan(scan) = &plan.op else {
+                return Err(unexpected());
+            };
+            let keys = executor.keys_of((&plan, scan), None).await?;
+            let running =
+                BatchedScan::new(&executor.cx, &plan, TableScan::clone(scan), keys, limit)?;
+            Ok(try_unfold(running, |mut running| async move {
+                Ok(running.next().await?.map(|batch| (batch, running)))
+            }))
         };
-        let batches = try_unfold(running, |mut running| async move {
-            let batch = running.next().await.map_err(into_datafusion)?;
-            Ok(batch.map(|b| (b, running)))
-        });
-        let stream = RecordBatchStreamAdapter::new(Arc::clone(&start_schema), batches);
-        Ok(Box::pin(stream) as _)
+        let batches = opened.try_flatten_stream().map_err(into_datafusion);
+        Ok(Box::pin(RecordBatchStreamAdapter::new(
+            Arc::clone(&start_schema),
+            batches,
+        )) as _)
     };
-    Ok(CustomExec::plan(
-        "scan",
-        schema,
-        Vec::new(),
-        Arc::new(start),
-    ))
+    Lowered {
+        exec: CustomExec::plan("scan", schema, Vec::new(), Arc::new(start)),
+        columns: plan.columns.clone(),
+    }
 }
 
-struct RunningScan {
+/// A running scan that filters batches of columns.
+pub(crate) struct BatchedScan {
     reader: ColumnReader,
-    scan: Arc<TableScan>,
-    evaluator: Arc<Evaluator>,
+    /// Its [`Plan::id`].
+    operator: u64,
+    scan: TableScan,
+    evaluator: Evaluator,
     schema: SchemaRef,
     /// Rows read so far.
     read: usize,
@@ -69,13 +69,33 @@ struct RunningScan {
     whole: bool,
 }
 
-impl RunningScan {
-    async fn next(&mut self) -> Result<Option<RecordBatch>, SqlError> {
+impl BatchedScan {
+    /// `scan` is that of `plan`, with a filter that uses no enclosing row.
+    pub(crate) fn new(
+        cx: &ExecContext,
+        plan: &Plan,
+        scan: TableScan,
+        keys: Keys,
+        limit: Option<u64>,
+    ) -> Result<Self, SqlError> {
+        Ok(Self {
+            reader: ColumnReader::new(cx, &scan, cx.layout(&scan.table)?, keys, limit),
+            operator: plan.id,
+            evaluator: Evaluator::new(cx.clone(), &plan.columns, Vec::new()),
+            schema: schema_of(&plan.columns),
+            read: 0,
+            whole: limit.is_none() && matches!(scan.access, Access::Full),
+            scan,
+        })
+    }
+
+    pub(crate) async fn next(&mut self) -> Result<Option<RecordBatch>, SqlError> {
         loop {
             let Some(columns) = self.reader.next().await? else {
                 if self.whole {
-                    let node_resources = &self.evaluator.cx.node_resources;
-                    node_resources.set_row_estimate(self.scan.table.storage, self.read);
+                    self.evaluator
+                        .cx
+                        .note_count(self.scan.table.storage, self.read);
                 }
                 return Ok(None);
             };
@@ -106,6 +126,9 @@ impl RunningScan {
         if mask.true_count() == rows {
             return Ok(batch);
         }
+        self.evaluator.cx.measure(self.operator, |measured| {
+            measured.removed += rows - mask.true_count()
+        });
         filter_record_batch(&batch, &mask).map_err(from_arrow)
     }
 }

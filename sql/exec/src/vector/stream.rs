@@ -56,9 +56,7 @@ async fn retry_locally(
     error: &SqlError,
 ) -> Result<Box<dyn RowSource>, SqlError> {
     tracing::debug!(%error, "retrying the query without distribution");
-    let mut cx = executor.cx.clone();
-    cx.distribute = false;
-    let started = Batches::start(&Executor::new(cx), plan, wanted).await?;
+    let started = Batches::start(&executor.undistributed(), plan, wanted).await?;
     Ok(Box::new(started))
 }
 

@@ -10,7 +10,7 @@ use pontoon_base::memory_limit;
 use pontoon_catalog::desc::{IndexDesc, TableDesc};
 use pontoon_catalog::table::key;
 use pontoon_kv::keys::Packer;
-use pontoon_kv::{Key, LockMode, LockStrength, LockWait, Value};
+use pontoon_kv::{Key, LockMode, LockStrength, LockWait, RowChanges, Value};
 use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, PgType, are_identical, io};
 
@@ -308,14 +308,18 @@ pub async fn apply(
         cx.txn.spill_if_full().await?;
         cx.txn.delete(k)?;
     }
-    let inserted = changes
-        .iter()
-        .filter(|c| c.old.is_none() && c.new.is_some())
-        .count();
-    if inserted > 0 {
-        cx.node_resources
-            .add_to_row_estimate(table.storage, inserted);
-    }
+    let counted = RowChanges {
+        database: cx.catalog.database.0,
+        changed: changes
+            .iter()
+            .filter(|c| c.old.is_some() || c.new.is_some())
+            .count() as u64,
+        growth: changes
+            .iter()
+            .map(|c| i64::from(c.new.is_some()) - i64::from(c.old.is_some()))
+            .sum(),
+    };
+    cx.txn.note_row_changes(table.storage, counted);
     match &cx.changes_to_check {
         Some(events) => events.note(table, changes, cx).await,
         None => Ok(()),

@@ -31,6 +31,11 @@ async fn three_tables(db: &Db) {
     }
 }
 
+/// A WITH that makes a table look small, so that a join holds it in memory.
+fn underestimated(table: &str) -> String {
+    format!("WITH {table} AS (SELECT * FROM {table} WHERE w * 0 = 0)")
+}
+
 /// Non-equi joins and their row counts. Between `l` and `r`, 44,850 pairs match; 301 rows of `l` and 9,701 of
 /// `r` are unmatched.
 const NON_EQUI_JOINS: &[(&str, u32)] = &[
@@ -54,7 +59,10 @@ async fn non_equi_joins_are_correct_or_run_out_of_memory() {
     three_tables(&db).await;
     let mut refused = 0;
     for (join, rows) in NON_EQUI_JOINS {
-        let sql = format!("SELECT count(*), max(length(r.pad)) FROM {join}");
+        let sql = format!(
+            "{} SELECT count(*), max(length(r.pad)) FROM {join}",
+            underestimated("r")
+        );
         let correct = format!("{rows}|300\nSELECT 1");
         let mut client = connect(&with_memory(&db, 512 * MIB).await);
         client.check(&sql, &correct).await;
@@ -82,7 +90,10 @@ async fn outer_joins_of_numbers_lose_no_rows_when_memory_is_short() {
     let mut client = connect(&with_memory(&db, 512 * MIB).await);
     client.check(&create, "SELECT 16384").await;
     for (kind, rows) in [("LEFT", 45_151), ("FULL", 61_236)] {
-        let sql = format!("SELECT count(*), max({sum}) FROM l {kind} JOIN n ON l.v > n.w");
+        let sql = format!(
+            "{} SELECT count(*), max({sum}) FROM l {kind} JOIN n ON l.v > n.w",
+            underestimated("n")
+        );
         let mut client = connect(&with_memory(&db, 512 * MIB).await);
         client.check(&sql, &format!("{rows}|10\nSELECT 1")).await;
         let mut client = connect(&with_memory(&db, MIB).await);

@@ -5,7 +5,7 @@
 mod frame;
 mod ranking;
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use pontoon_base::error::SqlError;
@@ -113,18 +113,15 @@ impl Executor {
         let rows = self.run(input, outer, None).await?;
         self.reserve_rows(rows.len(), input.columns.len() + calls.len())?;
         let mut results: Vec<Vec<Datum>> = Vec::with_capacity(calls.len());
-        for call in calls {
-            results.push(self.window_call(&rows, &input.columns, call, outer).await?);
-        }
         // Emit rows in the first call's window order, to approximate PostgreSQL's output order.
+        let mut order = None;
+        for call in calls {
+            let (values, own_order) = self.window_call(&rows, &input.columns, call, outer).await?;
+            results.push(values);
+            order.get_or_insert(own_order);
+        }
+        let order = order.unwrap_or_else(|| (0..rows.len()).collect());
         let mut out = Vec::with_capacity(rows.len());
-        let order = match calls.first() {
-            Some(call) => {
-                self.window_order(&rows, &input.columns, call, outer)
-                    .await?
-            }
-            None => (0..rows.len()).collect(),
-        };
         let mut rows: Vec<Option<Values>> = rows.into_iter().map(Some).collect();
         for i in order {
             let Some(mut row) = rows.get_mut(i).and_then(Option::take) else {
@@ -136,21 +133,6 @@ impl Executor {
             memory_limit::push_row(&mut out, row)?;
         }
         Ok(out)
-    }
-
-    /// The indexes of `rows`, sorted by the call's PARTITION BY and ORDER BY keys.
-    async fn window_order(
-        &self,
-        rows: &[Values],
-        columns: &[Column],
-        call: &WindowCall,
-        outer: Option<&Env<'_>>,
-    ) -> Result<Vec<usize>, SqlError> {
-        let mut keyed = self.window_keys(rows, columns, call, outer).await?;
-        interrupt::sort_by(&mut keyed, |a, b| {
-            (&a.partition, &a.order).cmp(&(&b.partition, &b.order))
-        })?;
-        Ok(keyed.into_iter().map(|k| k.row).collect())
     }
 
     /// Evaluates each row's partition and sort keys for a call.
@@ -233,21 +215,23 @@ impl Executor {
         Ok(args)
     }
 
+    /// The value of a call for each row, and the indexes of the rows in its order.
     async fn window_call(
         &self,
         rows: &[Values],
         columns: &[Column],
         call: &WindowCall,
         outer: Option<&Env<'_>>,
-    ) -> Result<Vec<Datum>, SqlError> {
+    ) -> Result<(Vec<Datum>, Vec<usize>), SqlError> {
         let frame = self.frame_of(call, outer).await?;
         let args = self.window_args(rows, columns, call, outer).await?;
-        let mut partitions: HashMap<Vec<u8>, Vec<RowKeys>> = HashMap::new();
+        let mut partitions: BTreeMap<Vec<u8>, Vec<RowKeys>> = BTreeMap::new();
         for mut keyed in self.window_keys(rows, columns, call, outer).await? {
             let partition = std::mem::take(&mut keyed.partition);
             partitions.entry(partition).or_default().push(keyed);
         }
         let mut out = vec![Datum::Null; rows.len()];
+        let mut order = Vec::with_capacity(rows.len());
         for members in partitions.into_values() {
             let partition = Partition::new(members)?;
             let values = match &call.function.body {
@@ -265,8 +249,9 @@ impl Executor {
                     *place = value;
                 }
             }
+            order.extend(partition.rows);
         }
-        Ok(out)
+        Ok((out, order))
     }
 
     async fn framed_aggregate(

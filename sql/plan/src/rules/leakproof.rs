@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use pontoon_base::stack::with_stack;
 use pontoon_bind::analysis::comparable::strip_binary_casts;
-use pontoon_bind::tree::{ColId, Expr};
+use pontoon_bind::tree::{ColId, Expr, SubqueryKind};
 use pontoon_types::registry::{Function, Volatility, registry};
 
 /// Whether a comparison function cannot fail. Those of arrays, rows and ranges call others, which may be missing.
@@ -38,6 +38,18 @@ pub(crate) fn is_leakproof(expr: &Expr, hidden: &BTreeSet<ColId>) -> bool {
             comparison: Some(_),
             ..
         } => never_fails(function),
+        // An uncorrelated subquery runs once, like a parameter.
+        Expr::Subquery(query)
+            if crate::free::of_subquery(query).is_empty()
+                && !crate::free::has_effects(&query.rel) =>
+        {
+            match &query.kind {
+                SubqueryKind::Compare { functions, .. } => {
+                    functions.iter().copied().all(never_fails)
+                }
+                _ => true,
+            }
+        }
         _ => false,
     };
     if !is_safe_operation {

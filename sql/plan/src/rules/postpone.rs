@@ -1,20 +1,23 @@
-//! Moves the correlated subqueries of a derived table's select list above the joins that read the table, so that
-//! they run only for the rows that are joined. PostgreSQL has that effect by flattening the table.
+//! Moves the subqueries and costly calls of a derived table's select list above the joins that read the table, so
+//! that they run only for the rows that are joined. PostgreSQL has that effect by flattening the table.
 
 use std::collections::BTreeSet;
 
 use pontoon_bind::tree::{ColId, Column, Expr, Rel};
 
-use crate::build::ids;
-use crate::free;
-use crate::node::{Op, Plan};
+use crate::cost;
+use crate::free::{self, ids};
+use crate::node::Plan;
+
+/// The cost from which an expression is worth moving.
+const COST_MIN: f64 = 3.0;
 
 /// The expressions that are computed after a group of inner joins.
 #[derive(Default)]
 pub(crate) struct Postponed(Vec<(Expr, Column)>);
 
 impl Postponed {
-    /// Takes from a leaf of the group the subqueries whose columns are not `used` by its conditions. Returns the
+    /// Takes from a leaf of the group the costly expressions whose columns are not `used` by its conditions. Returns the
     /// leaf without them, which outputs their inputs instead; `None` if it has none.
     pub(crate) fn take_from(&mut self, leaf: &Rel, used: &BTreeSet<ColId>) -> Option<Rel> {
         let Rel::Project { input, exprs } = leaf else {
@@ -22,7 +25,7 @@ impl Postponed {
         };
         let may_move = |(expr, column): &(Expr, Column)| {
             !used.contains(&column.id)
-                && expr.has_subquery()
+                && cost::of_exprs([expr]) >= COST_MIN
                 && !pontoon_bind::analysis::walk::is_volatile(expr)
         };
         if !exprs.iter().any(may_move) {
@@ -30,13 +33,7 @@ impl Postponed {
         }
         let inputs = input.output();
         let input_ids = ids(&inputs);
-        let is_correlated = |expr: &Expr| {
-            let mut subqueries = Vec::new();
-            free::subqueries(expr, &mut subqueries);
-            subqueries
-                .iter()
-                .any(|query| !free::of_subquery(query).is_disjoint(&input_ids))
-        };
+        let is_correlated = |expr: &Expr| !free::of_expr(expr).is_disjoint(&input_ids);
         let all = exprs.iter().cloned();
         let (late, mut early): (Vec<_>, Vec<_>) =
             all.partition(|item| may_move(item) && is_correlated(&item.0));
@@ -64,13 +61,12 @@ impl Postponed {
         if self.0.is_empty() {
             return joined;
         }
-        let (columns, rows) = (rel.output(), joined.rows);
+        let columns = rel.output();
         let value = |column: &Column| match self.0.iter().find(|(_, own)| own.id == column.id) {
             Some((expr, _)) => expr.clone(),
             None => Expr::Column(column.id, column.ty),
         };
-        let (input, exprs) = (Box::new(joined), columns.iter().map(value).collect());
-        let op = Op::Project { input, exprs };
-        Plan { op, columns, rows }
+        let exprs = columns.iter().map(value).collect();
+        joined.projected(exprs, columns)
     }
 }

@@ -88,9 +88,10 @@ pub(crate) fn find(
             && !pontoon_bind::analysis::walk::is_volatile(values)
             && columns.iter().all(|(_, column)| !used.contains(&column.id))
     };
-    let mut pairs = conditions.iter().flat_map(equated);
-    pairs.find_map(|(operand, values)| {
+    let pairs = conditions.iter().flat_map(equated);
+    let keys = pairs.filter_map(|(operand, values)| {
         let kind = kind_of(operand).filter(|_| is_known(&values))?;
         Some(CatalogKey { kind, values })
-    })
+    });
+    keys.min_by_key(|key| key.kind == KeyKind::Schema)
 }

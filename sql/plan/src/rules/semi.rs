@@ -1,30 +1,36 @@
-//! Rewrites correlated EXISTS and IN subqueries as semi and anti joins.
+//! Rewrites EXISTS and IN subqueries as semi and anti joins.
 //!
 //! The rewrite applies only if the correlation is in filters and projections above the subquery's joins and
-//! aggregates; the caller also requires a hashable condition. All other subqueries stay expressions. NOT IN
+//! aggregates, and has an equality. All other subqueries stay expressions. NOT IN
 //! is never rewritten: its NULL semantics differ from an anti join's.
 
 use std::collections::BTreeSet;
 
-use pontoon_bind::tree::{ColId, Column, Expr, Rel, Subquery, SubqueryKind};
+use pontoon_bind::tree::{ColId, Expr, Rel, Subquery, SubqueryKind};
 use pontoon_types::registry::Comparison;
 use pontoon_types::{Oid, PgType};
 
+use super::decorrelation::equality;
 use crate::free;
 use crate::node::JoinType;
 
 /// The join that replaces an EXISTS, NOT EXISTS or IN condition.
-pub struct SemiJoin {
+pub(crate) struct SemiJoin {
     /// Semi or anti.
-    pub kind: JoinType,
+    pub(crate) kind: JoinType,
     /// The right side, without the correlation.
-    pub right: Rel,
+    pub(crate) right: Rel,
     /// Conditions between the sides.
-    pub conditions: Vec<Expr>,
+    pub(crate) conditions: Vec<Expr>,
 }
 
 /// Converts a WHERE condition on rows with the columns `left` to a join; `None` if it must stay a subquery.
-pub fn semi_join(condition: &Expr, left: &[Column]) -> Option<SemiJoin> {
+/// Where the rows are repeated for enclosing ones, an uncorrelated subquery stays, since it runs only once.
+pub(crate) fn semi_join(
+    condition: &Expr,
+    left: &BTreeSet<ColId>,
+    is_repeated: bool,
+) -> Option<SemiJoin> {
     let (query, negated) = match condition {
         Expr::Subquery(query) => (query, false),
         Expr::Not(inner) => match inner.as_ref() {
@@ -34,7 +40,9 @@ pub fn semi_join(condition: &Expr, left: &[Column]) -> Option<SemiJoin> {
         _ => return None,
     };
     let outer = free::of_subquery(query);
-    if outer.is_empty() || !outer.iter().all(|id| left.iter().any(|c| c.id == *id)) {
+    if !free::of_expr(condition).is_subset(left)
+        || (outer.is_empty() && (is_repeated || free::has_effects(&query.rel)))
+    {
         return None;
     }
     let mut conditions = match &query.kind {
@@ -57,10 +65,27 @@ pub fn semi_join(condition: &Expr, left: &[Column]) -> Option<SemiJoin> {
             .collect(),
         _ => return None,
     };
-    if conditions.iter().any(Expr::has_subquery) {
+    if conditions
+        .iter()
+        .any(|own| own.has_subquery() || pontoon_bind::analysis::walk::is_volatile(own))
+    {
         return None;
     }
-    let right = decorrelate(query, &outer, &mut conditions)?;
+    let right = match outer.is_empty() {
+        true => query.rel.clone(),
+        false => decorrelate(query, &outer, &mut conditions)?,
+    };
+    conditions
+        .iter()
+        .find_map(|own| equality(own, &|id| !left.contains(id)))?;
+    // Copies of one subquery have the same column ids.
+    if right
+        .output()
+        .iter()
+        .any(|column| left.contains(&column.id))
+    {
+        return None;
+    }
     let kind = if negated {
         JoinType::Anti
     } else {

@@ -32,6 +32,8 @@ fn is_empty(op: &Op, left: bool, right: bool) -> bool {
         | Op::Distinct { .. }
         | Op::Sort { .. }
         | Op::Limit { .. }
+        | Op::Lookup { .. }
+        | Op::Presorted { .. }
         | Op::Lock { .. } => left,
         Op::Aggregate { keys, sets, .. } => left && !keys.is_empty() && sets.is_none(),
         Op::Join { kind, .. } => match kind {

@@ -1,0 +1,189 @@
+//! Plans and perhaps runs the statement of EXPLAIN. With ANALYZE it prints the very plans that have run.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use futures::future::BoxFuture;
+use pontoon_base::error::SqlError;
+use pontoon_base::stack::with_ample_stack;
+use pontoon_bind::tree::BoundStatement;
+use pontoon_plan::node::Plan;
+use pontoon_plan::result::Outcome;
+
+use super::dist::{self, DistReport};
+use super::operators::PlanPrinter;
+use super::report::{ExplainReport, ShownNode};
+use crate::context::ExecContext;
+use crate::measure::{Measured, Measurements};
+use crate::point::PointPlan;
+use crate::prepared::Executable;
+use crate::query::is_worth_vectorizing;
+use crate::remote::FragmentStats;
+use crate::rows::Executor;
+use crate::vector::explain_fragments::assign_fragments;
+
+/// Options of EXPLAIN.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ExplainOptions {
+    /// Run the statement and measure.
+    pub analyze: bool,
+    /// Show the columns that each operator outputs.
+    pub verbose: bool,
+    /// Omit the estimates.
+    pub no_costs: bool,
+    /// DIST: show which node runs each plan fragment, and the requests to each range.
+    pub dist: bool,
+    /// Show the measured times.
+    pub timing: bool,
+    /// Show the times of planning and execution at the end.
+    pub summary: bool,
+    /// Show the planner's settings that were changed.
+    pub settings: bool,
+    /// BUFFERS. Pontoon has no such counters, which the session reports in a notice.
+    pub buffers: bool,
+    /// WAL, handled like BUFFERS.
+    pub wal: bool,
+    /// FORMAT JSON.
+    pub is_json: bool,
+}
+
+/// The rows of EXPLAIN. `settings` is the text that the SETTINGS option adds.
+pub fn explain(
+    executable: &Executable,
+    mut cx: ExecContext,
+    options: ExplainOptions,
+    settings: Option<String>,
+) -> BoxFuture<'_, Result<Vec<String>, SqlError>> {
+    Box::pin(async move {
+        executable.check_runnable(&cx.catalog, &*cx.eval)?;
+        cx.node_resources.refresh_statistics().await?;
+        if options.dist {
+            cx.fragment_stats = Some(FragmentStats::new(!options.analyze));
+            cx.txn.count_requests();
+        }
+        let (started, mut plans) = (Instant::now(), plans_of(executable, &cx)?);
+        let mut report = ExplainReport {
+            options,
+            times: vec![("Planning Time", started.elapsed())],
+            ..ExplainReport::default()
+        };
+        report
+            .properties
+            .extend(engine(executable.point().filter(|_| cx.fast_path), &plans));
+        report
+            .properties
+            .extend(settings.map(|text| ("Settings", text)));
+        let (local_reason, measurements, mut whole) = (
+            dist::local_reason(&cx),
+            Arc::<Measurements>::default(),
+            None,
+        );
+        if options.analyze {
+            // A point statement has no operators to measure. Its plan reads the same keys.
+            let measuring = ExecContext {
+                measurements: Some(Arc::clone(&measurements)),
+                fast_path: false,
+                ..cx.clone()
+            };
+            let (started, outcome) = (Instant::now(), crate::execute(executable, measuring).await?);
+            let (rows, total) = (count_rows(outcome).await?, started.elapsed());
+            whole = Some(Measured {
+                loops: 1,
+                rows,
+                first: total,
+                total,
+                ..Measured::default()
+            });
+            report.times.push(("Execution Time", total));
+            plans
+                .iter_mut()
+                .zip(measurements.plans.lock().drain(..))
+                .for_each(|(plan, used)| *plan = used);
+        }
+        // The nodes nest as deeply as the plan.
+        let mut lines = with_ample_stack(|| {
+            let measured = measurements.operators.lock();
+            let mut printer = PlanPrinter::new(&cx, &plans, &measured, options.verbose);
+            report.lines(&root(&mut printer, &executable.statement, &plans, whole))
+        });
+        if let Some(fragment_stats) = &cx.fragment_stats {
+            if !options.analyze
+                && let [plan] = plans.as_slice()
+            {
+                assign_fragments(&Executor::new(cx.clone()), plan)?;
+            }
+            lines.extend(dist::lines(&DistReport::of(
+                &cx,
+                fragment_stats,
+                local_reason,
+            )));
+        }
+        Ok(lines)
+    })
+}
+
+/// The plan of a statement, or of each of its steps.
+fn plans_of(executable: &Executable, cx: &ExecContext) -> Result<Vec<Arc<Plan>>, SqlError> {
+    match &executable.statement {
+        BoundStatement::Steps(all) => all
+            .steps
+            .iter()
+            .map(|step| Ok(Executable::of_step(step.statement.clone()).plan(cx)?.0))
+            .collect(),
+        _ => Ok(vec![executable.plan(cx)?.0]),
+    }
+}
+
+/// How the statement runs, unless the row engine runs its plan.
+fn engine(point: Option<&PointPlan>, plans: &[Arc<Plan>]) -> Option<(&'static str, String)> {
+    let (name, value) = match (point, plans) {
+        (Some(PointPlan::Insert { .. }), _) => ("Compiled", "insert of values"),
+        (Some(_), _) => ("Compiled", "access by key"),
+        (None, [plan]) if is_worth_vectorizing(plan) => ("Engine", "vectorized"),
+        _ => return None,
+    };
+    Some((name, value.to_owned()))
+}
+
+/// The tree of a statement. Of several steps, the last is the root and the others are its subplans.
+fn root(
+    printer: &mut PlanPrinter<'_>,
+    statement: &BoundStatement,
+    plans: &[Arc<Plan>],
+    whole: Option<Measured>,
+) -> ShownNode {
+    let steps = match statement {
+        BoundStatement::Steps(all) => {
+            Vec::from_iter(all.steps.iter().map(|step| (&step.statement, step.cte)))
+        }
+        other => vec![(other, None)],
+    };
+    let mut nodes = Vec::new();
+    for (number, ((statement, cte), plan)) in (1..).zip(steps.into_iter().zip(plans)) {
+        let (mut node, name) = (printer.node(plan), format!("step_{number}"));
+        if let Some(table) = statement.target_table() {
+            node = ShownNode::write(statement.command(), &table.name, node);
+            node.measured = whole.filter(|_| plans.len() == 1).or(node.measured);
+        }
+        printer.ctes.extend(cte.map(|cte| (cte, name.clone())));
+        nodes.push(if number < plans.len() {
+            node.labelled("InitPlan", format!("CTE {name}"))
+        } else {
+            node
+        });
+    }
+    let mut root = nodes.pop().unwrap_or_default();
+    root.inputs.splice(..0, nodes);
+    root
+}
+
+/// The number of rows that a statement returns.
+async fn count_rows(outcome: Outcome) -> Result<usize, SqlError> {
+    let mut rows = 0;
+    if let Outcome::Rows { mut source, .. } = outcome {
+        while let Some(batch) = source.next().await? {
+            rows += batch.len();
+        }
+    }
+    Ok(rows)
+}

@@ -1,0 +1,68 @@
+//! [`Measurements`]: the plans that an execution has used, and the rows and times of their operators.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use pontoon_plan::node::Plan;
+
+use crate::context::ExecContext;
+
+/// The sums over all runs of one operator. Its times include those of its inputs.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Measured {
+    pub(crate) loops: usize,
+    pub(crate) rows: usize,
+    /// The rows that the filter of a scan has rejected.
+    pub(crate) removed: usize,
+    /// Until the first rows of a run.
+    pub(crate) first: Duration,
+    pub(crate) total: Duration,
+    /// It has run in plan fragments, which report only their results.
+    pub(crate) is_distributed: bool,
+}
+
+/// What EXPLAIN ANALYZE collects.
+#[derive(Default)]
+pub struct Measurements {
+    /// In the order of their start.
+    pub(crate) plans: Mutex<Vec<Arc<Plan>>>,
+    /// By [`Plan::id`].
+    pub(crate) operators: Mutex<HashMap<u64, Measured>>,
+}
+
+impl ExecContext {
+    /// Updates the measurement of an operator, if any are taken.
+    pub(crate) fn measure(&self, operator: u64, update: impl FnOnce(&mut Measured)) {
+        if let Some(all) = self.measurements.as_ref().filter(|_| operator != 0) {
+            update(all.operators.lock().entry(operator).or_default());
+        }
+    }
+
+    /// The time now, if measurements are taken.
+    pub(crate) fn start_measuring(&self) -> Option<Instant> {
+        self.measurements.is_some().then(Instant::now)
+    }
+
+    /// Records rows that an operator has produced since `started`. `are_first` begins a run.
+    pub(crate) fn measure_rows(
+        &self,
+        operator: u64,
+        started: Option<Instant>,
+        rows: usize,
+        are_first: bool,
+    ) {
+        let Some(elapsed) = started.map(|started| started.elapsed()) else {
+            return;
+        };
+        self.measure(operator, |measured| {
+            measured.rows += rows;
+            measured.total += elapsed;
+            if are_first {
+                measured.loops += 1;
+                measured.first += elapsed;
+            }
+        });
+    }
+}
