@@ -132,6 +132,7 @@ impl Planner<'_> {
     fn source(&mut self, rel: &Rel, conditions: &[Expr]) -> Plan {
         let (op, rows) = match rel {
             Rel::Virtual { table, columns } => {
+                self.catalog_scans += 1;
                 let key = catalog_key::find(table, columns, conditions).map(Box::new);
                 let rows = if key.is_some() {
                     KEYED_CATALOG_ROWS

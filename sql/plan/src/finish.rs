@@ -62,6 +62,7 @@ impl Planner<'_> {
         if let Some(known) = self.subplans.get(&query.id) {
             return Arc::clone(known);
         }
+        let catalog_scans = self.catalog_scans;
         let free = Vec::from_iter(free::of_subquery(query));
         let (rows, wanted) = match query.kind {
             SubqueryKind::Exists => (Some(1.0), &[][..]),
@@ -78,6 +79,8 @@ impl Planner<'_> {
             ctes: free::ctes_of(&query.rel).into_iter().collect(),
             is_volatile: is_volatile_rel(&query.rel),
         });
+        // Those of a subquery do not count for the operator that has it.
+        self.catalog_scans = catalog_scans;
         self.subplans.insert(query.id, Arc::clone(&subplan));
         subplan
     }

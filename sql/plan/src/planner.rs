@@ -61,7 +61,9 @@ pub(crate) struct Planner<'a> {
     pub(crate) used: BTreeSet<ColId>,
     /// The current operator runs once for each of some enclosing rows.
     pub(crate) is_repeated: bool,
+    /// The operators planned so far, and the scans of catalog tables among them.
     pub(crate) operators: usize,
+    pub(crate) catalog_scans: usize,
 }
 
 impl<'a> Planner<'a> {
@@ -80,6 +82,7 @@ impl<'a> Planner<'a> {
             used,
             is_repeated: false,
             operators: 0,
+            catalog_scans: 0,
         }
     }
 

@@ -33,6 +33,9 @@ pub(super) use super::subquery::Subqueries;
 
 /// Rows between two interrupt checks.
 const CHECK_ROWS: usize = 16;
+/// Operators that start between two chances to yield. In a deep plan, resuming alone makes a poll long.
+const PAUSE_OPERATORS: usize = 32;
+/// Further CTEs are computed at once, since each deferred one runs within its reader.
 const DEFERRED_CTES_MAX: usize = 4;
 
 static NEXT_GENERATION: AtomicU64 = AtomicU64::new(0);
@@ -60,6 +63,7 @@ pub struct Executor {
     /// Computed CTEs by id.
     ctes: Mutex<HashMap<u32, CteRows>>,
 
+    started_operators: AtomicUsize,
     pub(super) reserved_bytes: AtomicUsize,
     /// The cluster overview for virtual tables, fetched at most once.
     pub(super) cluster: Cluster,
@@ -113,6 +117,7 @@ impl Executor {
             layouts: Mutex::default(),
             ctes: Mutex::default(),
 
+            started_operators: AtomicUsize::new(0),
             reserved_bytes: AtomicUsize::new(0),
             cluster: Cluster::default(),
             depth: 0,
@@ -199,7 +204,10 @@ impl Executor {
         wanted: Option<u64>,
     ) -> Deep<'a, Result<Vec<Values>, SqlError>> {
         Deep::new(async move {
-            self.pause().await?;
+            match self.started_operators.fetch_add(1, Ordering::Relaxed) % PAUSE_OPERATORS {
+                0 => self.pause().await?,
+                _ => self.cx.eval.check_cancelled()?,
+            }
             let before = self.reserved_bytes.load(Ordering::Relaxed);
             self.register_subplans(plan);
             let started = self.cx.start_measuring();

@@ -83,33 +83,24 @@ pub(super) struct JoinPricer<'g, 'e> {
     pub(super) plans: Vec<Plan>,
     pub(super) lookups: Vec<LookupPlan>,
     estimates: Vec<EdgeEstimate>,
-    /// The leaves that read catalog tables, and those that may run more than once.
+    /// The leaves that read catalog tables.
     pub(super) catalogs: Leaves,
-    repeatable: Leaves,
+    /// Whether each leaf may run more than once, if that has been asked.
+    repeatable: Vec<Option<bool>>,
 }
 
 impl<'g, 'e> JoinPricer<'g, 'e> {
     pub(super) fn new(planner: &'g mut Planner<'e>, graph: &'g JoinGraph<'g>) -> Self {
-        let plans = Vec::from_iter(graph.leaves.iter().map(|leaf| {
-            planner.repeating(planner.is_repeated || leaf.is_lateral, |planner| {
-                planner.build(&leaf.rel, leaf.conditions.clone(), None)
-            })
-        }));
-        let those = |test: &dyn Fn(&Rel) -> bool| -> Leaves {
-            graph
-                .leaves
-                .iter()
-                .enumerate()
-                .filter(|(_, leaf)| test(&leaf.rel))
-                .map(|(at, _)| 1 << at)
-                .sum()
-        };
-        let catalogs =
-            those(&|rel| free::any_operator(rel, &|own| matches!(own, Rel::Virtual { .. })));
-        // The cost of a function is unknown, and the executor passes keys to a catalog table itself.
-        let has_function =
-            |rel: &Rel| free::any_operator(rel, &|own| matches!(own, Rel::FunctionScan { .. }));
-        let repeatable = those(&|rel| !free::has_effects(rel) && !has_function(rel)) & !catalogs;
+        let (mut plans, mut catalogs) = (Vec::new(), 0);
+        for (at, leaf) in graph.leaves.iter().enumerate() {
+            let before = planner.catalog_scans;
+            plans.push(
+                planner.repeating(planner.is_repeated || leaf.is_lateral, |planner| {
+                    planner.build(&leaf.rel, leaf.conditions.clone(), None)
+                }),
+            );
+            catalogs |= Leaves::from(planner.catalog_scans > before) << at;
+        }
         let mut pricer = Self {
             planner,
             graph,
@@ -117,7 +108,7 @@ impl<'g, 'e> JoinPricer<'g, 'e> {
             lookups: Vec::new(),
             estimates: Vec::new(),
             catalogs,
-            repeatable,
+            repeatable: vec![None; graph.leaves.len()],
         };
         pricer.estimates = graph
             .edges
@@ -235,8 +226,15 @@ impl<'g, 'e> JoinPricer<'g, 'e> {
 
     /// The number of the leaf's plan for one row, with those of the edges `on` that may enter it.
     fn lookup(&mut self, at: usize, leaf: &Leaf<'_>, on: &[usize]) -> Option<usize> {
-        let may_push = self.repeatable & (1 << at) != 0
-            && (self.planner.explores() || matches!(*leaf.rel, Rel::Scan { .. }));
+        // The cost of a function is unknown, and the executor passes keys to a catalog table itself.
+        let is_opaque = |rel: &Rel| matches!(rel, Rel::FunctionScan { .. } | Rel::Virtual { .. });
+        let is_repeatable =
+            || !free::has_effects(&leaf.rel) && !free::any_operator(&leaf.rel, &is_opaque);
+        let may_push = (self.planner.explores() || matches!(*leaf.rel, Rel::Scan { .. }))
+            && *self
+                .repeatable
+                .get_mut(at)?
+                .get_or_insert_with(is_repeatable);
         if !may_push && !leaf.is_lateral {
             return None;
         }
