@@ -430,6 +430,7 @@ const QUERIES: &[&str] = &[
     "SELECT id, name FROM parts ORDER BY big DESC NULLS LAST, id LIMIT 7",
     "SELECT id, price * 2 FROM parts WHERE flag ORDER BY name, id DESC LIMIT 9 OFFSET 1500",
     "SELECT id FROM parts WHERE name LIKE '%7%' LIMIT 1300",
+    "SELECT id FROM parts WHERE name <> 'name 5' LIMIT 11000",
     "SELECT count(*) FROM (SELECT id FROM parts WHERE big > 100 LIMIT 5000 OFFSET 4000) p",
     "SELECT id + 1 FROM parts WHERE small > 3 ORDER BY price, id LIMIT 0",
     "SELECT 1 / (id - 7000) FROM parts ORDER BY small, id DESC LIMIT 3",
@@ -657,10 +658,11 @@ fn check_explain_dist(client: &mut Client) {
     assert_eq!(sum(&lines, " rows read"), 12_000, "{lines:#?}");
     assert_eq!(sum(&lines, " rows"), 12_000 + 2 * 5, "{lines:#?}");
     assert_eq!(explain("DIST", top)[1], lines[1]);
-    let few = "SELECT id FROM parts WHERE name <> 'name 5' LIMIT 1300";
+    // A shorter scan reads the ranges directly.
+    let few = "SELECT id FROM parts WHERE name <> 'name 5' LIMIT 11000";
     let lines = explain("ANALYZE, DIST", few);
     println!("{}", lines.join("\n"));
-    assert_eq!(lines[1], "  First 1300 rows of parts");
+    assert_eq!(lines[1], "  First 11000 rows of parts");
     assert!(explain("DIST", few).len() > 3);
     // Point lookups go to their ranges directly, without plan fragments.
     let lines = explain(

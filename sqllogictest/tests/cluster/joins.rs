@@ -71,7 +71,10 @@ const QUERIES: &[&str] = &[
      GROUP BY i.order_id ORDER BY 1",
     "SELECT day, sum(1 / (n - 700)) FROM items GROUP BY day",
     "SELECT count(*), sum(a.n) FROM items a JOIN items b ON a.id = b.id JOIN items c ON b.id = c.id",
-    // Index scans, where the index ranges and the table ranges have different leaders.
+];
+
+/// Index scans, where the index ranges and the table ranges have different leaders. Full scans would be cheaper.
+const INDEX_QUERIES: &[&str] = &[
     "SELECT id, order_id, n FROM items WHERE n BETWEEN 100 AND 400 ORDER BY n, id",
     "SELECT count(*), sum(price), min(day) FROM items WHERE n > 250 AND kind <> 3",
     "SELECT kind, count(*) FROM items WHERE n >= 100 AND n < 800 GROUP BY kind ORDER BY kind",
@@ -102,6 +105,7 @@ fn cluster_with_tables() -> Cluster {
         "ALTER TABLE items SPLIT AT SELECT n * 1500 FROM generate_series(0, 7) n",
         "CREATE INDEX items_n ON items (n)",
         "ALTER INDEX items_n SPLIT AT VALUES (0), (200), (400), (600), (800)",
+        "ANALYZE",
     ] {
         client.query(sql).unwrap();
     }
@@ -207,7 +211,9 @@ fn check_index_reads_are_validated(cluster: &Cluster) {
     let readers = (0..3).map(|node| cluster.client(node));
     let mut reader = readers
         .filter_map(|mut client| {
-            client.query("SELECT count(*) FROM items").unwrap();
+            client
+                .query("ANALYZE items; SET enable_seqscan = off")
+                .unwrap();
             let planned = explain_dist(&mut client, "DIST", sql);
             planned.contains(&title.to_owned()).then_some(client)
         })
@@ -255,7 +261,10 @@ fn distributed_joins_return_the_same_results_as_local_ones() {
     check_index_reads_are_validated(&cluster);
     for node in 0..3 {
         let mut client = cluster.client(node);
-        for sql in QUERIES {
+        for sql in QUERIES.iter().chain(INDEX_QUERIES) {
+            client
+                .query(&format!("SET enable_seqscan = {}", QUERIES.contains(sql)))
+                .unwrap();
             let mut first = None;
             for (strategy, set) in STRATEGIES {
                 client.query(set).unwrap();
