@@ -79,3 +79,20 @@ fn the_catalog_shows_what_postgres_shows() {
         assert_eq!(ours, theirs, "{step}");
     }
 }
+
+#[test]
+fn a_distributed_join_with_an_empty_side_leaves_the_size_of_its_table() {
+    let nodes = TwoNodes::start();
+    let mut client = connect(&nodes.gateway);
+    text(
+        &mut client,
+        "CREATE TABLE t AS SELECT generate_series(1, 900) n; CREATE TABLE nobody (n int)",
+    );
+    text(&mut client, "ANALYZE");
+    assert_eq!(
+        text(&mut client, "SELECT count(*) FROM t JOIN nobody USING (n)"),
+        "0"
+    );
+    let plan = text(&mut client, "EXPLAIN TABLE t");
+    assert!(plan.contains("rows=900 "), "{plan}");
+}

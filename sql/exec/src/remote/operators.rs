@@ -139,6 +139,10 @@ impl FragmentOperators {
 
     /// The id that prefixes the table's stored keys, if the fragments together scan all of it.
     pub fn whole_table(&self) -> Option<u32> {
+        // A join does not read the table if its other side is empty.
+        if self.steps.iter().any(|step| matches!(step, Step::Join(_))) {
+            return None;
+        }
         match &self.source {
             Source::Table(rows) => rows.covers_table.then_some(rows.table.storage),
             Source::ExchangeInput(..) => None,
