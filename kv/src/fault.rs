@@ -37,6 +37,8 @@ pub(crate) enum Fault {
     KeepsOpenMark,
     /// A leader closes a timestamp without waiting for commits in flight.
     ClosesEarly,
+    /// A leader closes a timestamp for a follower that has not applied all entries.
+    ClosesForLaggingFollower,
     /// Async commit recovery checks only the primary intent.
     SkipsProbes,
     /// Foreign keys: the commit of a child row does not validate that its parent's key was not deleted or changed.

@@ -2,7 +2,7 @@
 //!
 //! A timestamp is *closed* at a replica once every commit up to it is there, as versions or still as intents.
 //! The leader supplies a timestamp and the log position that closes it. Followers request these only when a
-//! historical read needs them, so idle ranges stay quiescent. A follower serves reads up to its closed
+//! read needs them, so idle ranges stay quiescent. A follower serves reads up to its closed
 //! timestamp, even without a leader, unless an intent blocks them.
 //!
 //! Invariant: every commit after that log position has a timestamp above the closed one, or already has an
@@ -48,6 +48,20 @@ impl Replica {
             // During the wait, the replica lost its leadership, or the range split or froze.
             _ => Err(Refusal::NotServed),
         }
+    }
+
+    /// On the leader: whether the log up to the index `applied` closes `at`, a timestamp from the oracle.
+    pub(crate) fn is_closed_by(&self, at: Timestamp, applied: u64) -> bool {
+        let state = self.state();
+        let all = ReadSpan::Range(state.descriptor().span);
+        // A commit is applied before it releases its latches, so they are checked first.
+        self.leadership().is_some()
+            && (state.latches.blocks_read(&all, at).is_none()
+                || state.planted.has(Fault::ClosesEarly))
+            && (state.applied_index() <= applied
+                || state.planted.has(Fault::ClosesForLaggingFollower))
+            && self.leadership().is_some()
+            && state.serves_span(&all)
     }
 
     /// Adopts the leader's closed timestamp `upto` once the log position `at` is applied here. Returns false
@@ -119,10 +133,10 @@ impl Replica {
             return None;
         }
         let read = ReadSpan::Range(span.clone());
+        let skipper = self.state().dead_spans.skipper(span, reverse, at);
         self.read_closed(&read, at, || {
             let snapshot = self.state().engine.snapshot();
-            let (start, end) = (&span.start, &span.end);
-            Ok(VersionScan::new(snapshot, start, end, reverse, at))
+            Ok(VersionScan::skipping(snapshot, skipper, at))
         })
     }
 }

@@ -358,6 +358,14 @@ impl RangeState {
         Timestamp(self.closed.load(Ordering::Acquire))
     }
 
+    /// The index of the last applied entry; 0 before the first.
+    pub(crate) fn applied_index(&self) -> u64 {
+        self.applied
+            .lock()
+            .position
+            .map_or(0, |position| position.index)
+    }
+
     /// Advances the closed timestamp to `upto` if the entry at `index` is applied. Returns `None` if the
     /// caller must retry, and false if the range is frozen or no longer at `generation`.
     pub(crate) fn advance_closed_timestamp(

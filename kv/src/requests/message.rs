@@ -15,8 +15,8 @@ use crate::range::{
 use crate::requests::{
     CloseTimestamp, CommitInRange, Decide, DecideMerge, FinishPrewrites, Freeze, Get, GetMany,
     GetWriter, HeartbeatTxn, LastWritten, ListBlockers, MeasureSpan, ProbeKey, PushTxn,
-    RaiseMinCommit, ReleaseLocks, RemoveRecord, ResolveIntents, RowPage, SampleSpan, ScanPage,
-    ScanPages, SplitRange, Unfreeze, Validate,
+    RaiseMinCommit, ReadOrClose, ReleaseLocks, RemoveRecord, ResolveIntents, RowPage, SampleSpan,
+    ScanPage, ScanPages, SplitRange, Unfreeze, Validate,
 };
 use crate::timestamp::Timestamp;
 
@@ -72,6 +72,7 @@ pub enum Request {
     GetWriter(GetWriter),
     ScanPages(ScanPages),
     SampleSpan(SampleSpan),
+    ReadOrClose(ReadOrClose),
 }
 
 /// Any reply of a range.
@@ -102,6 +103,7 @@ pub enum Response {
     Writer(Option<Timestamp>),
     Pages(Vec<RowPage>),
     Sample(SamplePage),
+    Read(Option<Box<Response>>),
 }
 
 /// Pairs each variant of [`Request`] with the variant of [`Response`] that carries its reply.
@@ -162,6 +164,7 @@ replies! {
     GetWriter(GetWriter) -> Writer,
     ScanPages(ScanPages) -> Pages,
     SampleSpan(SampleSpan) -> Sample,
+    ReadOrClose(ReadOrClose) -> Read,
 }
 
 impl Request {
@@ -176,7 +179,7 @@ impl Request {
     pub(crate) fn load(&self) -> u64 {
         match self {
             Self::Get(_) | Self::GetMany(_) | Self::ScanPage(_) | Self::ScanPages(_) => 1,
-            Self::Commit(_) | Self::Prewrite(_) => 1,
+            Self::ReadOrClose(_) | Self::Commit(_) | Self::Prewrite(_) => 1,
             Self::Prefetch(request) => request.rows.len() as u64,
             _ => 0,
         }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::keys::Span;
 use crate::range::{ReadEntry, Refusal, SamplePage, StoredBytes};
-use crate::requests::{Evaluate, Leader};
+use crate::requests::{Evaluate, Leader, Response};
 use crate::timestamp::Timestamp;
 
 /// Reads one key.
@@ -206,6 +206,55 @@ impl Evaluate for CloseTimestamp {
 
     async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
         leader.replica.close_timestamp(leader.timestamps).await
+    }
+}
+
+/// A read that a follower can serve.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum FollowerRead {
+    Get(Get),
+    GetMany(GetMany),
+    ScanPage(ScanPage),
+    ScanPages(ScanPages),
+}
+
+impl FollowerRead {
+    fn first_key(&self) -> Option<&Bytes> {
+        match self {
+            Self::Get(read) => Some(&read.key),
+            Self::GetMany(read) => read.keys.first(),
+            Self::ScanPage(read) => Some(&read.span.start),
+            Self::ScanPages(read) => read.0.first().map(|page| &page.span.start),
+        }
+    }
+}
+
+/// A read from a node with a follower. The reply is `None` if that follower has every commit up to `at`, so that it
+/// serves this read and all later ones at `at`. Needs [`crate::Feature::BatchedReads`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReadOrClose {
+    pub(crate) read: FollowerRead,
+    pub(crate) at: Timestamp,
+    /// The index of the follower's last applied entry.
+    pub(crate) applied: u64,
+}
+
+impl Evaluate for ReadOrClose {
+    type Reply = Option<Box<Response>>;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        if let Some(key) = self.read.first_key()
+            && leader.replica.is_closed_by(self.at, self.applied)
+        {
+            leader.replica.state().load.note(key);
+            return Ok(None);
+        }
+        Ok(Some(Box::new(match self.read {
+            FollowerRead::Get(read) => Response::Value(read.evaluate(leader).await?),
+            FollowerRead::GetMany(read) => Response::Values(read.evaluate(leader).await?),
+            FollowerRead::ScanPage(read) => Response::Rows(read.evaluate(leader).await?),
+            FollowerRead::ScanPages(read) => Response::Pages(read.evaluate(leader).await?),
+        })))
     }
 }
 

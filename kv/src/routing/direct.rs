@@ -5,14 +5,19 @@
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use futures::future::Either;
 
+use crate::Feature;
 use crate::error::Error;
 use crate::keys::Span;
+use crate::range::Replica;
 use crate::range::{CommitRequest, ReadEntry, Refusal, StoredBytes, into_error};
 use crate::requests::{
     CloseTimestamp, CommitInRange, Get, GetMany, LastWritten, MeasureSpan, ScanPage, Validate,
 };
+use crate::requests::{FollowerRead, RangeRequest, ReadOrClose};
 use crate::routing::dispatch::is_permanent;
+use crate::routing::unexpected_response;
 use crate::routing::{Deadline, Route, Router, ScannedRows};
 use crate::timestamp::Timestamp;
 
@@ -47,6 +52,72 @@ impl Router {
         }
     }
 
+    /// Sends a read at `at` to the leader. `None` if the leader instead closes `at` for the local follower, which is
+    /// tried only if `at` is not closed there yet.
+    pub(crate) async fn read_or_close<R: RangeRequest>(
+        &self,
+        route: &Route,
+        (request, wrap): (R, fn(R) -> FollowerRead),
+        at: Timestamp,
+        deadline: &Deadline,
+    ) -> Result<Option<R::Reply>, Refusal> {
+        let may_close = !route.is_closed(at)
+            && self
+                .view_cache
+                .cluster_version()
+                .supports(Feature::BatchedReads);
+        let Some(follower) = route.local_replica().filter(|_| may_close) else {
+            return self.send(route, request, deadline).await.map(Some);
+        };
+        let state = follower.state();
+        let (generation, applied) = (state.descriptor().generation, state.applied_index());
+        match self
+            .send(
+                route,
+                ReadOrClose {
+                    read: wrap(request),
+                    at,
+                    applied,
+                },
+                deadline,
+            )
+            .await?
+        {
+            Some(response) => R::reply(*response)
+                .map(Some)
+                .ok_or_else(unexpected_response),
+            None => {
+                state.advance_closed_timestamp(at, applied, generation);
+                Ok(None)
+            }
+        }
+    }
+
+    /// Reads from the local follower if `at` is closed there, or becomes so; otherwise from the leader.
+    async fn read_as_follower<R: RangeRequest, T>(
+        &self,
+        route: &Route,
+        (request, wrap): (impl Fn() -> R, fn(R) -> FollowerRead),
+        at: Timestamp,
+        deadline: &Deadline,
+        local: impl Fn(&Replica) -> Option<Result<T, Error>>,
+    ) -> Result<Either<T, R::Reply>, Refusal> {
+        if !route.is_closed(at)
+            && let Some(reply) = self
+                .read_or_close(route, (request(), wrap), at, deadline)
+                .await?
+        {
+            return Ok(Either::Right(reply));
+        }
+        match route.local_replica().and_then(|follower| local(follower)) {
+            Some(read) => Ok(Either::Left(read?)),
+            None => self
+                .send(route, request(), deadline)
+                .await
+                .map(Either::Right),
+        }
+    }
+
     /// Reads one key at the leader, or by a follower read.
     pub(crate) async fn get(
         &self,
@@ -58,14 +129,13 @@ impl Router {
         if let Some(replica) = self.local_leader(route, deadline).await? {
             return replica.get(key, at).await;
         }
-        if let Some(value) = route
-            .local_replica()
-            .and_then(|follower| follower.get_closed(key, at))
-        {
-            return value.map_err(Refusal::from);
-        }
-        let key = Bytes::copy_from_slice(key);
-        self.send(route, Get { key, at }, deadline).await
+        let request = || Get {
+            key: Bytes::copy_from_slice(key),
+            at,
+        };
+        let local = |follower: &Replica| follower.get_closed(key, at);
+        let read = self.read_as_follower(route, (request, FollowerRead::Get), at, deadline, local);
+        Ok(read.await?.into_inner())
     }
 
     /// Reads a prefix of `keys` at the leader, or by a follower read.
@@ -80,19 +150,21 @@ impl Router {
         if let Some(replica) = self.local_leader(route, deadline).await? {
             return replica.get_many(&keys, at, bytes_max).await;
         }
-        if let Some(follower) = route.local_replica() {
-            let values = keys.iter().map_while(|key| follower.get_closed(key, at));
-            let values: Vec<_> = values.collect::<Result<_, _>>()?;
-            if !values.is_empty() {
-                return Ok(values);
-            }
-        }
-        let request = GetMany {
-            keys,
+        let request = || GetMany {
+            keys: keys.clone(),
             at,
             bytes_max,
         };
-        self.send(route, request, deadline).await
+        let local = |follower: &Replica| {
+            let mut values = keys
+                .iter()
+                .map_while(|key| follower.get_closed(key, at))
+                .peekable();
+            values.peek().is_some().then(|| values.collect())
+        };
+        let read =
+            self.read_as_follower(route, (request, FollowerRead::GetMany), at, deadline, local);
+        Ok(read.await?.into_inner())
     }
 
     /// Scans the first part of a span in scan order; also returns that part. The limits of `request` apply only
@@ -111,15 +183,18 @@ impl Router {
             let rows = replica.scan_as(&span, reverse, at, is_provisional).await?;
             return Ok((ScannedRows::Store(rows), span));
         }
-        let follower = route.local_replica();
-        if let Some(rows) = follower.and_then(|follower| follower.scan_closed(&span, reverse, at)) {
-            return Ok((ScannedRows::Store(rows?), span));
-        }
-        Ok(ScannedRows::of_page(
-            self.send(route, request, deadline).await?,
-            span,
-            reverse,
-        ))
+        let local = |follower: &Replica| follower.scan_closed(&span, reverse, at);
+        let read = self.read_as_follower(
+            route,
+            (|| request.clone(), FollowerRead::ScanPage),
+            at,
+            deadline,
+            local,
+        );
+        Ok(match read.await? {
+            Either::Left(rows) => (ScannedRows::Store(rows), span),
+            Either::Right(page) => ScannedRows::of_page(page, span, reverse),
+        })
     }
 
     /// Waits for the commits up to `upto`, then checks that `reads`, all in one range, were not written since

@@ -13,6 +13,7 @@ use pontoon_raft::NodeId;
 use crate::cluster::RangeLocation;
 use crate::keys::Span;
 use crate::range::Replica;
+use crate::timestamp::Timestamp;
 
 /// A range as its cached location describes it, for a node without an up-to-date replica of it.
 #[derive(Debug)]
@@ -117,6 +118,12 @@ impl Route {
             Self::Local(replica) => Some(replica),
             Self::Remote(_) => None,
         }
+    }
+
+    /// Whether the replica on this node serves follower reads at `at`.
+    pub(crate) fn is_closed(&self, at: Timestamp) -> bool {
+        self.local_replica()
+            .is_some_and(|replica| at <= replica.state().closed_timestamp())
     }
 }
 

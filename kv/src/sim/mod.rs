@@ -339,6 +339,11 @@ fn reads_that_ignore_intents_are_found() {
 }
 
 #[test]
+fn reads_that_use_a_lagging_follower_are_found() {
+    assert_found(THREE, Bug::Protocol(Fault::ClosesForLaggingFollower), 60);
+}
+
+#[test]
 fn commit_timestamps_taken_before_intents_are_written_are_found() {
     assert_found(THREE_SPLIT, Bug::Protocol(Fault::EarlyTimestamps), 60);
 }

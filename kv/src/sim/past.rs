@@ -80,7 +80,7 @@ fn any_replica_serves_historical_reads_even_without_a_leader() {
 
 /// Reads from a follower twice at one timestamp: while an earlier commit is delayed before its
 /// proposal, and after that commit is applied.
-fn read_during_a_commit(fault: Option<Fault>) -> [Option<Value>; 2] {
+fn read_during_a_commit(fault: Option<Fault>, age_ms: u64) -> [Option<Value>; 2] {
     let found = Cell::new([None, None]);
     let read = |cluster: Cluster| async {
         let (cluster, (row, _)) = (cluster, keys_in_two_ranges());
@@ -106,8 +106,7 @@ fn read_during_a_commit(fault: Option<Fault>) -> [Option<Value>; 2] {
         let reading = async {
             tokio::time::sleep(Duration::from_millis(80)).await;
             let at = dbs[leader].now().await.unwrap();
-            // A more recent timestamp would be read from the leader.
-            tokio::time::sleep(Duration::from_millis(120)).await;
+            tokio::time::sleep(Duration::from_millis(age_ms)).await;
             let first = as_of(follower, at).await.unwrap().get(&row).await;
             tokio::time::sleep(Duration::from_secs(2)).await;
             let second = as_of(follower, at).await.unwrap().get(&row).await;
@@ -123,10 +122,16 @@ fn read_during_a_commit(fault: Option<Fault>) -> [Option<Value>; 2] {
 #[test]
 fn a_follower_read_is_repeatable_during_an_earlier_commit() {
     let new = Some(Value::from_static(b"new"));
-    assert_eq!(read_during_a_commit(None), [new.clone(), new.clone()]);
-    // The test detects a leader that closes the timestamp without waiting for the commit.
-    let [first, second] = read_during_a_commit(Some(Fault::ClosesEarly));
-    assert_eq!((first.as_deref(), second), (Some(&b"old"[..]), new));
+    // The follower waits to close an old timestamp, and offers its position with the read of a recent one.
+    for age_ms in [120, 0] {
+        assert_eq!(
+            read_during_a_commit(None, age_ms),
+            [new.clone(), new.clone()]
+        );
+        // The test detects a leader that closes the timestamp without waiting for the commit.
+        let [first, second] = read_during_a_commit(Some(Fault::ClosesEarly), age_ms);
+        assert_eq!((first.as_deref(), &second), (Some(&b"old"[..]), &new));
+    }
 }
 
 #[test]

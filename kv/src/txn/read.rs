@@ -165,8 +165,13 @@ impl Txn {
         received: impl FnOnce(bool) -> Vec<(&'a [u8], &'a Bytes)>,
     ) {
         if let Ok(route) = self.inner.txn_context.router.route(key) {
-            let leader = self.preferred_node(&route);
-            let remote = leader != Some(self.inner.txn_context.router.id());
+            let here = Some(self.inner.txn_context.router.id());
+            let leader = if route.is_closed(self.read_timestamp()) {
+                here
+            } else {
+                self.preferred_node(&route)
+            };
+            let remote = leader != here;
             self.inner
                 .request_stats
                 .note(route.range(), leader, received(remote));

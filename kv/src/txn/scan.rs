@@ -12,6 +12,7 @@ use crate::cluster::Feature;
 use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys::{Span, after};
+use crate::requests::FollowerRead;
 use crate::requests::{ScanPage, ScanPages};
 use crate::routing::{PAGE_BYTES, Route, ScannedRows};
 use crate::timestamp::Timestamp;
@@ -192,6 +193,7 @@ impl Scan {
             if !(scan.done || scan.is_private || scan.rows.is_some())
                 && let Ok((route, part)) = router.route_part(&scan.rest, scan.reverse)
                 && scan.txn.preferred_node(&route) != Some(router.id())
+                && !route.is_closed(scan.at)
                 && scan.txn.supports(Feature::BatchedReads)
             {
                 match groups
@@ -211,7 +213,7 @@ impl Scan {
     }
 
     async fn prefetch_in(route: Route, mut scans: Vec<(&mut Self, Span)>) {
-        let Some(txn) = scans.first().map(|(scan, _)| scan.txn.clone()) else {
+        let Some((txn, at)) = scans.first().map(|(scan, _)| (scan.txn.clone(), scan.at)) else {
             return;
         };
         let pages = Vec::from_iter(
@@ -220,8 +222,13 @@ impl Scan {
                 .map(|(scan, part)| scan.next_page(part.clone())),
         );
         let router = &txn.inner.txn_context.router;
-        let Ok(pages) = router
-            .send(&route, ScanPages(pages), &router.deadline())
+        let Ok(Some(pages)) = router
+            .read_or_close(
+                &route,
+                (ScanPages(pages), FollowerRead::ScanPages),
+                at,
+                &router.deadline(),
+            )
             .await
         else {
             return;
