@@ -18,6 +18,9 @@ use crate::timestamp::Timestamp;
 /// Minimum number of rows in a run.
 pub(crate) const RUN_MIN: usize = if cfg!(test) { 2 } else { 1_024 };
 
+/// The overlapping runs in which a new run looks for its rows.
+const SEARCHED_RUNS_MAX: usize = 8;
+
 /// Rows of one transaction that were locked at once.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct LockRun {
@@ -94,7 +97,7 @@ impl CompressedLocks {
         key_runs.filter_map(first_held).min().unwrap_or(keys.len())
     }
 
-    /// Adds a run of sorted `keys`, unless the transaction already holds them all.
+    /// Adds a run of sorted `keys`, unless the transaction's recent runs hold them all.
     pub(super) fn add(&mut self, owner: Owner, strength: LockStrength, keys: &[Bytes]) {
         let (Some(first), Some(last)) = (keys.first(), keys.last()) else {
             return;
@@ -104,7 +107,14 @@ impl CompressedLocks {
             key_runs: Vec::new(),
             decompressed: Vec::new(),
         });
-        if keys.iter().all(|key| runs.strength(key) >= Some(strength)) {
+        // A search of all runs would make a long statement quadratic. A repeated run costs only memory.
+        let recent = runs
+            .key_runs
+            .iter()
+            .rev()
+            .filter(|run| run.strength >= strength && run.first <= *last && *first <= run.last);
+        let recent = Vec::from_iter(recent.take(SEARCHED_RUNS_MAX));
+        if keys.iter().all(|key| recent.iter().any(|run| run.has(key))) {
             return;
         }
         let mut hashes: Vec<u32> = keys.iter().map(|key| hash(key)).collect();
