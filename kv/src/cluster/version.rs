@@ -28,7 +28,8 @@ impl ClusterVersion {
             Feature::ObjectLocks
             | Feature::BoundDefinitions
             | Feature::BatchedReads
-            | Feature::Statistics => Self(3),
+            | Feature::Statistics
+            | Feature::ServerCode => Self(3),
         }
     }
 
@@ -84,6 +85,8 @@ pub enum Feature {
     BatchedReads,
     /// The statistics of tables are stored, and removed with their tables.
     Statistics,
+    /// The catalog holds triggers, procedures and aggregates, and definitions call user-defined functions.
+    ServerCode,
 }
 
 impl NodeRow {

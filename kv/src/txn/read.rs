@@ -57,8 +57,13 @@ impl Txn {
 
     /// The value that this transaction has written to a key, if any. Reads no range.
     pub fn written_value(&self, key: &[u8]) -> Result<Option<Value>, Error> {
+        self.buffered_write(key).map(Option::flatten)
+    }
+
+    /// The write of a key that this handle sees in the transaction: `Some(None)` for a deletion. Reads no range.
+    pub fn buffered_write(&self, key: &[u8]) -> Result<Option<Option<Value>>, Error> {
         let write = self.own_write(&self.inner.state.lock(), key)?;
-        Ok(write.and_then(|write| write.value))
+        Ok(write.map(|write| write.value))
     }
 
     /// The start timestamp of the transaction that wrote what [`Self::get`] finds. For a key that this one has
