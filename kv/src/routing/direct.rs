@@ -4,21 +4,18 @@
 
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::BoxFuture;
-use futures::future::Either;
+use futures::future::{BoxFuture, Either};
 
 use crate::Feature;
 use crate::error::Error;
 use crate::keys::Span;
-use crate::range::Replica;
-use crate::range::{CommitRequest, ReadEntry, Refusal, StoredBytes, into_error};
+use crate::range::{CommitRequest, ReadEntry, Refusal, Replica, StoredBytes, into_error};
 use crate::requests::{
-    CloseTimestamp, CommitInRange, Get, GetMany, LastWritten, MeasureSpan, ScanPage, Validate,
+    CloseTimestamp, CommitInRange, FollowerRead, Get, GetMany, LastWritten, MeasureSpan,
+    RangeRequest, ReadOrClose, ScanPage, Validate,
 };
-use crate::requests::{FollowerRead, RangeRequest, ReadOrClose};
 use crate::routing::dispatch::is_permanent;
-use crate::routing::unexpected_response;
-use crate::routing::{Deadline, Route, Router, ScannedRows};
+use crate::routing::{Deadline, Route, Router, ScannedRows, unexpected_response};
 use crate::timestamp::Timestamp;
 
 /// Bytes after which a page ends.
