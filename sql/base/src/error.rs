@@ -108,9 +108,11 @@ states! {
     INVALID_GRANT_OPERATION = b"0LP01";
     CONFIG_FILE_ERROR = b"F0000";
     DEPENDENT_OBJECTS_STILL_EXIST = b"2BP01";
+    TRIGGERED_DATA_CHANGE_VIOLATION = b"27000";
     INVALID_TRANSACTION_TERMINATION = b"2D000";
     FUNCTION_EXECUTED_NO_RETURN_STATEMENT = b"2F005";
     INVALID_CURSOR_NAME = b"34000";
+    TRIGGER_PROTOCOL_VIOLATED = b"39P01";
     EXTERNAL_ROUTINE_INVOCATION_EXCEPTION = b"39000";
     INVALID_SAVEPOINT_SPECIFICATION = b"3B001";
     INVALID_CATALOG_NAME = b"3D000";
@@ -451,7 +453,8 @@ impl From<pontoon_kv_api::Error> for SqlError {
             Kv::Deadlock { detail } => error
                 .with_detail(detail)
                 .with_hint("See server log for query details."),
-            Kv::Conflict { .. } => error.with_hint("The transaction might succeed if retried."),
+            Kv::Conflict { .. } => error.with_hint("The transaction might succeed if retried. For applications that do not retry, \
+                 set default_transaction_isolation to 'read committed'."),
             Kv::LowDiskSpace {
                 needed_bytes,
                 free_bytes,

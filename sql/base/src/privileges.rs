@@ -34,7 +34,7 @@ impl Privileges {
     pub const DELETE: Self = Self(1 << 3);
     pub const TRUNCATE: Self = Self(1 << 4);
     pub const REFERENCES: Self = Self(1 << 5);
-    pub(crate) const TRIGGER: Self = Self(1 << 6);
+    pub const TRIGGER: Self = Self(1 << 6);
     pub const EXECUTE: Self = Self(1 << 7);
     pub const USAGE: Self = Self(1 << 8);
     pub const CREATE: Self = Self(1 << 9);

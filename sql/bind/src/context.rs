@@ -218,6 +218,9 @@ impl<'a> Binder<'a> {
         if let Statement::Do(body) = statement {
             return self.code_block(body).map(BoundStatement::Query);
         }
+        if let Statement::Call(call) = statement {
+            return self.procedure_call(call).map(BoundStatement::Query);
+        }
         self.inlining.note_write();
         pontoon_base::stack::with_stack(|| {
             let mut bound = self.write_statement(statement)?;

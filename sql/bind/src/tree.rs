@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::definitions::index::BoundIndex;
 use crate::queries::table_tree::TableTree;
+use crate::writes::triggers::RowTests;
 
 pub use crate::expressions::collation::Derivation;
 
@@ -602,6 +603,8 @@ pub struct BoundInsert {
     pub on_conflict: Option<OnConflict>,
     /// RETURNING, over `columns` (the row as inserted, or as updated by ON CONFLICT).
     pub returning: Option<Returning>,
+    /// Set if triggers may change its rows. `source` then neither tests them nor computes generated columns.
+    pub tests: Option<Box<RowTests>>,
 }
 
 /// ON CONFLICT.
@@ -647,6 +650,8 @@ pub struct BoundUpdate {
     pub returning: Option<Returning>,
     /// Columns that stand for the new row in RETURNING, by position.
     pub returning_row: Vec<(usize, Column)>,
+    /// Set if triggers may change its rows. `source` then neither tests them nor computes generated columns.
+    pub tests: Option<Box<RowTests>>,
 }
 
 /// DELETE.

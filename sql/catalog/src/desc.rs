@@ -22,6 +22,7 @@ use crate::relations::foreign_key::ForeignKeyDesc;
 use crate::relations::index::{BoundCache, IndexSql};
 use crate::relations::inheritance::Inheritance;
 use crate::relations::temporary::TEMPORARY;
+use crate::relations::trigger::TriggerDesc;
 use crate::relations::tuning::{ColumnTuning, TableTuning};
 use crate::store::shared_map::SharedMap;
 use crate::stored_sql::defined_names::DefinedNames;
@@ -301,6 +302,9 @@ pub struct TableDesc {
     /// Its policies.
     #[serde(default, with = "crate::store::stored_only")]
     pub row_security: RowSecurity,
+    /// Its triggers, sorted by name.
+    #[serde(default, with = "crate::store::stored_only")]
+    pub triggers: Vec<Arc<TriggerDesc>>,
     /// What the names in `view` stand for.
     #[serde(default, with = "crate::store::stored_only")]
     pub view_names: Option<DefinedNames>,
@@ -339,7 +343,12 @@ impl TableDesc {
             .foreign_keys
             .iter()
             .map(|k| (k.oid, &*k.name, k.deferral));
-        checks.chain(keys).chain(foreign)
+        let triggers = self.triggers.iter().filter_map(|own| {
+            own.constraint
+                .as_ref()
+                .map(|(oid, name)| (*oid, &**name, own.clauses.deferral))
+        });
+        checks.chain(keys).chain(foreign).chain(triggers)
     }
 
     /// Whether some constraint is checked after a statement has written its rows. PostgreSQL has
@@ -496,7 +505,7 @@ pub struct CatalogSnapshot {
     pub functions: SharedMap<Oid, Arc<FunctionDesc>>,
     /// OID of a relation (table, view, sequence, index) by schema and name.
     pub names: SharedMap<(Oid, String), Oid>,
-    /// OID of the table of each index and constraint.
+    /// OID of the table of each index, constraint and trigger.
     pub owning_tables: SharedMap<Oid, Oid>,
     /// The schema and name of each constraint, with its table: several tables may use one name.
     pub constraint_names: SharedMap<(Oid, String, Oid), ()>,
@@ -611,6 +620,9 @@ impl CatalogSnapshot {
             self.constraint_names
                 .insert((table.schema, name.to_owned(), table.oid), ());
         }
+        for trigger in &table.triggers {
+            self.owning_tables.insert(trigger.oid, table.oid);
+        }
         for used in table.used_objects() {
             self.users.insert((used, table.oid), ());
         }
@@ -640,6 +652,9 @@ impl CatalogSnapshot {
                 self.owning_tables.remove(&constraint);
                 self.constraint_names
                     .remove(&(table.schema, name.to_owned(), oid));
+            }
+            for trigger in &table.triggers {
+                self.owning_tables.remove(&trigger.oid);
             }
             for used in table.used_objects() {
                 self.users.remove(&(used, oid));
@@ -707,7 +722,7 @@ impl CatalogSnapshot {
             || self.extensions.contains_key(&oid)
     }
 
-    /// The table of an index or a constraint.
+    /// The table of an index, a constraint or a trigger.
     pub fn owning_table(&self, oid: Oid) -> Option<&Arc<TableDesc>> {
         self.tables.get(self.owning_tables.get(&oid)?)
     }

@@ -108,6 +108,9 @@ fn as_writers_see(table: &TableDesc) -> TableDesc {
         .policies
         .iter_mut()
         .for_each(|policy| policy.comment = None);
+    for trigger in &mut table.triggers {
+        Arc::make_mut(trigger).comment = None;
+    }
     table
 }
 
@@ -123,7 +126,7 @@ fn table_mode(old: &TableDesc, new: &TableDesc) -> LockMode {
     if old == new {
         return ShareUpdateExclusive;
     }
-    // New or rebuilt indexes, new foreign keys from and to it, and DISABLE TRIGGER.
+    // New or rebuilt indexes, new foreign keys from and to it, and new, replaced or disabled triggers.
     let as_before = |index: &Arc<IndexDesc>| {
         let id = old.indexes.iter().find(|own| own.oid == index.oid)?.id;
         Some(Arc::new(IndexDesc {
@@ -138,6 +141,9 @@ fn table_mode(old: &TableDesc, new: &TableDesc) -> LockMode {
         .retain(|child| old.referencing_tables.contains(child));
     new.disabled_constraints
         .clone_from(&old.disabled_constraints);
+    if new.triggers.len() >= old.triggers.len() {
+        new.triggers.clone_from(&old.triggers);
+    }
     if old == new {
         return ShareRowExclusive;
     }

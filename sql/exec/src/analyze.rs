@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 use pontoon_base::error::SqlError;
 use pontoon_base::scheduling;
 use pontoon_bind::definitions::index::BoundIndex;
+use pontoon_bind::routines::user_function::calls_user_function;
 use pontoon_bind::tree::{ColId, Expr};
 use pontoon_catalog::desc::{IndexDesc, TableDesc};
 use pontoon_catalog::statistics::{
@@ -62,7 +63,8 @@ impl TableSample<'_> {
             )
             .ok()
         };
-        (!calls_user_code(expr)).then(|| self.values.iter().map(value).collect())?
+        (!calls_user_code(expr) && !calls_user_function(expr))
+            .then(|| self.values.iter().map(value).collect())?
     }
 
     /// `None` if an expression of the index cannot be computed here.

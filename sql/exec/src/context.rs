@@ -23,7 +23,7 @@ use pontoon_plan::eval::{NoRow, Row, eval};
 use pontoon_plan::node::{Plan, TableScan};
 use pontoon_types::defined::domain::CheckDesc;
 use pontoon_types::registry::EvalContext;
-use pontoon_types::{Datum, TypeDesc};
+use pontoon_types::{Datum, Oid, TypeDesc};
 
 use crate::integrity::{Deferred, Events};
 use crate::memory::QueryMemory;
@@ -70,6 +70,8 @@ pub struct ExecContext {
     /// Set while a statement runs as several queries and writes (*steps*), as MERGE does: the state that they
     /// share, such as the rows that earlier steps have written.
     pub step: Option<crate::steps::CurrentStep>,
+    /// Set if the statement may fire triggers or call volatile functions. It then writes row by row.
+    pub triggers: Option<Arc<crate::write::TriggerState>>,
 }
 
 impl ExecContext {
@@ -79,9 +81,23 @@ impl ExecContext {
     /// end with [`crate::integrity::run_actions_and_checks`].
     pub fn collect_events(&mut self, table: &TableDesc) {
         let is_checked = table.has_checks_after_write() && !self.eval.is_replica()
+            || self.triggers.is_some()
             || table.is_in_tree()
             || table.indexes.iter().any(|index| index.is_exclusion());
         self.changes_to_check = is_checked.then(Arc::default);
+    }
+
+    /// This context with the rights of a role, for the code of a table that it owns.
+    pub(crate) fn acting_as(&self, role: Oid) -> Self {
+        let eval = self
+            .eval
+            .writes()
+            .ok()
+            .and_then(|writes| writes.acting_as(role));
+        Self {
+            eval: eval.unwrap_or_else(|| Arc::clone(&self.eval)),
+            ..self.clone()
+        }
     }
 
     /// The size and the statistics of a table.

@@ -86,6 +86,9 @@ pub fn execute(
 ) -> BoxFuture<'_, Result<Outcome, SqlError>> {
     Box::pin(async move {
         executable.check_runnable(&cx.catalog, &*cx.eval)?;
+        if executable.has_triggers && cx.triggers.is_none() {
+            return Err(SqlError::internal("a write would skip its triggers"));
+        }
         if let Some(table) = executable.target_table() {
             cx.collect_events(table);
         }
@@ -115,10 +118,11 @@ fn run_to_end<'a>(
 ) -> BoxFuture<'a, Result<write::Returned, SqlError>> {
     match &executable.statement {
         BoundStatement::Query(_) => query::run_to_end(executable, cx).boxed(),
+        BoundStatement::Steps(all) => steps::run(all, cx).boxed(),
+        _ if cx.triggers.is_some() => write::row_by_row(executable, cx).boxed(),
         BoundStatement::Insert(insert) => write::insert(insert, executable, cx).boxed(),
         BoundStatement::Update(update) => write::update(update, executable, cx).boxed(),
         BoundStatement::Delete(delete) => write::delete(delete, executable, cx).boxed(),
-        BoundStatement::Steps(all) => steps::run(all, cx).boxed(),
     }
 }
 

@@ -34,6 +34,8 @@ pub struct Executable {
     requirements: Option<Requirements>,
     /// The error with which each execution fails; see [`pontoon_bind::constant_error`].
     pub constant_error: Option<SqlError>,
+    /// It may fire triggers.
+    pub has_triggers: bool,
     point: OnceLock<Option<PointPlan>>,
     /// The last used one first.
     plans: Mutex<Vec<GuardedPlan>>,
@@ -62,6 +64,7 @@ impl Executable {
             statement,
             requirements: None,
             constant_error: None,
+            has_triggers: false,
             point: OnceLock::new(),
             plans: Mutex::default(),
             has_arrays: OnceLock::new(),
@@ -89,7 +92,7 @@ impl Executable {
 
     /// The statement compiled to direct key access, which bypasses the planner; `None` if it needs a plan.
     pub fn point(&self) -> Option<&PointPlan> {
-        let compiled = || crate::point::compile(&self.statement);
+        let compiled = || (!self.has_triggers).then(|| crate::point::compile(&self.statement))?;
         self.point.get_or_init(compiled).as_ref()
     }
 

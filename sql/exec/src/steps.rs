@@ -28,7 +28,8 @@ use crate::error::is_rerun;
 use crate::integrity::{Events, run_actions_and_checks};
 use crate::prepared::Executable;
 use crate::rows::Values;
-use crate::write::{Returned, RowChange};
+use crate::write::triggers::TriggerState;
+use crate::write::{Returned, RowChange, events_of};
 
 /// A result of up to this many rows is passed to the planner as constants, so that it can choose key lookups.
 const CONSTANT_ROWS_MAX: usize = 100;
@@ -49,7 +50,11 @@ impl StepState {
             below.map(Arc::as_ref).chain([table])
         };
         let written = steps.target_tables().flat_map(with_descendants);
-        let repeated = written.filter(|table| !seen.insert(table.storage));
+        let repeated = written.filter(|table| {
+            table.view.is_none()
+                && (!seen.insert(table.storage)
+                    || (steps.merged_rows.is_some() && cx.triggers.is_some()))
+        });
         Self {
             results: Mutex::default(),
             written: Mutex::new(
@@ -162,6 +167,7 @@ async fn run_each(
     let state = Arc::new(StepState::new(steps, cx));
     let reader = cx.txn.with_current_writes();
     let mut for_client = Returned::default();
+    let mut is_merged = false;
     for step in &steps.steps {
         scheduling::yield_if_long().await;
         let is_merge_action = steps.command == MERGE && step.cte.is_none();
@@ -173,10 +179,27 @@ async fn run_each(
             }),
             // Other nodes do not have the results of steps.
             distribute: false,
-            changes_to_check: None,
+            // All steps of a statement with triggers share their events.
+            changes_to_check: cx
+                .changes_to_check
+                .clone()
+                .filter(|_| cx.triggers.is_some()),
             ..cx.clone()
         };
-        if let Some(table) = step.statement.target_table() {
+        if let Some(rows) = steps
+            .merged_rows
+            .filter(|_| is_merge_action && cx.triggers.is_some())
+        {
+            if !std::mem::replace(&mut is_merged, true) {
+                for_client.count = Box::pin(merge_row_by_row(steps, (&state, rows), &cx)).await?;
+            }
+            continue;
+        }
+        if let Some(table) = step
+            .statement
+            .target_table()
+            .filter(|_| cx.triggers.is_none())
+        {
             cx.collect_events(table);
         }
         let executable = Executable::of_step(with_stack(|| state.with_constants(&step.statement)));
@@ -195,4 +218,38 @@ async fn run_each(
         }
     }
     Ok(for_client)
+}
+
+/// Runs the actions of MERGE for one joined row after the other, as triggers must see them. Returns the row count.
+async fn merge_row_by_row(
+    steps: &BoundSteps,
+    (state, cte): (&StepState, u32),
+    cx: &ExecContext,
+) -> Result<usize, SqlError> {
+    let actions = steps.steps.iter().filter(|step| step.cte.is_none());
+    let actions = Vec::from_iter(actions.map(|step| Executable::of_step(step.statement.clone())));
+    let (mut writes, mut assigned) = (Vec::new(), Vec::new());
+    for action in &actions {
+        let (table, events, names) = events_of(&action.statement)?;
+        writes.extend(events.iter().map(|event| (table, *event)));
+        assigned.extend(names);
+    }
+    let (triggers, mut count) = (TriggerState::of(cx)?, 0);
+    triggers.merged_columns.get_or_init(|| assigned.clone());
+    for (table, event) in writes.iter().rev() {
+        triggers.begin(table, *event, &assigned, cx)?;
+    }
+    for row in state.result(cte).unwrap_or_default().iter() {
+        state
+            .results
+            .lock()
+            .insert(cte, Arc::new(vec![row.clone()]));
+        for action in &actions {
+            count += crate::run_to_end(action, cx).await?.count;
+        }
+    }
+    for (table, event) in writes {
+        triggers.end(table, event, &assigned, cx)?;
+    }
+    Ok(count)
 }

@@ -4,8 +4,9 @@
 use sqlparser::tokenizer::Token;
 
 use crate::cursor::{Parse, ParseError, Parser};
+use crate::ddl::function::RoutineKeyword;
 use crate::ddl::{
-    database, extension, grant, index, object, policy, role, storage, table, user_type,
+    database, extension, grant, index, object, policy, role, storage, table, trigger, user_type,
 };
 use crate::queries::dml;
 use crate::queries::with::top_statement;
@@ -53,7 +54,7 @@ pub(crate) fn statement(p: &mut Parser<'_>) -> Parse<Statement> {
         }
         "grant" | "revoke" => grant::grant(p),
         "do" => crate::ddl::function::code_block(p),
-        "call" => Ok(skip_unsupported(p, "CALL")),
+        "call" => crate::ddl::function::call(p),
         "reindex" => index::reindex(p),
         "cluster" => object::cluster(p),
         "refresh" => object::refresh(p),
@@ -231,8 +232,11 @@ pub(crate) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
         return object::create_materialized(p);
     }
     let replace = p.eat(&["or", "replace"]);
-    if p.eat(&["function"]) {
+    if p.at(&["function"]) || p.at(&["procedure"]) {
         return crate::ddl::function::create(p, replace);
+    }
+    if p.at(&["trigger"]) || p.at(&["constraint"]) {
+        return trigger::create(p, replace);
     }
     let is_scoped = p.eat(&["global"]) || p.eat(&["local"]);
     let temporary = p.eat(&["temporary"]) || p.eat(&["temp"]);
@@ -243,8 +247,6 @@ pub(crate) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
     let unique = p.eat(&["unique"]);
     let word = p.word().unwrap_or("").to_owned();
     let unsupported = match word.as_str() {
-        "procedure" => Some("CREATE PROCEDURE"),
-        "trigger" | "constraint" => Some("CREATE TRIGGER"),
         "event" => Some("CREATE EVENT TRIGGER"),
         "user" => Some("USER MAPPING"),
         "aggregate" => Some("CREATE AGGREGATE"),
@@ -302,8 +304,11 @@ fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.eat(&["policy"]) {
         return policy::drop(p);
     }
-    if p.eat(&["function"]) || p.eat(&["routine"]) {
-        return crate::ddl::function::drop(p);
+    if let Some(keyword) = RoutineKeyword::eat(p) {
+        return crate::ddl::function::drop(p, keyword);
+    }
+    if p.eat(&["trigger"]) {
+        return trigger::drop(p);
     }
     if p.eat(&["owned"]) {
         return role::drop_owned(p);
@@ -312,8 +317,6 @@ fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
         return object::drop_objects(p, kind);
     }
     let what = match p.word().unwrap_or("") {
-        "procedure" => "DROP PROCEDURE",
-        "trigger" => "DROP TRIGGER",
         "user" => "USER MAPPING",
         "aggregate" => "DROP AGGREGATE",
         "operator" => "DROP OPERATOR",
@@ -360,6 +363,12 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.eat(&["policy"]) {
         return policy::alter(p);
     }
+    if let Some(keyword) = RoutineKeyword::eat(p) {
+        return crate::ddl::function::alter(p, keyword);
+    }
+    if p.eat(&["trigger"]) {
+        return trigger::alter(p);
+    }
     if p.eat(&["system"]) {
         return role::alter_system(p);
     }
@@ -387,13 +396,9 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
             p.advance();
             return alter_schema(p);
         }
-        "function" | "routine" => {
-            p.advance();
-            return crate::ddl::function::alter(p);
-        }
-        "procedure" => "ALTER PROCEDURE",
+
         "user" => "USER MAPPING",
-        "trigger" | "event" => "ALTER TRIGGER",
+        "event" => "ALTER EVENT TRIGGER",
         "materialized" => {
             p.expect_words(&["materialized", "view"])?;
             return table::alter_table(p, ObjectKind::MaterializedView);

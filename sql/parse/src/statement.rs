@@ -12,6 +12,7 @@ use crate::ddl::extension::{AlterExtension, CreateExtension};
 use crate::ddl::index::{Reindex, ReindexScope};
 use crate::ddl::inheritance::Relink;
 use crate::ddl::policy::PolicyChange;
+use crate::ddl::trigger::TriggerChange;
 use crate::ddl::user_type::AlterType;
 use crate::queries::merge::Merge;
 use crate::queries::with::WithWrites;
@@ -147,9 +148,11 @@ pub enum Statement {
     Unlisten(Option<String>),
     /// DO, with its body in PL/pgSQL.
     Do(String),
+    /// CALL.
+    Call(Tree<sqlparser::ast::Function>),
     /// CHECKPOINT.
     Checkpoint,
-    /// An unsupported PostgreSQL statement, by name ("CREATE TRIGGER").
+    /// An unsupported PostgreSQL statement, by name ("CREATE RULE").
     Unsupported(&'static str),
 }
 
@@ -176,7 +179,8 @@ impl Statement {
             | Self::Update(..)
             | Self::Delete(..)
             | Self::Merge(..)
-            | Self::WithWrites(..) => StatementClass::Bindable,
+            | Self::WithWrites(..)
+            | Self::Call(..) => StatementClass::Bindable,
             Self::Commit { .. } | Self::Rollback { .. } | Self::RollbackTo(..) => {
                 StatementClass::EndsBlock
             }
@@ -279,6 +283,8 @@ pub enum SchemaChange {
     Access(Box<AccessChange>),
     /// CREATE, ALTER or DROP POLICY.
     Policy(Box<PolicyChange>),
+    /// CREATE, ALTER and DROP TRIGGER.
+    Trigger(Box<TriggerChange>),
     /// CREATE, ALTER or DROP FUNCTION.
     Function(Box<crate::ddl::function::FunctionChange>),
 }
@@ -357,6 +363,7 @@ impl SchemaChange {
             Self::Comment(_) => "COMMENT",
             Self::Access(change) => change.tag(),
             Self::Policy(change) => change.tag(),
+            Self::Trigger(change) => change.tag(),
             Self::Function(change) => change.tag(),
         }
     }

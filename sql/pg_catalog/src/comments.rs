@@ -12,6 +12,7 @@ use crate::rights::policies::{PG_POLICY, policy};
 use crate::system::built_in::COMMENTS;
 use crate::system::registered::PG_TYPE;
 use crate::tables::find;
+use crate::triggers::PG_TRIGGER;
 
 /// The comment of an object. `catalog` names its catalog, such as pg_class; `None` searches all.
 pub(crate) fn of_object(s: &CatalogSnapshot, oid: Oid, catalog: Option<&str>) -> Option<String> {
@@ -63,6 +64,13 @@ pub(crate) fn of_object(s: &CatalogSnapshot, oid: Oid, catalog: Option<&str>) ->
                 .clone()
         })
         .or_else(built_in)
+        .or_else(|| {
+            crate::triggers::trigger(s, oid)
+                .filter(|_| of(PG_TRIGGER))?
+                .1
+                .comment
+                .clone()
+        })
         .or_else(|| {
             (class == Some(PG_POLICY))
                 .then(|| policy(s, oid))??

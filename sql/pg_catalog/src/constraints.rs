@@ -25,6 +25,7 @@ use crate::relations::{PG_ATTRDEF, PG_CLASS, PG_REWRITE, derived_oid};
 use crate::row::*;
 use crate::system::registered::PG_TYPE;
 use crate::system::system_tables::listed_indexes;
+use crate::triggers::PG_TRIGGER;
 
 /// Oid of pg_constraint.
 pub(crate) const PG_CONSTRAINT: u32 = 2606;
@@ -248,6 +249,21 @@ pub(crate) fn pg_constraint(s: &CatalogSnapshot, listing: &Listing, _: &dyn Eval
                 Constraint::of_index(s, table, index, oid),
             ));
         }
+        for trigger in &table.triggers {
+            if let Some((oid, name)) = &trigger.constraint {
+                rows.push(constraint_row(
+                    table,
+                    Constraint {
+                        oid: *oid,
+                        name,
+                        kind: "t",
+                        valid: true,
+                        deferral: trigger.clauses.deferral,
+                        ..Constraint::default()
+                    },
+                ));
+            }
+        }
         for (key, parent) in foreign_keys(s, table) {
             let c = Constraint {
                 oid: key.oid,
@@ -386,6 +402,44 @@ fn function_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
     }
 }
 
+fn trigger_edges(s: &CatalogSnapshot, table: &TableDesc, edges: &mut Vec<Edge>) {
+    for trigger in &table.triggers {
+        let edge = |class, used, attnum: i16, kind| {
+            (PG_TRIGGER, trigger.oid, 0, class, used, attnum.into(), kind)
+        };
+        edges.extend(
+            trigger
+                .referenced
+                .into_iter()
+                .chain([table.oid])
+                .map(|oid| edge(PG_CLASS, oid, 0, "a")),
+        );
+        edges.extend(
+            BTreeSet::from_iter(trigger.required_types())
+                .into_iter()
+                .map(|oid| edge(class_of(s, oid), oid, 0, "n")),
+        );
+        edges.extend(
+            trigger
+                .used_columns(table.oid)
+                .into_iter()
+                .map(|attnum| edge(PG_CLASS, table.oid, attnum, "n")),
+        );
+        edges.extend(trigger.parent.into_iter().flat_map(|oid| {
+            [
+                edge(PG_TRIGGER, oid, 0, "P"),
+                edge(PG_CLASS, table.oid, 0, "S"),
+            ]
+        }));
+        edges.extend(
+            trigger
+                .constraint
+                .iter()
+                .map(|(oid, _)| (PG_CONSTRAINT, *oid, 0, PG_TRIGGER, trigger.oid, 0, "i")),
+        );
+    }
+}
+
 fn domain_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
     for (ty, domain) in s.domains() {
         for used in domain.used_types().collect::<BTreeSet<_>>() {
@@ -423,6 +477,7 @@ fn type_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
                 .of_type
                 .map(|ty| (PG_CLASS, table.oid, 0, PG_TYPE, ty, 0, "n")),
         );
+        trigger_edges(s, table, edges);
         let mut texts = vec![(PG_REWRITE, derived_oid(table.oid, 0), table.view.as_deref())];
         texts.extend(
             table

@@ -61,7 +61,7 @@ pub(crate) fn writable_columns(
 ) -> Option<Vec<bool>> {
     match catalog.relation(relation)? {
         Relation::View(view) => with_bind_context(catalog, eval, |cx| {
-            pontoon_bind::updatable_columns(cx, &view).ok()
+            pontoon_bind::updatable_columns(cx, &view, false).ok()
         }),
         Relation::Table(table) if !table.is_materialized() => {
             Some(table.live_columns().map(|_| true).collect())

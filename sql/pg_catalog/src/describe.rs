@@ -11,6 +11,7 @@ use pontoon_catalog::names;
 use pontoon_catalog::stored_sql::named_relations::{name_parts, visible_name};
 use pontoon_catalog::stored_sql::pretty::pretty;
 use pontoon_catalog::types::type_scope::shown_sql;
+use pontoon_parse::statement::Deferral;
 use pontoon_types::context::catalog::{CatalogFunction, PartitionProperty, RelationProperty};
 use pontoon_types::regclass::check_name;
 use pontoon_types::registry::EvalContext;
@@ -159,9 +160,15 @@ pub fn describe(
         CatalogFunction::Type(property) => {
             crate::type_shape::type_property(property, args).unwrap_or_default()
         }
+        CatalogFunction::TriggerDefinition => text_or_null(crate::triggers::definition(
+            s,
+            cx,
+            search_path,
+            oid(0),
+            flag(1),
+        )),
         // Kinds of objects that do not exist here.
-        CatalogFunction::TriggerDefinition
-        | CatalogFunction::StatisticsDefinition
+        CatalogFunction::StatisticsDefinition
         | CatalogFunction::StatisticsColumns
         | CatalogFunction::StatisticsExpressions => NULL,
         CatalogFunction::Relation(property) => of_relation(s, cx, property, oid(0), args)?,
@@ -311,6 +318,20 @@ fn constraintdef(
         if let Some((key, parent)) = foreign_keys(s, x).find(|(key, _)| key.oid == oid) {
             let name = visible_name(s, search_path, parent.schema, &parent.name);
             return Some(foreign_key_constraint(x, key, parent, &name));
+        }
+        if let Some(trigger) = x
+            .triggers
+            .iter()
+            .find(|own| own.constraint.as_ref().is_some_and(|(own, _)| *own == oid))
+        {
+            return Some(
+                match trigger.clauses.deferral {
+                    Deferral::Never => "TRIGGER",
+                    Deferral::InitiallyImmediate => "TRIGGER DEFERRABLE",
+                    Deferral::InitiallyDeferred => "TRIGGER DEFERRABLE INITIALLY DEFERRED",
+                }
+                .to_owned(),
+            );
         }
         let check = x.checks.iter().find(|c| c.oid == oid);
         let key = || x.indexes.iter().find(|i| i.constraint == Some(oid));

@@ -59,7 +59,11 @@ pub(crate) fn pg_proc_row(s: &CatalogSnapshot, f: &FunctionDesc) -> Row {
     let mut row = vec![Datum::Oid(f.oid), Datum::text(&*f.name)];
     row.extend([f.schema, f.owner, Oid(language(f).0)].map(Datum::Oid));
     row.extend([f.cost, f.rows].map(Datum::Float4));
-    row.extend([Datum::Oid(variadic), INVALID_OID, Datum::text("f")]);
+    row.extend([
+        Datum::Oid(variadic),
+        INVALID_OID,
+        Datum::text(if f.is_procedure { "p" } else { "f" }),
+    ]);
     row.extend(
         [
             f.is_security_definer,
@@ -81,7 +85,11 @@ pub(crate) fn pg_proc_row(s: &CatalogSnapshot, f: &FunctionDesc) -> Row {
         f.parameters().any(|own| !own.name.is_empty()),
     );
     row.extend([
-        Datum::Oid(f.result),
+        Datum::Oid(if f.is_procedure && !f.outputs.is_empty() {
+            Oid::RECORD
+        } else {
+            f.result
+        }),
         vector(Oid::OID, inputs.collect()),
         of_all(has_modes, Oid::OID, |own| Datum::Oid(own.ty)),
         of_all(has_modes, Oid::CHAR, |own| {
@@ -147,6 +155,7 @@ pub(crate) fn routines(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
         } else {
             "INVOKER"
         };
+        let of_function = |value| if f.is_procedure { NULL } else { value };
         sparse_row(
             ("information_schema", "routines"),
             &[
@@ -156,21 +165,29 @@ pub(crate) fn routines(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
                 ),
                 (
                     "routine_catalog",
-                    &[catalog(s), text(schema), text(&f.name), text("FUNCTION")],
+                    &[
+                        catalog(s),
+                        text(schema),
+                        text(&f.name),
+                        Datum::text(f.kind_name().to_uppercase()),
+                    ],
                 ),
                 (
                     "data_type",
-                    &[Datum::text(shape(PgType::new(f.result)).data_type)],
+                    &[Datum::text(shape(PgType::new(f.result)).data_type)].map(of_function),
                 ),
-                ("type_udt_catalog", &full_name(s, f.result)),
-                ("dtd_identifier", &[text("0"), text(kind), body]),
+                ("type_udt_catalog", &full_name(s, f.result).map(of_function)),
+                (
+                    "dtd_identifier",
+                    &[of_function(text("0")), text(kind), body],
+                ),
                 (
                     "external_language",
                     &[Datum::text(language(f).1.to_uppercase()), text("GENERAL")],
                 ),
                 ("is_deterministic", &[yes_or_no(f.volatility == 'i')]),
                 ("sql_data_access", &[text("MODIFIES")]),
-                ("is_null_call", &[yes_or_no(f.is_strict)]),
+                ("is_null_call", &[of_function(yes_or_no(f.is_strict))]),
                 ("schema_level_routine", &[yes_or_no(true), Datum::Int4(0)]),
                 ("security_type", &[text(security)]),
                 ("as_locator", &[yes_or_no(false)]),
@@ -238,7 +255,11 @@ fn heading(f: &FunctionDesc, with_defaults: bool, cx: &dyn EvalContext) -> (Stri
             .filter(|_| with_defaults)
             .map(|sql| format!(" DEFAULT {}", shown_sql(sql, cx)));
         [
-            mode_names(own.mode).1,
+            if f.is_procedure && own.mode == ParameterMode::In {
+                "IN "
+            } else {
+                mode_names(own.mode).1
+            },
             &name.unwrap_or_default(),
             &type_name(own.ty),
             &default.unwrap_or_default(),
@@ -274,10 +295,19 @@ pub(crate) fn describe(
     };
     match inquiry {
         FunctionPart::Arguments | FunctionPart::IdentityArguments => Some(arguments),
-        FunctionPart::Result => Some(result),
+        FunctionPart::Result => s
+            .functions
+            .get(&oid)
+            .is_none_or(|f| !f.is_procedure)
+            .then_some(result),
         FunctionPart::Whole => s.functions.get(&oid).map(|f| {
             let (name, rest) = (qualified(schema_name(s, f), &f.name), options_and_body(f));
-            format!("CREATE OR REPLACE FUNCTION {name}({arguments})\n RETURNS {result}\n{rest}")
+            match f.is_procedure {
+                true => format!("CREATE OR REPLACE PROCEDURE {name}({arguments})\n{rest}"),
+                false => format!(
+                    "CREATE OR REPLACE FUNCTION {name}({arguments})\n RETURNS {result}\n{rest}"
+                ),
+            }
         }),
         FunctionPart::SqlBody => None,
     }
@@ -326,7 +356,7 @@ fn options_and_body(f: &FunctionDesc) -> String {
         let values = Vec::from_iter(values.iter().map(|value| literal(value))).join(", ");
         options.push_str(&format!(" SET {} TO {values}\n", quoted(name)));
     }
-    let mut quote = "$function".to_owned();
+    let mut quote = format!("${}", f.kind_name());
     while f.body.contains(&quote) {
         quote.push('x');
     }

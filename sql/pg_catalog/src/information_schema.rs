@@ -15,6 +15,7 @@ use pontoon_catalog::desc::{
 use pontoon_catalog::listing::Listing;
 use pontoon_catalog::types::type_scope::shown_sql;
 use pontoon_catalog::virtual_tables::CatalogRowsFn;
+use pontoon_parse::ddl::trigger::{TriggerEvent, TriggerTiming};
 use pontoon_parse::is_temporary;
 use pontoon_parse::statement::Deferral;
 use pontoon_types::acl::HeldPrivileges;
@@ -49,6 +50,8 @@ pub(crate) fn rows(name: &str) -> Option<CatalogRowsFn> {
         "column_domain_usage" => domains::column_domain_usage,
         "attributes" => attributes,
         "views" => views,
+        "triggers" => crate::triggers::triggers,
+        "triggered_update_columns" => crate::triggers::triggered_update_columns,
         "sequences" => sequences,
         "table_constraints" => table_constraints,
         "referential_constraints" => referential_constraints,
@@ -378,7 +381,18 @@ fn views(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
             writable.clone(),
             writable,
         ];
-        row.resize(10, yes_or_no(false));
+        row.extend(
+            [
+                TriggerEvent::Update,
+                TriggerEvent::Delete,
+                TriggerEvent::Insert,
+            ]
+            .map(|event| {
+                yes_or_no(
+                    view.is_some_and(|own| own.has_row_trigger(TriggerTiming::InsteadOf, event)),
+                )
+            }),
+        );
         row
     };
     let computed = TABLES

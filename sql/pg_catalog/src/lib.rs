@@ -47,6 +47,7 @@ mod system;
 mod tables;
 #[cfg(test)]
 mod tests;
+mod triggers;
 mod type_shape;
 mod usage;
 

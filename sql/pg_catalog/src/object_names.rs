@@ -175,7 +175,9 @@ impl NameLookup<'_> {
             "pg_type" => self.type_names(&row),
             "pg_proc" | "pg_operator" => self.callable(&row),
             "pg_constraint" => self.constraint(&row),
-            "pg_policy" => self.part_of_table(kind, row.text("name")?, row.oid("relid")?),
+            "pg_policy" | "pg_trigger" => {
+                self.part_of_table(kind, row.text("name")?, row.oid("relid")?)
+            }
             "pg_rewrite" => self.part_of_table(kind, row.text("name")?, row.oid("ev_class")?),
             "pg_attrdef" => {
                 let column = self.column(row.oid("relid")?, row.number("num")?)?;

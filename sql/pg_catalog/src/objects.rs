@@ -21,6 +21,7 @@ use crate::rights::roles::PG_AUTHID;
 use crate::row::*;
 use crate::system::built_in::COMMENTS;
 use crate::system::registered::PG_TYPE;
+use crate::triggers::PG_TRIGGER;
 
 /// Oid of pg_database.
 pub(crate) const PG_DATABASE: u32 = 1262;
@@ -161,6 +162,14 @@ pub(crate) fn pg_description(s: &CatalogSnapshot, listing: &Listing, _: &dyn Eva
         }
         for (constraint, text) in &table.constraint_comments {
             rows.push(row(*constraint, PG_CONSTRAINT, 0, text));
+        }
+        for trigger in &table.triggers {
+            rows.extend(
+                trigger
+                    .comment
+                    .iter()
+                    .map(|text| row(trigger.oid, PG_TRIGGER, 0, text)),
+            );
         }
         for policy in &table.row_security.policies {
             rows.extend(

@@ -70,7 +70,7 @@ struct Class<'a> {
     columns: usize,
     checks: usize,
     has_rules: bool,
-    /// The table has constraints that PostgreSQL enforces with triggers, such as foreign keys.
+    /// The table has triggers, or constraints that PostgreSQL enforces with them, such as foreign keys.
     has_triggers: bool,
     /// `relrowsecurity` and `relforcerowsecurity`.
     row_security: (bool, bool),
@@ -190,6 +190,7 @@ impl<'a> Class<'a> {
             checks: table.checks.len(),
             has_rules: table.view.is_some(),
             has_triggers: table.has_checks_after_write()
+                || !table.triggers.is_empty()
                 || s.references_to_rows(table).next().is_some(),
             row_security: (table.row_security.is_enabled, table.row_security.is_forced),
             is_unpopulated: table.is_unpopulated,
@@ -702,7 +703,10 @@ pub(crate) fn pg_tables(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         .collect();
     let tables = stored(s).filter(|x| !x.is_materialized());
     rows.extend(tables.map(|x| {
-        let (indexed, has_triggers) = (!x.indexes.is_empty(), x.has_checks_after_write());
+        let (indexed, has_triggers) = (
+            !x.indexes.is_empty(),
+            x.has_checks_after_write() || !x.triggers.is_empty(),
+        );
         row(
             &x.schema_name,
             &x.name,

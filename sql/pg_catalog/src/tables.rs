@@ -177,6 +177,7 @@ fn listed_rows(schema: &str, name: &str) -> Option<(ListedRowsFn, KeyColumns)> {
             &[("oid", Object), ("ev_class", Object)],
         ),
         (_, "pg_policy") => (crate::rights::policies::pg_policy, &[("polrelid", Object)]),
+        (_, "pg_trigger") => (crate::triggers::pg_trigger, &[("tgrelid", Object)]),
         (_, "pg_description") => (objects::pg_description, &[("objoid", Object)]),
         (_, "pg_proc") => (registered::pg_proc, &[("oid", Object), ("proname", Name)]),
         (_, "pg_type") => (registered::pg_type, &[("oid", Object), ("typname", Name)]),

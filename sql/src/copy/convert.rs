@@ -35,6 +35,8 @@ pub(super) struct RowConverter {
     pub(super) options: CopyOptions,
     pub(super) eval: Arc<dyn EvalContext>,
     pub(super) header_seen: bool,
+    /// Each row is inserted before the next one is converted.
+    pub(super) is_row_by_row: bool,
     /// Rows that the WHERE clause has rejected.
     pub(super) excluded: u64,
 }

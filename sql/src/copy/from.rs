@@ -10,11 +10,13 @@ use pontoon_base::privileges::Privileges;
 use pontoon_base::scheduling;
 use pontoon_bind::BindContext;
 use pontoon_bind::definitions::stored::position_columns;
+use pontoon_bind::routines::user_function::FunctionCalls;
 use pontoon_bind::tree::Column;
 use pontoon_catalog::desc::{CatalogSnapshot, Relation, TableDesc};
 use pontoon_catalog::names;
-use pontoon_exec::write::RowChange;
+use pontoon_exec::write::{RowChange, RowWriter};
 use pontoon_exec::{self as exec, ExecContext};
+use pontoon_parse::ddl::trigger::{TriggerEvent, TriggerTiming};
 use pontoon_parse::statement::Name;
 use pontoon_plan::result::{CopySink, Outcome};
 use pontoon_types::context::backend::Progress;
@@ -44,13 +46,17 @@ struct CopyIn {
     count: u64,
     /// Bytes received so far.
     bytes: usize,
+    /// Set if triggers or volatile functions must see each row in turn.
+    writer: Option<Box<RowWriter>>,
+    /// It calls functions that may run for long.
+    is_long: bool,
 }
 
 impl CopyIn {
     /// Adds the line to an error, with its text unless that is empty.
     fn at_line(&self, error: SqlError, (line, text): (u64, &str)) -> SqlError {
         let name = &self.table.name;
-        error.with_context(match text {
+        error.called_from(match text {
             "" => format!("COPY {name}, line {line}"),
             _ => format!("COPY {name}, line {line}: \"{}\"", shown(text)),
         })
@@ -71,6 +77,16 @@ impl CopyIn {
         let Some(last) = batch.rows.len().checked_sub(1) else {
             return Ok(());
         };
+        if let Some(writer) = &mut self.writer {
+            let row = batch
+                .rows
+                .pop()
+                .and_then(|only| only.new)
+                .unwrap_or_default();
+            let loaded = self.interrupts.run(writer.load(row)).await;
+            self.count += u64::from(loaded.map_err(|error| self.at_line(error, batch.line(last)))?);
+            return Ok(());
+        }
         match self.insert_rows(&mut batch.rows).await {
             Ok(()) => {
                 self.count += batch.rows.len() as u64;
@@ -109,6 +125,9 @@ impl CopyIn {
 
     /// Inserts the full batches of the input so far, as long as `keeps_unread` bytes of it remain.
     async fn insert_full_batches(&mut self, keeps_unread: usize) -> Result<(), SqlError> {
+        if self.is_long {
+            scheduling::move_to_pool().await;
+        }
         let reads_ahead = self.reads_ahead();
         while self.reader.lock().unread_bytes() >= keeps_unread {
             let batch = match self.ready.take() {
@@ -127,7 +146,9 @@ impl CopyIn {
     }
 
     fn reads_ahead(&self) -> bool {
-        self.bytes >= READ_AHEAD_BYTES && self.reader.lock().can_read_ahead()
+        self.bytes >= READ_AHEAD_BYTES
+            && self.writer.is_none()
+            && self.reader.lock().can_read_ahead()
     }
 
     async fn consume_chunk(&mut self, chunk: &[u8]) -> Result<(), SqlError> {
@@ -184,6 +205,9 @@ impl CopySink for CopyIn {
         Box::pin(async move {
             let interrupts = self.interrupts.clone();
             interrupts.scope(self.consume_rest()).await?;
+            if let Some(writer) = &self.writer {
+                writer.end()?;
+            }
             interrupts
                 .run(exec::integrity::run_actions_and_checks(&self.context))
                 .await?;
@@ -248,6 +272,12 @@ pub(crate) fn copied_table(
         &relation,
     ) {
         Some(Relation::Table(table)) if !table.is_materialized() => Ok(table),
+        Some(Relation::View(view))
+            if direction == "to"
+                && view.has_row_trigger(TriggerTiming::InsteadOf, TriggerEvent::Insert) =>
+        {
+            Ok(view)
+        }
         Some(other) => {
             let error = SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,
@@ -261,6 +291,9 @@ pub(crate) fn copied_table(
                 (Relation::View(_), "from") => {
                     error.with_hint("Try the COPY (SELECT ...) TO variant.")
                 }
+                (Relation::View(_), _) => error.with_hint(
+                    "To enable copying to a view, provide an INSTEAD OF INSERT trigger.",
+                ),
                 _ => error,
             })
         }
@@ -305,7 +338,24 @@ pub(crate) fn copy_in(
         virtual_table,
     };
 
-    let generated = cx.bind(|binder| binder.generated_values(&table, &row))?;
+    let (generated, is_row_by_row, is_long) = cx.bind(|binder| {
+        for (position, _) in table
+            .live_columns()
+            .filter(|(at, _)| !positions.contains(at))
+        {
+            binder.default_of(&table, position)?;
+        }
+        match binder.note_write_of(&table, TriggerEvent::Insert)
+            || binder.uses().function_calls() == FunctionCalls::Volatile
+        {
+            true => Ok((Vec::new(), true, true)),
+            false => Ok((
+                binder.generated_values(&table, &row)?,
+                false,
+                binder.uses().has_long_call(),
+            )),
+        }
+    })?;
     let mut defaults = Vec::new();
     for (position, column) in table.live_columns() {
         if column.generated.is_none()
@@ -323,7 +373,11 @@ pub(crate) fn copy_in(
     });
     let filter = filter.transpose()?;
     let mut context = runner.context(catalog, Arc::from([]));
+    context.triggers = is_row_by_row.then(Arc::default);
     context.collect_events(&table);
+    let writer = is_row_by_row
+        .then(|| RowWriter::begin_load(&table, &context).map(Box::new))
+        .transpose()?;
     let shape = (positions.len(), options.format == CopyFormat::Binary);
     let reader = Reader::new(RowConverter {
         table: Arc::clone(&table),
@@ -334,6 +388,7 @@ pub(crate) fn copy_in(
         options,
         eval: Arc::clone(&context.eval),
         header_seen: false,
+        is_row_by_row,
         excluded: 0,
     });
     Ok(Outcome::CopyIn(Box::new(CopyIn {
@@ -345,5 +400,7 @@ pub(crate) fn copy_in(
         ready: None,
         count: 0,
         bytes: 0,
+        writer,
+        is_long,
     })))
 }

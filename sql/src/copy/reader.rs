@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use pontoon_base::error::SqlError;
+use pontoon_bind::routines::user_function::calls_user_function;
 use pontoon_exec::vector::batch_size::BATCH_BYTES;
 use pontoon_exec::write::RowChange;
 use pontoon_types::Datum;
@@ -106,6 +107,11 @@ impl Reader {
     pub(super) fn can_read_ahead(&self) -> bool {
         matches!(self.input, Input::Records(_))
             && self.converter.defaults.is_empty()
+            && !self
+                .converter
+                .generated
+                .iter()
+                .any(|(_, own)| calls_user_function(own))
             && self.converter.filter.is_none()
     }
 
@@ -124,7 +130,8 @@ impl Reader {
 
     /// The next batch; `None` if the input so far does not fill one.
     pub(super) fn next_full_batch(&mut self) -> Result<Option<Batch>, SqlError> {
-        while !self.batch.is_full() {
+        while self.batch.rows.is_empty() || !(self.batch.is_full() || self.converter.is_row_by_row)
+        {
             if !self.read_row()? {
                 return Ok(None);
             }

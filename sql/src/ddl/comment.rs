@@ -60,6 +60,9 @@ impl Ddl {
             CommentTarget::Constraint(name, table) => {
                 self.comment_constraint(name, table, text)?;
             }
+            CommentTarget::Trigger(name, table) => {
+                self.comment_trigger(&name.value, table, text)?
+            }
             CommentTarget::Policy(name, table) => {
                 let mut new = Arc::unwrap_or_clone(self.table(table)?);
                 super::rights::policy::policy_named(&mut new, &name.value)?.comment = text;

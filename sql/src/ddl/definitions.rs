@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use pontoon_base::error::SqlError;
+use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::definitions::stored::with_references;
 use pontoon_bind::expressions::domain::VALUE;
 use pontoon_bind::{BindContext, current_text, stored_view_text};
@@ -19,6 +19,7 @@ use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_catalog::stored_sql::column_reference::with_column_names;
 use pontoon_catalog::stored_sql::constants::{with_alias_names, with_alias_numbers};
 use pontoon_catalog::stored_sql::defined_names::{DefinedNames, StoredQuery};
+use pontoon_catalog::types::function::functions_in;
 use pontoon_kv::Feature;
 use pontoon_types::defined::catalog_text::{is_oid_alias, parse_value, value_text};
 use pontoon_types::{FunctionDesc, Oid, PgType, TypeDefinition, TypeDesc};
@@ -54,6 +55,18 @@ fn if_valid<T>(bound: Result<T, SqlError>) -> Result<Option<T>, SqlError> {
     }
 }
 
+fn upgrade_unfinished() -> SqlError {
+    SqlError::new(
+        SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+        "this statement needs a newer cluster version",
+    )
+    .with_hint("Finish the upgrade of all nodes first.")
+}
+
+pub(super) fn temporary_function() -> SqlError {
+    SqlError::unsupported("a temporary function in the definition of another object")
+}
+
 impl FormConverter<'_> {
     fn set(&mut self, text: &mut String, new: String) {
         self.has_changed |= *text != new;
@@ -67,8 +80,21 @@ impl FormConverter<'_> {
         table: Option<Oid>,
         columns: &[ColumnDesc],
     ) -> Result<(), SqlError> {
+        let is_temporary = |(oid, _): &(Oid, _)| {
+            self.cx
+                .catalog
+                .functions
+                .get(oid)
+                .is_some_and(|own| own.schema == TEMPORARY)
+        };
+        if functions_in(sql).iter().any(is_temporary) {
+            return Err(temporary_function());
+        }
         let named = with_column_names(sql, |key| self.cx.catalog.column_name(key));
         let new = match self.form {
+            DefinitionForm::Names if !functions_in(sql).is_empty() => {
+                return Err(upgrade_unfinished());
+            }
             DefinitionForm::Names => with_alias_names(&named, self.cx.eval),
             DefinitionForm::Identities => {
                 let named = with_alias_numbers(&named, self.cx.eval);
@@ -158,6 +184,13 @@ impl FormConverter<'_> {
             .try_for_each(|column| self.column(column))?;
         for sql in new.row_expressions_mut() {
             self.expression(sql, Some(old.oid), &old.columns)?;
+        }
+        for sql in new
+            .triggers
+            .iter_mut()
+            .filter_map(|own| Arc::make_mut(own).condition.as_mut())
+        {
+            self.expression(sql, None, &old.condition_columns())?;
         }
         if let Some(sql) = &mut new.view {
             self.query((sql, &mut new.view_names, &mut new.depends), false)?;
@@ -259,6 +292,15 @@ impl Ddl {
             true => DefinitionForm::Identities,
             false => DefinitionForm::Names,
         }
+    }
+
+    /// Fails while a node of an earlier release could ignore a trigger or a setting, or take a procedure for a function.
+    pub(crate) fn require_server_code(&self) -> Result<(), SqlError> {
+        self.runner
+            .txn
+            .supports(Feature::ServerCode)
+            .then_some(())
+            .ok_or_else(upgrade_unfinished)
     }
 
     fn convert(&mut self, objects: BTreeSet<Oid>, form: DefinitionForm) -> Result<(), SqlError> {

@@ -447,6 +447,7 @@ impl Ddl {
     /// sequence with the defaults that use it. Also removes the policies that use it.
     fn remove_relation(&mut self, oid: Oid) -> Result<(), SqlError> {
         self.remove_policies_using(oid)?;
+        self.remove_triggers_from(oid)?;
         match self.catalog().relation(oid) {
             Some(Relation::Table(table) | Relation::View(table) | Relation::Composite(table)) => {
                 self.check_nothing_deferred(&table, "DROP TABLE")?;

@@ -28,6 +28,8 @@ pub(crate) struct DdlResult {
     pub(crate) notices: Vec<SqlError>,
     /// The job to run after the commit.
     pub(crate) index_build: Option<IndexBuild>,
+    /// The tables whose AFTER TRUNCATE triggers are still to fire.
+    pub(crate) truncated: Vec<Arc<TableDesc>>,
 }
 
 /// The state of a running DDL statement.
@@ -65,6 +67,7 @@ pub(crate) async fn execute(
     ddl.authorize(statement)?;
     ddl.lock_named(statement).boxed().await?;
     let own_name = |()| CommandTag::from(statement.name());
+    let mut truncated = Vec::new();
     let tag: CommandTag = match statement {
         SchemaChange::CreateTable(s) => ddl.create_table(s).await?.into(),
         SchemaChange::CreateTableAs(s) => ddl.create_table_as(s).await?,
@@ -102,11 +105,15 @@ pub(crate) async fn execute(
             ddl.cluster(table.as_ref(), index.as_ref()).map(own_name)?
         }
         SchemaChange::Refresh(s) => ddl.refresh(s).await?.into(),
-        SchemaChange::Truncate(s) => ddl.truncate(s).await?.into(),
+        SchemaChange::Truncate(s) => {
+            truncated = ddl.truncate(s).await?;
+            "TRUNCATE TABLE".into()
+        }
         SchemaChange::Undrop(name) => ddl.undrop(name).await?.into(),
         SchemaChange::Comment(s) => ddl.comment(s)?.into(),
         SchemaChange::Access(s) => Box::pin(ddl.change_access(s)).await.map(own_name)?,
         SchemaChange::Function(s) => Box::pin(ddl.change_function(s)).await.map(own_name)?,
+        SchemaChange::Trigger(s) => Box::pin(ddl.change_trigger(s)).await.map(own_name)?,
         SchemaChange::Policy(s) => Box::pin(ddl.change_policy(s)).await.map(own_name)?,
     };
     ddl.follow_row_types().await?;
@@ -114,6 +121,7 @@ pub(crate) async fn execute(
     let queueing = ddl.queueing(statement);
     Ok(DdlResult {
         tag,
+        truncated,
         catalog: ddl.change.finish(&ddl.runner, queueing).boxed().await?,
         notices: ddl.notices,
         index_build: ddl.index_build,

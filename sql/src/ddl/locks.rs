@@ -15,6 +15,7 @@ use pontoon_exec::rerun;
 use pontoon_kv::LockMode::{self, AccessExclusive, ShareRowExclusive, ShareUpdateExclusive};
 use pontoon_parse::ddl::index::ReindexScope;
 use pontoon_parse::ddl::inheritance::Relink;
+use pontoon_parse::ddl::trigger::TriggerAction;
 use pontoon_parse::ddl::tuning::{Tune, TuneColumn};
 use pontoon_parse::statement::{
     AlterAction, AlterTable, ConstraintKind, Name, ObjectKind, SchemaChange,
@@ -110,6 +111,10 @@ fn named_locks(statement: &SchemaChange) -> Vec<NamedLock<'_>> {
         {
             vec![(&reindex.name, ShareRowExclusive, false)]
         }
+        SchemaChange::Trigger(change) => match change.action {
+            TriggerAction::Create(_) => vec![(&change.table, ShareRowExclusive, false)],
+            _ => vec![(&change.table, AccessExclusive, false)],
+        },
         SchemaChange::Policy(change) => vec![(&change.table, AccessExclusive, false)],
         _ => Vec::new(),
     }

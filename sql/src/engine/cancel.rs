@@ -46,6 +46,17 @@ pub(crate) fn wait_blocking<F: Future>(future: F) -> F::Output {
     })
 }
 
+/// [`wait_blocking`] for a future that rarely waits, on the pool for long statements.
+pub(crate) fn finish_blocking<F: Future>(future: F) -> F::Output {
+    let mut future = std::pin::pin!(future);
+    let first = (!scheduling::is_on_session_thread()).then(|| {
+        scheduling::with_moves_disabled(|| {
+            futures::FutureExt::now_or_never(tokio::task::unconstrained(future.as_mut()))
+        })
+    });
+    first.flatten().unwrap_or_else(|| wait_blocking(future))
+}
+
 /// A blocked thread, and whether its future was woken.
 struct ParkedThread(Thread, AtomicBool);
 

@@ -27,6 +27,7 @@ use pontoon_types::context::catalog::{CatalogFunction, CatalogLookup};
 use pontoon_types::context::eval::{Clock, EvalContext, SettingSource};
 use pontoon_types::context::services::Services;
 use pontoon_types::datetime::{DateStyle, IntervalStyle, Zone};
+use pontoon_types::defined::user_function::TriggerCall;
 use pontoon_types::encoding::Encoding;
 use pontoon_types::{Datum, Oid, UserTypes};
 use rand::SeedableRng;
@@ -246,7 +247,13 @@ pub(crate) fn now_micros() -> i64 {
 pub(crate) trait FunctionRunner: Send + Sync {
     fn call(&self, cx: &StatementContext, args: &[Datum]) -> Result<Vec<Datum>, SqlError>;
 
-    fn is_changed_by_caller(&self, table: Oid) -> bool;
+    fn call_trigger(
+        &self,
+        cx: &StatementContext,
+        call: &TriggerCall<'_>,
+    ) -> Result<Datum, SqlError>;
+
+    fn trigger_depth(&self) -> i32;
 }
 
 /// The evaluation context of one statement.
@@ -266,6 +273,8 @@ pub(crate) struct StatementContext {
     pub(crate) txn: Option<Txn>,
     pub(crate) functions: Option<Arc<dyn FunctionRunner>>,
     pub(crate) settings_changed: SettingsChanged,
+    /// It runs the action of a foreign key.
+    pub(crate) is_in_action: bool,
 }
 
 impl StatementContext {
@@ -364,6 +373,10 @@ impl SettingSource for StatementContext {
         let values = Arc::make_mut(&mut own.values);
         (values.date_style, values.interval_style) = defaults;
         Some(Box::new(own))
+    }
+
+    fn escapes_bytea(&self) -> bool {
+        self.read_values(|values| values.escapes_bytea)
     }
 
     fn client_encoding(&self) -> Option<Encoding> {

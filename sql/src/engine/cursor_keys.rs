@@ -70,22 +70,49 @@ impl CursorKeys {
         table_name: &str,
     ) -> Result<Option<Datum>, SqlError> {
         let key = self.0.lock().get(cursor).and_then(Weak::upgrade);
-        let key = key.ok_or_else(|| no_cursor(cursor))?;
-        let key = key.lock();
+        key.ok_or_else(|| no_cursor(cursor))?
+            .lock()
+            .value(column, table_name)
+    }
+
+    pub(crate) fn contains(&self, cursor: &str) -> bool {
+        self.0
+            .lock()
+            .get(cursor)
+            .is_some_and(|key| key.strong_count() > 0)
+    }
+}
+
+impl CursorKey {
+    /// As [`CursorKeys::value`].
+    pub(super) fn value(
+        &self,
+        column: (Oid, i16),
+        table_name: &str,
+    ) -> Result<Option<Datum>, SqlError> {
+        let cursor = &self.listed.name;
         let invalid = |why: &str| {
             let message = format!("cursor \"{cursor}\" {why}");
             SqlError::new(SqlState::INVALID_CURSOR_STATE, message)
         };
-        if key.is_held {
+        if self.is_held {
             return Err(invalid("is held from a previous transaction"));
         }
-        if !key.columns.iter().any(|(table, _)| *table == column.0) {
+        if !self.columns.iter().any(|(table, _)| *table == column.0) {
             let why = format!("is not a simply updatable scan of table \"{table_name}\"");
             return Err(invalid(&why));
         }
-        let values = key.values.as_ref();
+        let values = self.values.as_ref();
         let values = values.ok_or_else(|| invalid("is not positioned on a row"))?;
-        let at = key.columns.iter().position(|own| *own == column);
+        let at = self.columns.iter().position(|own| *own == column);
         Ok(at.and_then(|at| values.get(at).cloned()))
     }
+}
+
+pub(crate) fn only_forward() -> SqlError {
+    SqlError::new(
+        SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+        "cursor can only scan forward",
+    )
+    .with_hint("Declare it with SCROLL option to enable backward scan.")
 }

@@ -30,6 +30,7 @@ pub(crate) mod context;
 pub(crate) mod cursor_keys;
 pub(crate) mod dependencies;
 mod fragments;
+pub(crate) mod function_cursors;
 pub(crate) mod identity;
 mod listener;
 pub(crate) mod lock_log;

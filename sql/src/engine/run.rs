@@ -67,6 +67,7 @@ impl Runner {
             txn: Some(self.txn.clone()),
             functions: self.functions.clone(),
             settings_changed: SettingsChanged::default(),
+            is_in_action: false,
         })
     }
 
@@ -93,6 +94,7 @@ impl Runner {
             locks: Arc::clone(&self.shared.locks),
             changes_to_check: None,
             step: None,
+            triggers: None,
         }
     }
 
@@ -309,6 +311,10 @@ pub(crate) struct BoundExecutable {
     /// It calls a potentially slow function, and so runs on the thread pool for long statements.
     pub(crate) is_long: bool,
     pub(crate) calls: FunctionCalls,
+    /// It names a volatile function. For `calls`, a trigger counts as one too.
+    pub(crate) has_volatile_calls: bool,
+    /// For each output of CALL, the parameter that is its argument, if one is.
+    pub(crate) call_outputs: Vec<Option<usize>>,
     /// If it uses a table with row-level security, the state of the session for which it is valid.
     pub(crate) policy_scope: Option<PolicyScope>,
 }
@@ -318,13 +324,20 @@ impl BoundExecutable {
     fn new(bound: GuardedStatement, binder: &Binder<'_>) -> Result<Self, SqlError> {
         let (uses, cx) = (binder.uses(), binder.context());
         let mut executable = Executable::new(bound);
+        executable.has_triggers = uses.has_triggers();
         executable.constant_error = executable
             .statement
             .source_mut()
             .and_then(|source| pontoon_bind::constant_error(source, cx.eval));
         Ok(Self {
             is_long: uses.has_long_call(),
-            calls: uses.function_calls(),
+            calls: if uses.has_triggers() {
+                FunctionCalls::Volatile
+            } else {
+                uses.function_calls()
+            },
+            has_volatile_calls: uses.function_calls() == FunctionCalls::Volatile,
+            call_outputs: uses.call_outputs().to_vec(),
             params: binder.parameter_types()?,
             policy_scope: binder.policy_scope(),
             dependencies: Arc::new(Dependencies::of_statement(

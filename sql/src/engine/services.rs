@@ -29,6 +29,7 @@ use pontoon_types::context::services::{
 };
 use pontoon_types::context::statistics::{StatementFilter, StatementStatistics};
 use pontoon_types::context::stored::StoredObject;
+use pontoon_types::defined::user_function::TriggerCall;
 use pontoon_types::{Datum, Oid, PgType};
 use rand::RngCore;
 use rand::rngs::SmallRng;
@@ -39,6 +40,8 @@ use super::context::{StatementContext, snapshot_name};
 use super::identity::acting_as;
 use super::sequence_calls::SequenceCall;
 use super::sequences::Position;
+use crate::engine::context::FunctionRunner;
+use crate::engine::function_cursors::FunctionCursor;
 
 /// The privileges of which one is needed for `nextval`, and for reading the state of a sequence.
 const DRAWING: Privileges = Privileges::USAGE.with(Privileges::UPDATE);
@@ -131,7 +134,9 @@ impl SessionAccess for StatementContext {
 
     fn cursors(&self) -> Vec<ListedCursor> {
         self.shared.prevent_replay();
-        self.shared.cursor_keys.listed()
+        let mut all = self.shared.cursor_keys.listed();
+        all.extend(self.shared.state().cursors.listed());
+        all
     }
 
     fn advisory(&self, call: AdvisoryCall) -> Result<bool, SqlError> {
@@ -179,7 +184,16 @@ impl TransactionAccess for StatementContext {
 
     fn cursor_key(&self, cursor: &str, table: Oid, at: i16) -> Result<Option<Datum>, SqlError> {
         let name = self.catalog.tables.get(&table).map_or("", |t| &t.name);
-        self.shared.cursor_keys.value(cursor, (table, at), name)
+        let of_function = self
+            .shared
+            .state()
+            .cursors
+            .find(cursor)
+            .map(FunctionCursor::key);
+        match of_function {
+            Some(key) => key.value((table, at), name),
+            None => self.shared.cursor_keys.value(cursor, (table, at), name),
+        }
     }
 
     fn export_snapshot(&self) -> Result<String, SqlError> {
@@ -350,15 +364,15 @@ impl ClusterAccess for StatementContext {
 
 impl UserCode for StatementContext {
     fn call_function(&self, args: &[Datum]) -> Result<Vec<Datum>, SqlError> {
-        let functions = self.functions.as_ref();
-        let functions =
-            functions.ok_or_else(|| SqlError::unsupported("a user-defined function here"))?;
-        let before = self.shared.values();
-        let result = functions.call(self, args)?;
-        if !Arc::ptr_eq(&before, self.shared.settings().current()) {
-            self.settings_changed.set();
-        }
-        Ok(result)
+        self.with_functions(|functions| functions.call(self, args))
+    }
+
+    fn call_trigger(&self, call: &TriggerCall<'_>) -> Result<Datum, SqlError> {
+        self.with_functions(|functions| functions.call_trigger(self, call))
+    }
+
+    fn trigger_depth(&self) -> i32 {
+        self.functions.as_ref().map_or(0, |own| own.trigger_depth()) + i32::from(self.is_in_action)
     }
 
     fn check_domains(&self, values: &[Datum], ty: Oid) -> Result<(), SqlError> {
@@ -388,13 +402,31 @@ impl WriteSupport for StatementContext {
         }))
     }
 
-    fn is_changed_by_caller(&self, table: Oid) -> bool {
-        self.functions
-            .as_ref()
-            .is_some_and(|own| own.is_changed_by_caller(table))
+    fn within_action(&self) -> Option<Arc<dyn EvalContext>> {
+        Some(Arc::new(Self {
+            is_in_action: true,
+            ..self.clone()
+        }))
     }
 
     fn report_progress(&self, progress: Option<Progress>) {
         self.shared.activity.lock().progress = progress;
+    }
+}
+
+impl StatementContext {
+    fn with_functions<T>(
+        &self,
+        call: impl FnOnce(&dyn FunctionRunner) -> Result<T, SqlError>,
+    ) -> Result<T, SqlError> {
+        let functions = self.functions.as_deref();
+        let functions =
+            functions.ok_or_else(|| SqlError::unsupported("a user-defined function here"))?;
+        let before = self.shared.values();
+        let result = call(functions)?;
+        if !Arc::ptr_eq(&before, self.shared.settings().current()) {
+            self.settings_changed.set();
+        }
+        Ok(result)
     }
 }

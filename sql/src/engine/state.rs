@@ -18,6 +18,7 @@ use rand::rngs::SmallRng;
 
 use super::context::SharedSession;
 use super::sequence_calls::SequenceValues;
+use crate::engine::function_cursors::FunctionCursors;
 
 /// The state that a retry rewinds. Cheap to clone.
 #[derive(Clone)]
@@ -30,6 +31,7 @@ pub(crate) struct SessionState {
     /// The sum of the hashes of the effects that a replay does not cause again.
     effects_digest: u64,
     sequences: Arc<SequenceValues>,
+    pub(crate) cursors: FunctionCursors,
 }
 
 impl SessionState {
@@ -40,6 +42,7 @@ impl SessionState {
             seeded_random: None,
             effects_digest: 0,
             sequences: Arc::default(),
+            cursors: FunctionCursors::default(),
         }
     }
 
@@ -69,6 +72,8 @@ impl SessionState {
             effects_digest,
             // A replay may insert a row where the first run has updated one. Results show any use of `currval`.
             sequences: _,
+            // No replay starts while one is open, or after the client has used one.
+            cursors: _,
         } = self;
         settings.is_same_as(&logged.settings)
             && *is_made_read_only == logged.is_made_read_only
@@ -269,6 +274,7 @@ impl SharedSession {
         let calls = std::mem::take(&mut *self.sequence_calls.lock());
         let mut state = self.state();
         state.is_made_read_only = false;
+        state.cursors.close_after(0);
         if !calls.is_empty() {
             state.sequences().end_transaction();
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::routines::variable::{DeclaredType, VariableType};
 use pontoon_bind::tree::{Expr, OutputColumn};
+use pontoon_catalog::desc::FIRST_USER_OID;
 use pontoon_parse::plpgsql::tree::{Slot, Target};
 use pontoon_plan::eval::{NoRow, eval};
 use pontoon_types::defined::composite::attributes;
@@ -165,6 +166,7 @@ impl Environment {
                 return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
             }
             (Datum::Null, _) | (Datum::Record(_), Oid::RECORD) => (value, to.base),
+            (Datum::Record(row), oid) if row.ty() == oid => (value, to.base),
             (Datum::Record(row), oid) if let Some(ty) = RowType::of_composite(oid, self) => {
                 (ty.row(fields_of(row), self)?, to.base)
             }
@@ -173,14 +175,26 @@ impl Environment {
         if from == to.base && to.domain.is_none() {
             return Ok(value);
         }
-        eval(
-            &self
-                .bind_context()
+        eval(&*self.cast(from, to)?, &NoRow, &*self.eval, &[value])
+    }
+
+    /// The conversion of the parameter `$1`.
+    fn cast(&self, from: PgType, to: DeclaredType) -> Result<Arc<Expr>, SqlError> {
+        let types = [from, to.base].map(|own| (own.oid, own.typmod));
+        let is_built_in =
+            to.domain.is_none() && types.iter().all(|(oid, _)| oid.0 < FIRST_USER_OID);
+        if is_built_in && let Some(known) = self.routines.casts.lock().get(&types) {
+            return Ok(Arc::clone(known));
+        }
+        let cast = Arc::new(
+            self.bind_context()
                 .bind(|binder| binder.converted(Expr::Param(0, from), to))?,
-            &NoRow,
-            &*self.eval,
-            &[value],
-        )
+        );
+        self.routines
+            .casts
+            .lock()
+            .extend(is_built_in.then(|| (types, Arc::clone(&cast))));
+        Ok(cast)
     }
 }
 

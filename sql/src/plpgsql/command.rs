@@ -3,15 +3,12 @@
 use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
-use pontoon_bind::analysis::walk::is_volatile;
-use pontoon_bind::routines::user_function::FunctionCalls;
 use pontoon_bind::routines::variable::DeclaredType;
-use pontoon_bind::tree::{BoundStatement, Expr, Rel};
+use pontoon_bind::tree::OutputColumn;
 use pontoon_parse::Statement;
 use pontoon_parse::plpgsql::dynamic_statements;
-use pontoon_parse::plpgsql::tree::{Command, Embedded, IntoClause};
+use pontoon_parse::plpgsql::tree::{Command, Embedded, IntoClause, VariableDef};
 use pontoon_parse::statement::StatementClass;
-use pontoon_plan::eval::{NoRow, eval};
 use pontoon_types::defined::user_function::Language;
 use pontoon_types::{Datum, Oid, io};
 
@@ -19,25 +16,7 @@ use super::assign::{TypedValue, Variable, row_value};
 use super::frame::Frame;
 use super::host::StatementResult;
 use crate::engine::binding::EmbeddedBinding;
-use crate::engine::run::BoundExecutable;
-
-/// The only expression of a query that needs no snapshot: it reads no table, and runs no function's body.
-fn simple_expression(bound: &BoundExecutable) -> Option<&Expr> {
-    let BoundStatement::Query(query) = &bound.statement.statement else {
-        return None;
-    };
-    let Rel::Project { input, exprs } = &query.rel else {
-        return None;
-    };
-    match (&**input, exprs.as_slice()) {
-        (Rel::Unit, [(value, _)])
-            if bound.calls == FunctionCalls::None && !value.has_subquery() =>
-        {
-            Some(value)
-        }
-        _ => None,
-    }
-}
+use crate::engine::run::{BoundExecutable, output_of};
 
 fn parameters<'v>(
     sql: &Embedded,
@@ -82,9 +61,10 @@ impl Frame<'_> {
         &mut self,
         sql: &Embedded,
         binding: &EmbeddedBinding,
-        values: Vec<Datum>,
+        mut values: Vec<Datum>,
         rows_max: usize,
     ) -> Result<StatementResult, SqlError> {
+        values.extend_from_slice(&self.tables);
         let result = self
             .host
             .run((&sql.parsed.statement, binding), values.into(), rows_max);
@@ -107,19 +87,26 @@ impl Frame<'_> {
     }
 
     pub(super) fn value(&mut self, sql: &Embedded) -> Result<TypedValue, SqlError> {
-        let env = &self.env;
-        let bound = self
-            .binding(sql)?
-            .bound(&sql.parsed.statement, &env.runner, &env.catalog);
-        let bound = bound.map_err(|error| self.failure_of(sql, error))?;
-        if let Some(expr) = simple_expression(&bound) {
-            bound.statement.check_runnable(&env.catalog, &*env.eval)?;
-            let value = eval(expr, &NoRow, &*env.eval, &values(sql, &self.variables))?;
-            // It may have called `set_config`.
-            if is_volatile(expr) {
-                self.renew_environment()?;
-            }
-            return Ok((value, expr.ty()));
+        match self.known_simple(sql) {
+            Some(simple) => self.simple_value(&simple),
+            None => self.bound_value(sql),
+        }
+    }
+
+    fn bound(
+        &self,
+        sql: &Embedded,
+        binding: &EmbeddedBinding,
+    ) -> Result<BoundExecutable, SqlError> {
+        binding
+            .bound(&sql.parsed.statement, &self.env.runner, &self.env.catalog)
+            .map_err(|error| self.failure_of(sql, error))
+    }
+
+    fn bound_value(&mut self, sql: &Embedded) -> Result<TypedValue, SqlError> {
+        let binding = self.binding(sql)?;
+        if let Some(simple) = self.new_simple(sql, &binding, &self.bound(sql, &binding)?) {
+            return self.simple_value(&simple);
         }
         let StatementResult {
             columns,
@@ -202,12 +189,56 @@ impl Frame<'_> {
         self.set_found(count > 0)
     }
 
+    /// CALL, which assigns the output parameters to the variables that are their arguments.
+    fn call_procedure(&mut self, sql: &Embedded) -> Result<(), SqlError> {
+        let (bound, mut slots) = (self.bound(sql, &*self.binding(sql)?)?, Vec::new());
+        let columns = output_of(&bound.statement).unwrap_or_default();
+        for (parameter, OutputColumn { name, .. }) in bound.call_outputs.iter().zip(columns.iter())
+        {
+            let Some(&slot) = parameter.and_then(|at| sql.slots.get(at)) else {
+                return Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
+                    format!(
+                        "procedure parameter \"{name}\" is an output parameter but corresponding argument is not writable"
+                    ),
+                ));
+            };
+            if let VariableDef {
+                name,
+                is_constant: true,
+                ..
+            } = self.definition(slot)?
+            {
+                return Err(SqlError::new(
+                    SqlState::ERROR_IN_ASSIGNMENT,
+                    format!("variable \"{name}\" is declared CONSTANT"),
+                ));
+            }
+            slots.push(slot);
+        }
+        let values = self
+            .query(sql, 1)?
+            .rows
+            .into_iter()
+            .flatten()
+            .zip(columns.iter().map(|own| own.ty));
+        slots
+            .into_iter()
+            .zip(values)
+            .try_for_each(|(slot, value)| self.store(slot, value))
+    }
+
     /// A step that is an SQL statement or EXECUTE.
     pub(super) fn run_command(
         &mut self,
         command: &Command,
         into: Option<&IntoClause>,
     ) -> Result<(), SqlError> {
+        if let (Command::Static(sql), None) = (command, into)
+            && let Statement::Call(_) = sql.parsed.statement
+        {
+            return self.call_procedure(sql);
+        }
         let StatementResult {
             columns,
             mut rows,

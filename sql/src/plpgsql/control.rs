@@ -15,9 +15,9 @@ use super::assign::row_value;
 use super::frame::Frame;
 
 /// A loop's depth and steps.
-type LoopBody<'p> = (ScopeDepth, &'p [Step]);
+pub(super) type LoopBody<'p> = (ScopeDepth, &'p [Step]);
 
-fn no_rows() -> SqlError {
+pub(super) fn no_rows() -> SqlError {
     SqlError::new(
         SqlState::INVALID_CURSOR_DEFINITION,
         "cannot open a statement without rows as cursor",
@@ -65,6 +65,13 @@ impl Frame<'_> {
                 .and_then(|result| self.note_rows(result.count)),
             StepKind::Run(command, into) => self.run_command(command, into.as_ref()),
             StepKind::Raise(raise) => self.raise(raise),
+            StepKind::Open(open) => self.open(open, false).map(drop),
+            StepKind::Fetch(fetch) => self.fetch(fetch),
+            StepKind::Close(slot) => self.close(*slot),
+            StepKind::EndTransaction { commits, chain } => self
+                .host
+                .end_transaction(*commits, *chain)
+                .and_then(|()| self.renew_environment()),
             StepKind::RaiseAgain => Err(self.raise_again()),
             StepKind::Assert(parts) => self.assert(&parts.0, parts.1.as_ref()),
             StepKind::Diagnostics(items) => self.diagnostics(items),
@@ -90,7 +97,7 @@ impl Frame<'_> {
     }
 
     /// Runs a loop while `begin_round` returns true.
-    fn repeat(
+    pub(super) fn repeat(
         &mut self,
         (depth, steps): LoopBody<'_>,
         mut begin_round: impl FnMut(&mut Self) -> Result<bool, SqlError>,
@@ -154,6 +161,7 @@ impl Frame<'_> {
                 }
                 self.for_each(body, result.rows.into_iter(), assign)
             }
+            Iteration::Cursor(record, open) => self.cursor_loop(*record, open, body),
             Iteration::Elements {
                 targets,
                 slice,

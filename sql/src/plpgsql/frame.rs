@@ -6,7 +6,7 @@ use pontoon_base::error::SqlError;
 use pontoon_bind::routines::variable::DeclaredType;
 use pontoon_parse::plpgsql::tree::{Embedded, Slot, TypeOfVariable, VariableDef};
 use pontoon_types::defined::composite::attributes;
-use pontoon_types::defined::user_function::{CallSignature, Language};
+use pontoon_types::defined::user_function::{CallSignature, Language, TriggerCall};
 use pontoon_types::{Datum, Oid, UserTypes};
 
 use super::assign::{TypedValue, Variable};
@@ -34,6 +34,8 @@ pub(super) struct Frame<'a> {
     pub(super) place: StepPlace,
     /// The error whose handler runs, and its origin.
     pub(super) handled: Option<(SqlError, StepPlace)>,
+    /// The arrays of the transition tables.
+    pub(super) tables: Vec<Datum>,
 }
 
 fn no_slot() -> SqlError {
@@ -58,7 +60,11 @@ impl<'a> Frame<'a> {
         arguments: &[Datum],
         host: &'a mut dyn Host,
     ) -> Result<Self, SqlError> {
-        let (env, mut variables, mut outputs) = (host.environment()?, Vec::new(), Vec::new());
+        let (env, mut variables, mut outputs) = (
+            host.environment()?,
+            Vec::with_capacity(routine.program.variables.len() + 2),
+            Vec::new(),
+        );
         let (mut inputs, mut columns) = (
             signature.inputs.iter().zip(arguments),
             signature.columns.iter(),
@@ -99,7 +105,23 @@ impl<'a> Frame<'a> {
             results: Vec::new(),
             place: (0, ""),
             handled: None,
+            tables: Vec::new(),
         })
+    }
+
+    /// Sets the variables of a trigger function.
+    pub(super) fn of_trigger(mut self, call: &TriggerCall<'_>) -> Self {
+        let values = call
+            .rows
+            .iter()
+            .map(|row| (call.row_type, row))
+            .chain(call.variables.iter().map(|(ty, value)| (*ty, value)));
+        for (variable, (ty, value)) in self.variables.iter_mut().skip(self.found + 1).zip(values) {
+            *variable = Variable::new(DeclaredType::plain(ty), value.clone(), &self.env);
+        }
+        self.tables
+            .extend(call.tables.iter().map(|(_, rows)| rows.clone()));
+        self
     }
 
     pub(super) fn run(mut self) -> Result<Vec<Datum>, SqlError> {
@@ -187,6 +209,13 @@ impl<'a> Frame<'a> {
     ) -> Result<(), SqlError> {
         let declared = match self.definition(slot)?.ty.as_ref().ok_or_else(no_slot)? {
             TypeOfVariable::SameAs(other) => self.variable(*other)?.declared,
+            TypeOfVariable::Cursor(_) => {
+                return self.reset(
+                    slot,
+                    DeclaredType::plain(Oid::REFCURSOR),
+                    Datum::text(&*self.definition(slot)?.name),
+                );
+            }
             TypeOfVariable::Written(ty) => self
                 .env
                 .bind_context()

@@ -13,20 +13,27 @@ use pontoon_types::registry::EvalContext;
 use crate::engine::binding::EmbeddedBinding;
 use crate::engine::node::virtual_table;
 use crate::engine::run::Runner;
+use crate::plpgsql::Routines;
 
 /// The settings and the catalog between two statements.
 pub(crate) struct Environment {
     pub(super) runner: Runner,
     pub(super) catalog: Arc<CatalogSnapshot>,
     pub(super) eval: Arc<dyn EvalContext>,
+    pub(super) routines: Arc<Routines>,
 }
 
 impl Environment {
-    pub(crate) fn new(runner: Runner, catalog: Arc<CatalogSnapshot>) -> Self {
+    pub(crate) fn new(
+        runner: Runner,
+        catalog: Arc<CatalogSnapshot>,
+        routines: Arc<Routines>,
+    ) -> Self {
         Self {
             eval: runner.eval(&catalog),
             runner,
             catalog,
+            routines,
         }
     }
 
@@ -62,6 +69,9 @@ pub(crate) trait Host {
         values: Arc<[Datum]>,
         rows_max: usize,
     ) -> Result<StatementResult, SqlError>;
+
+    /// COMMIT or ROLLBACK.
+    fn end_transaction(&mut self, commits: bool, chain: bool) -> Result<(), SqlError>;
 
     /// Sets a savepoint.
     fn begin_block(&mut self) -> Result<(), SqlError>;

@@ -6,17 +6,20 @@
 //!
 //! * `frame`: one call and its variables. `control`: runs steps and loops. `command`: runs SQL.
 //! * `assign`: converts and stores values. `part`: assigns to fields and elements.
-//! * `result`: the forms of RETURN. `exception`: RAISE and handlers.
+//! * `result`: the forms of RETURN. `exception`: RAISE and handlers. `cursor`: OPEN, FETCH and CLOSE.
+//! * `simple`: the expressions that need no statement.
 
 mod assign;
 mod command;
 mod control;
+mod cursor;
 mod exception;
 mod frame;
 mod host;
 mod part;
 mod result;
 mod routine;
+mod simple;
 
 pub(crate) use host::{Environment, Host, StatementResult};
 pub(crate) use routine::{Routine, Routines};

@@ -246,6 +246,10 @@ impl Frame<'_> {
             Language::Sql => self.push_result((Datum::Null, ty)),
             Language::Plpgsql if ty.oid == Oid::VOID => self.push_result((Datum::void(), ty)),
             Language::Plpgsql if !self.outputs.is_empty() => self.add_result(None),
+            Language::Plpgsql if function.result == Oid::TRIGGER => Err(SqlError::new(
+                SqlState::FUNCTION_EXECUTED_NO_RETURN_STATEMENT,
+                "control reached end of trigger procedure without RETURN",
+            )),
             Language::Plpgsql => Err(SqlError::new(
                 SqlState::FUNCTION_EXECUTED_NO_RETURN_STATEMENT,
                 "control reached end of function without RETURN",

@@ -1,6 +1,6 @@
 //! [`Routine`]: a parsed body with its bound statements, and the check of a new function's body.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -8,38 +8,66 @@ use pontoon_base::error::SqlError;
 use pontoon_base::stack::with_ample_stack;
 use pontoon_bind::is_polymorphic;
 use pontoon_bind::routines::variable::{DeclaredType, VariableType, Variables};
+use pontoon_bind::tree::Expr;
 use pontoon_parse::plpgsql::tree::{Embedded, Program, StepKind, TypeOfVariable};
 use pontoon_parse::plpgsql::{Heading, parse_plpgsql, parse_sql};
 use pontoon_parse::statement::StatementClass;
-use pontoon_types::defined::user_function::{CallSignature, Language};
+use pontoon_types::defined::user_function::{CallSignature, Language, TriggerCall};
 use pontoon_types::{Datum, FunctionDesc, Oid};
 
 use super::frame::Frame;
 use super::host::{Environment, Host};
 use super::result::ResultType;
 use crate::engine::binding::EmbeddedBinding;
+use crate::plpgsql::simple::SimpleExpression;
 
 /// The number of parsed bodies at which a session forgets them.
 const ROUTINES_MAX: usize = 1_000;
 
+/// The OID and the typmod of a source and a target.
+type CastTypes = [(Oid, i32); 2];
+
 /// The functions that a session has called.
 #[derive(Default)]
-pub(crate) struct Routines(Mutex<HashMap<Oid, Arc<Routine>>>);
+pub(crate) struct Routines {
+    /// By function and trigger, since the statements of each trigger are bound to its table.
+    parsed: Mutex<BTreeMap<(Oid, Oid), Arc<Routine>>>,
+    /// The assignment casts between built-in types, of the parameter `$1`.
+    pub(super) casts: Mutex<BTreeMap<CastTypes, Arc<Expr>>>,
+}
 
 impl Routines {
-    pub(crate) fn of(&self, function: &Arc<FunctionDesc>) -> Result<Arc<Routine>, SqlError> {
-        let mut all = self.0.lock();
+    pub(crate) fn of(
+        &self,
+        function: &Arc<FunctionDesc>,
+        trigger: Option<&TriggerCall<'_>>,
+    ) -> Result<Arc<Routine>, SqlError> {
+        let (mut all, id) = (
+            self.parsed.lock(),
+            (
+                function.oid,
+                trigger.map_or(Oid::INVALID, |own| own.trigger),
+            ),
+        );
+        let tables = Vec::from_iter(trigger.iter().flat_map(|own| {
+            own.tables
+                .iter()
+                .map(|(name, _)| ((*name).to_owned(), own.row_type))
+        }));
         if let Some(known) = all
-            .get(&function.oid)
-            .filter(|known| Arc::ptr_eq(&known.function, function))
+            .get(&id)
+            .filter(|known| Arc::ptr_eq(&known.function, function) && known.tables == tables)
         {
             return Ok(Arc::clone(known));
         }
         if all.len() == ROUTINES_MAX {
             all.clear();
         }
-        let parsed = Arc::new(Routine::parse(Arc::clone(function))?);
-        all.insert(function.oid, Arc::clone(&parsed));
+        let parsed = Arc::new(Routine {
+            tables,
+            ..Routine::parse(Arc::clone(function))?
+        });
+        all.insert(id, Arc::clone(&parsed));
         Ok(parsed)
     }
 }
@@ -49,6 +77,9 @@ pub(crate) struct Routine {
     pub(super) program: Program,
     /// By the id of the statement.
     bindings: Mutex<Vec<Option<Arc<EmbeddedBinding>>>>,
+    pub(super) simple: Mutex<Vec<Option<Arc<SimpleExpression>>>>,
+    /// The name and the row type of each transition table.
+    tables: Vec<(String, Oid)>,
 }
 
 impl Routine {
@@ -58,6 +89,8 @@ impl Routine {
             parameters: function.variables().map(|own| own.name).collect(),
             has_outputs: !function.outputs.is_empty(),
             returns_set: function.returns_set,
+            is_trigger: function.result == Oid::TRIGGER,
+            is_procedure: function.is_procedure,
             returns_void: function.result == Oid::VOID,
         };
         let program = match function.language {
@@ -66,6 +99,8 @@ impl Routine {
         };
         Ok(Self {
             bindings: Mutex::new(vec![None; program.embedded_count]),
+            simple: Mutex::new(vec![None; program.embedded_count]),
+            tables: Vec::new(),
             function,
             program,
         })
@@ -81,11 +116,31 @@ impl Routine {
         with_ample_stack(|| Frame::new(self, signature, arguments, host)?.run())
     }
 
+    /// Runs the body of a trigger function.
+    pub(crate) fn call_trigger(
+        &self,
+        call: &TriggerCall<'_>,
+        host: &mut dyn Host,
+    ) -> Result<Datum, SqlError> {
+        let signature = CallSignature {
+            result: Oid::RECORD,
+            ..CallSignature::default()
+        };
+        with_ample_stack(|| {
+            Ok(Frame::new(self, &signature, &[], host)?
+                .of_trigger(call)
+                .run()?
+                .pop()
+                .unwrap_or_default())
+        })
+    }
+
     pub(super) fn variables(&self, sql: &Embedded, types: Vec<VariableType>) -> Variables {
         Variables {
             references: Arc::clone(&sql.references),
             types,
             conflict: self.program.conflict,
+            tables: self.tables.clone(),
             constants: None,
         }
     }

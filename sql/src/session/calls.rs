@@ -5,23 +5,23 @@
 //! * The calling statement and its non-volatile functions read none of the writes that it causes.
 //! * Every volatile function has run when the statement returns, and a retry undoes all that they have done. Those of
 //!   a cursor run during FETCH, which is not retried.
-//! * No function writes a table of which an enclosing statement holds old rows.
+//! * No function changes the definition of a table that an enclosing write uses.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::threads::RUNNING_TASKS_MAX;
 use pontoon_bind::routines::user_function::FunctionCalls;
 use pontoon_bind::tree::BoundStatement;
-use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
 use pontoon_exec::on_demand::rows_on_demand;
 use pontoon_exec::query::Materialised;
-use pontoon_exec::{self as exec, Executable};
+use pontoon_exec::write::TriggerState;
+use pontoon_exec::{self as exec, ExecContext, Executable};
 use pontoon_kv::Txn;
 use pontoon_plan::result::{Outcome, RowSource};
-use pontoon_types::defined::user_function::CallSignature;
+use pontoon_types::defined::user_function::{CallSignature, Language, TriggerCall};
 use pontoon_types::{Datum, FunctionDesc, Oid};
 use tokio::sync::{Semaphore, TryAcquireError};
 
@@ -29,8 +29,10 @@ use super::nested::{FunctionSettings, NestedSession, collected};
 use super::state::Session;
 use super::transaction::Transaction;
 use crate::engine::context::{FunctionRunner, StatementContext};
+use crate::engine::dependencies::Dependencies;
 use crate::engine::run::{BoundExecutable, Runner};
 use crate::plpgsql::{Routine, Routines};
+use crate::session::procedure::TransactionControl;
 
 /// How deep calls may nest.
 const CALL_DEPTH_MAX: usize = 1_000;
@@ -63,15 +65,23 @@ pub(super) enum WriteAccess {
 /// The statements that enclose those of a session. A client's session has none.
 #[derive(Clone, Default)]
 pub(super) struct Nesting {
-    routines: Arc<Routines>,
+    pub(super) routines: Arc<Routines>,
     pub(super) depth: usize,
     pub(super) access: WriteAccess,
-    /// One of them is a write.
-    pub(super) is_in_write: bool,
-    /// The tables of which they hold old rows.
-    changed_tables: Vec<Oid>,
-    /// The tables for which they may have computed rows that are not written yet.
-    pending_tables: Vec<Oid>,
+    trigger_depth: i32,
+    /// The innermost one that writes.
+    write: Option<Arc<EnclosingWrite>>,
+    /// One of them cannot take over a changed catalog: COPY or TRUNCATE.
+    pub(super) has_fixed_catalog: bool,
+    /// Set if all of them are CALL or DO outside a transaction block.
+    pub(super) control: Option<Arc<TransactionControl>>,
+}
+
+/// A running write, with the descriptors to which it is bound.
+struct EnclosingWrite {
+    used: Arc<Dependencies>,
+    catalog: Arc<CatalogSnapshot>,
+    outer: Option<Arc<EnclosingWrite>>,
 }
 
 impl Nesting {
@@ -98,15 +108,43 @@ impl Nesting {
             BoundStatement::Query(_) => {}
             write => self.check_access(write.command())?,
         }
-        if self
-            .pending_tables
-            .iter()
-            .any(|table| bound.requirements().iter().any(|own| own.is_on(*table)))
-        {
-            return Err(SqlError::unsupported(
-                "a write that repeatedly calls a volatile function that uses the written table",
-            )
-            .with_hint("Declare the function STABLE, or write one row at a time."));
+        Ok(())
+    }
+
+    /// Fails if a schema change has left a table of an enclosing write unlike its descriptor. It may gain children.
+    pub(super) fn check_tables_kept(
+        &self,
+        command: &str,
+        now: &CatalogSnapshot,
+    ) -> Result<(), SqlError> {
+        for write in std::iter::successors(self.write.as_ref(), |own| own.outer.as_ref()) {
+            for old in write
+                .used
+                .tables()
+                .filter_map(|oid| write.catalog.tables.get(&oid))
+            {
+                let is_kept = |new: &Arc<TableDesc>| {
+                    let mut new = TableDesc {
+                        version: old.version,
+                        ..TableDesc::clone(new)
+                    };
+                    if !old.is_partitioned() {
+                        new.inheritance
+                            .children
+                            .retain(|own| old.inheritance.children.contains(own));
+                    }
+                    new == **old
+                };
+                if !now.tables.get(&old.oid).is_some_and(is_kept) {
+                    return Err(SqlError::new(
+                        SqlState::OBJECT_IN_USE,
+                        format!(
+                            "cannot {command} \"{}\" because it is being used by active queries in this session",
+                            old.name
+                        ),
+                    ));
+                }
+            }
         }
         Ok(())
     }
@@ -125,31 +163,9 @@ pub(super) struct Caller {
     pub(super) nesting: Nesting,
     /// The transaction without the statement's writes.
     reader: Option<Txn>,
-    /// The tables that the statement writes, and whether it reads their old rows to do so.
-    targets: (Vec<Oid>, bool),
     has_open_readers: bool,
-    has_called: AtomicBool,
     /// `None` if the functions may only read.
     effects: Option<Arc<Mutex<CallEffects>>>,
-}
-
-/// The tables that a statement writes, with those that share rows with them.
-fn targets_of(statement: &BoundStatement, catalog: &CatalogSnapshot) -> (Vec<Oid>, bool) {
-    let roots = match statement {
-        BoundStatement::Steps(steps) => Vec::from_iter(steps.target_tables()),
-        _ => Vec::from_iter(statement.target_table()),
-    };
-    let tables = roots.into_iter().flat_map(|root| {
-        catalog
-            .descendants(root)
-            .into_iter()
-            .map(|own| own.oid)
-            .chain([root.oid])
-    });
-    (
-        tables.collect(),
-        !matches!(statement, BoundStatement::Insert(insert) if insert.on_conflict.is_none()),
-    )
 }
 
 impl Caller {
@@ -162,7 +178,7 @@ impl Caller {
 
     /// The nesting of a function's statements.
     fn nesting_of(&self, function: &FunctionDesc) -> Result<Nesting, SqlError> {
-        let (mut nesting, (targets, holds_old_rows)) = (self.nesting.clone(), &self.targets);
+        let mut nesting = self.nesting.clone();
         nesting.depth += 1;
         if nesting.depth > CALL_DEPTH_MAX {
             return Err(SqlError::new(
@@ -177,13 +193,13 @@ impl Caller {
             nesting.access = WriteAccess::NotVolatile;
         } else if self.effects.is_none() {
             nesting.access = WriteAccess::ReadingCaller;
-        } else if self.has_called.swap(true, Ordering::Relaxed) {
-            nesting.pending_tables.extend(targets);
         }
-        nesting.is_in_write |= !targets.is_empty();
-        nesting
-            .changed_tables
-            .extend(targets.iter().filter(|_| *holds_old_rows));
+        let may_commit = (function.is_procedure || function.oid == Oid::INVALID)
+            && !function.is_security_definer
+            && function.settings.is_empty()
+            && function.language == Language::Plpgsql;
+        nesting.control.take_if(|_| !may_commit);
+        nesting.trigger_depth += i32::from(function.result == Oid::TRIGGER);
         Ok(nesting)
     }
 
@@ -194,31 +210,28 @@ impl Caller {
         cx: &StatementContext,
     ) -> Result<Arc<Routine>, SqlError> {
         match (cx.catalog.functions.get(&function), name.as_str()) {
-            (Some(function), _) => self.nesting.routines.of(function),
+            (Some(function), _) => self.nesting.routines.of(function, None),
             (None, Some(body)) if function == Oid::INVALID => {
                 Routine::parse(FunctionDesc::code_block(body).into()).map(Arc::new)
             }
             _ => Err(SqlError::internal("a bound function is missing")),
         }
     }
-}
 
-impl FunctionRunner for Caller {
-    fn call(&self, cx: &StatementContext, args: &[Datum]) -> Result<Vec<Datum>, SqlError> {
-        let malformed = || SqlError::internal("a malformed call of a function");
-        let ([name, signature], arguments) = args.split_first_chunk().ok_or_else(malformed)?;
-        let signature =
-            CallSignature::from_datum(signature, arguments.len()).ok_or_else(malformed)?;
-        let (routine, txn) = (self.routine(signature.function, name, cx)?, cx.txn()?);
-        if routine.function.is_strict && arguments.iter().any(Datum::is_null) {
-            return Ok(Vec::new());
-        }
+    /// Runs the body of a function in a nested session.
+    fn run<T>(
+        &self,
+        function: &FunctionDesc,
+        cx: &StatementContext,
+        body: impl FnOnce(&mut NestedSession) -> Result<T, SqlError>,
+    ) -> Result<T, SqlError> {
         cx.interrupts.check()?;
-        let nesting = self.nesting_of(&routine.function)?;
+        let (mut nesting, txn) = (self.nesting_of(function)?, cx.txn()?);
+        nesting.trigger_depth += i32::from(cx.is_in_action);
         let _permit = (nesting.depth == 1)
             .then(|| CALLERS.try_acquire().map_err(too_many_callers))
             .transpose()?;
-        let _settings = FunctionSettings::enter(&routine.function, cx)?;
+        let _settings = FunctionSettings::enter(function, cx)?;
         let Some(effects) = self
             .effects
             .as_ref()
@@ -229,22 +242,74 @@ impl FunctionRunner for Caller {
                 read_only: cx.read_only,
             };
             let reader = self.reader.as_ref().unwrap_or(txn);
-            return routine.call(
-                &signature,
-                arguments,
-                &mut NestedSession::new(cx, nesting, (reader, true), &effects),
-            );
+            return body(&mut NestedSession::new(
+                cx,
+                nesting,
+                (reader, true),
+                &effects,
+            ));
         };
         let mut effects = effects.lock();
         let mut session = NestedSession::new(cx, nesting, (txn, self.has_open_readers), &effects);
-        let result =
-            txn.with_nested_statements(|| routine.call(&signature, arguments, &mut session))?;
+        let result = txn.with_nested_statements(|| body(&mut session))?;
         *effects = session.effects()?;
         Ok(result)
     }
 
-    fn is_changed_by_caller(&self, table: Oid) -> bool {
-        self.nesting.changed_tables.contains(&table)
+    /// The context of its statement, whose `runner` has it as its functions.
+    pub(super) fn context(
+        &self,
+        runner: &Runner,
+        catalog: &Arc<CatalogSnapshot>,
+        params: Arc<[Datum]>,
+        has_volatile_calls: bool,
+    ) -> ExecContext {
+        let cx = runner.context(catalog, params);
+        match self.effects {
+            None => cx,
+            // The fast path reads through the transaction itself, and a query starts again if it loses a fragment.
+            Some(_) => ExecContext {
+                reader: self.reader.clone(),
+                fast_path: false,
+                distribute: false,
+                triggers: Some(Arc::new(TriggerState::new(has_volatile_calls))),
+                ..cx
+            },
+        }
+    }
+}
+
+impl FunctionRunner for Caller {
+    fn call(&self, cx: &StatementContext, args: &[Datum]) -> Result<Vec<Datum>, SqlError> {
+        let malformed = || SqlError::internal("a malformed call of a function");
+        let ([name, signature], arguments) = args.split_first_chunk().ok_or_else(malformed)?;
+        let signature =
+            CallSignature::from_datum(signature, arguments.len()).ok_or_else(malformed)?;
+        let routine = self.routine(signature.function, name, cx)?;
+        if routine.function.is_strict && arguments.iter().any(Datum::is_null) {
+            return Ok(Vec::new());
+        }
+        self.run(&routine.function, cx, |host| {
+            routine.call(&signature, arguments, host)
+        })
+    }
+
+    fn call_trigger(
+        &self,
+        cx: &StatementContext,
+        call: &TriggerCall<'_>,
+    ) -> Result<Datum, SqlError> {
+        let function = cx
+            .catalog
+            .functions
+            .get(&call.function)
+            .ok_or_else(|| SqlError::internal("the function of a trigger is missing"))?;
+        let routine = self.nesting.routines.of(function, Some(call))?;
+        self.run(function, cx, |host| routine.call_trigger(call, host))
+    }
+
+    fn trigger_depth(&self) -> i32 {
+        self.nesting.trigger_depth
     }
 }
 
@@ -299,44 +364,106 @@ impl Session {
             reader: Some(runner.txn.with_current_writes()),
             has_open_readers: true,
             effects: Some(effects),
-            ..Caller::within(self.caller.nesting.clone())
+            nesting: Nesting {
+                control: None,
+                ..self.caller.nesting.clone()
+            },
         }));
         rows_on_demand(bound, runner.context(catalog, params))
     }
 
-    /// [`exec::execute`] for a statement with calls.
+    /// The nesting of the functions that a statement calls, which uses these descriptors.
+    pub(super) fn nesting_within(
+        &self,
+        statement: Option<(&Arc<Dependencies>, &Arc<CatalogSnapshot>)>,
+    ) -> Nesting {
+        let mut nesting = Nesting {
+            control: None,
+            ..self.caller.nesting.clone()
+        };
+        if let Some((used, catalog)) = statement.filter(|(used, _)| used.is_write) {
+            nesting.write = Some(Arc::new(EnclosingWrite {
+                used: Arc::clone(used),
+                catalog: Arc::clone(catalog),
+                outer: nesting.write.take(),
+            }));
+        }
+        nesting
+    }
+
+    /// Gives a statement a caller whose functions see its snapshot or, if volatile, may write.
+    pub(super) fn begin_calls(
+        &mut self,
+        runner: &mut Runner,
+        nesting: Nesting,
+        calls: FunctionCalls,
+    ) -> Result<Arc<Caller>, SqlError> {
+        let effects = (calls == FunctionCalls::Volatile)
+            .then(|| self.transaction().call_effects())
+            .transpose()?;
+        let caller = Arc::new(Caller {
+            nesting,
+            reader: Some(runner.txn.with_current_writes()),
+            has_open_readers: self.has_open_readers,
+            effects: effects.map(|effects| Arc::new(Mutex::new(effects))),
+        });
+        runner.functions = Some(Arc::<Caller>::clone(&caller));
+        Ok(caller)
+    }
+
+    /// [`Self::begin_calls`] for a utility statement that fires triggers, and never reaches [`Self::end_calls`].
+    pub(super) fn begin_utility_calls(
+        &mut self,
+        runner: &mut Runner,
+    ) -> Result<Arc<Caller>, SqlError> {
+        self.begin_calls(
+            runner,
+            Nesting {
+                has_fixed_catalog: true,
+                ..self.nesting_within(None)
+            },
+            FunctionCalls::Volatile,
+        )
+    }
+
+    /// Takes over what the functions of a finished statement have changed.
+    pub(super) fn end_calls(&mut self, caller: &Caller) {
+        if let Some(effects) = &caller.effects {
+            self.transaction().take_over(&effects.lock());
+        }
+    }
+
+    /// [`exec::execute`] for a statement with calls. With `control`, its procedure may end the transaction.
     pub(super) async fn execute_with_calls(
         &mut self,
-        bound: &BoundExecutable,
+        (bound, control): (&BoundExecutable, Option<Arc<TransactionControl>>),
         mut runner: Runner,
         catalog: &Arc<CatalogSnapshot>,
         params: Arc<[Datum]>,
     ) -> Result<Outcome, SqlError> {
-        let effects = (bound.calls == FunctionCalls::Volatile)
-            .then(|| self.transaction().call_effects())
-            .transpose()?;
-        let caller = Arc::new(Caller {
-            reader: Some(runner.txn.with_current_writes()),
-            targets: targets_of(&bound.statement.statement, catalog),
-            has_open_readers: self.has_open_readers,
-            effects: effects.map(|effects| Arc::new(Mutex::new(effects))),
-            ..Caller::within(self.caller.nesting.clone())
-        });
-        runner.functions = Some(Arc::<Caller>::clone(&caller));
-        let mut cx = runner.context(catalog, params);
-        let Some(effects) = &caller.effects else {
-            return exec::execute(&bound.statement, cx).await;
+        let nesting = Nesting {
+            control,
+            ..self.nesting_within(Some((&bound.dependencies, catalog)))
         };
-        // The fast path reads through the transaction itself, and a query starts again if it loses a fragment.
-        (cx.reader, cx.fast_path, cx.distribute) = (caller.reader.clone(), false, false);
+        let caller = self.begin_calls(&mut runner, nesting, bound.calls)?;
+        let running = exec::execute(
+            &bound.statement,
+            caller.context(&runner, catalog, params, bound.has_volatile_calls),
+        );
+        if caller.effects.is_none() {
+            return running.await;
+        }
         let before = runner.txn.savepoint();
-        let outcome = async { completed(exec::execute(&bound.statement, cx).await?).await }.await;
+        let outcome = async { completed(running.await?).await }.await;
         match &outcome {
             Err(error) if exec::is_rerun(error) => runner.txn.undo_writes(before)?,
             _ => runner.txn.release(before)?,
         }
+        if let Some(control) = &caller.nesting.control {
+            self.follow(control);
+        }
         if outcome.is_ok() {
-            self.transaction().take_over(&effects.lock());
+            self.end_calls(&caller);
         }
         outcome
     }

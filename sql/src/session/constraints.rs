@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use pontoon_base::error::{SqlError, SqlState};
+use pontoon_bind::routines::user_function::FunctionCalls;
 use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_catalog::names;
 use pontoon_exec::integrity;
@@ -12,6 +13,7 @@ use pontoon_types::Oid;
 
 use super::state::Session;
 use super::transaction::warning;
+use crate::scheduling;
 
 impl Session {
     /// SET CONSTRAINTS; empty `names` means ALL.
@@ -48,12 +50,21 @@ impl Session {
         }
         let checked = async move {
             let (txn, catalog) = self.begin_kv_statement().await?;
-            let runner = self.runner(txn);
+            let mut runner = self.runner(txn);
+            let calls = if self.shared.deferred.has_triggers() {
+                scheduling::move_to_pool().await;
+                FunctionCalls::Volatile
+            } else {
+                FunctionCalls::None
+            };
+            let caller = self.begin_calls(&mut runner, self.nesting_within(None), calls)?;
             let cx = runner.context(&catalog, Arc::from([]));
             runner
                 .interrupts
                 .run(integrity::check_deferred(commits, &cx))
-                .await
+                .await?;
+            self.end_calls(&caller);
+            Ok(())
         };
         checked.boxed().await
     }

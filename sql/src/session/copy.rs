@@ -103,7 +103,7 @@ impl Session {
         options: CopyOptions,
         filter: Option<&sqlparser::ast::Expr>,
     ) -> Result<Outcome, SqlError> {
-        let (runner, catalog) = Box::pin(self.begin_locked(&|runner, catalog| {
+        let (mut runner, catalog) = Box::pin(self.begin_locked(&|runner, catalog| {
             if runner.read_only {
                 return Err(read_only_error("COPY FROM"));
             }
@@ -113,6 +113,7 @@ impl Session {
             )))
         }))
         .await?;
+        self.begin_utility_calls(&mut runner)?;
         let outcome = copy_in(&runner, &catalog, name, columns, options, filter)?;
         self.transaction().statements += 1;
         Ok(outcome)

@@ -19,7 +19,7 @@ use pontoon_types::context::backend::ListedCursor;
 use super::calls::with_cursor_calls;
 use super::prepared::is_query_or_dml;
 use super::state::{Session, StatementToRun};
-use crate::engine::cursor_keys::{CursorKey, no_cursor};
+use crate::engine::cursor_keys::{CursorKey, no_cursor, only_forward};
 use crate::engine::run::{ReadyRows, rows_of};
 
 /// A cursor.
@@ -111,11 +111,7 @@ impl Cursor {
         if self.scroll {
             return Ok(());
         }
-        Err(SqlError::new(
-            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-            "cursor can only scan forward",
-        )
-        .with_hint("Declare it with SCROLL option to enable backward scan."))
+        Err(only_forward())
     }
 
     /// Moves the cursor and returns the rows that FETCH sends. A negative `Forward` moves backward.
@@ -185,6 +181,17 @@ impl Cursor {
     }
 }
 
+fn fetched(fetch: &Fetch, rows: Vec<Vec<Datum>>, columns: &Arc<[OutputColumn]>) -> Outcome {
+    match fetch.is_move {
+        true => Outcome::Done(CommandTag::counted("MOVE", rows.len() as u64)),
+        false => Outcome::Rows {
+            columns: Arc::clone(columns),
+            source: Box::new(ReadyRows(Some(rows))),
+            tag: RowsTag::Counted("FETCH"),
+        },
+    }
+}
+
 impl Session {
     /// DECLARE CURSOR. `work` is the same statement, in its prepared form if it has one.
     pub(crate) async fn declare(
@@ -196,7 +203,10 @@ impl Session {
         if !declare.hold {
             self.require_block("DECLARE CURSOR")?;
         }
-        if self.cursors.contains_key(&declare.name) || self.portals.contains_key(&declare.name) {
+        if self.cursors.contains_key(&declare.name)
+            || self.shared.state().cursors.find(&declare.name).is_some()
+            || self.portals.contains_key(&declare.name)
+        {
             return Err(SqlError::new(
                 SqlState::DUPLICATE_CURSOR,
                 format!("cursor \"{}\" already exists", declare.name),
@@ -353,6 +363,14 @@ impl Session {
 
     /// FETCH and MOVE.
     pub(crate) async fn fetch(&mut self, fetch: &Fetch) -> Result<Outcome, SqlError> {
+        if let Some(cursor) = self.shared.state().cursors.find_mut(&fetch.cursor) {
+            self.shared.prevent_replay();
+            return Ok(fetched(
+                fetch,
+                cursor.move_by(fetch.direction)?,
+                &cursor.content.columns,
+            ));
+        }
         if !self.cursors.contains_key(&fetch.cursor) {
             Box::pin(self.turn_into_cursor(&fetch.cursor)).await?;
         }
@@ -362,24 +380,21 @@ impl Session {
         };
         let moving = with_cursor_calls(self.transaction.as_mut(), cursor.move_by(fetch.direction));
         let rows = interrupts.run(moving).await?;
-        if fetch.is_move {
-            return Ok(Outcome::Done(CommandTag::counted(
-                "MOVE",
-                rows.len() as u64,
-            )));
-        }
-        Ok(Outcome::Rows {
-            columns: Arc::clone(&cursor.columns),
-            source: Box::new(ReadyRows(Some(rows))),
-            tag: RowsTag::Counted("FETCH"),
-        })
+        Ok(fetched(fetch, rows, &cursor.columns))
     }
 
     /// CLOSE.
     pub(crate) fn close_cursor(&mut self, name: Option<&str>) -> Result<Outcome, SqlError> {
+        if !self.shared.state().cursors.is_empty() {
+            self.shared.prevent_replay();
+        }
         match name {
+            Some(name) if self.shared.state().cursors.close(name) => {
+                Ok(Outcome::Done("CLOSE CURSOR".into()))
+            }
             None => {
                 self.cursors.clear();
+                self.shared.state().cursors.close_after(0);
                 Ok(Outcome::Done("CLOSE CURSOR ALL".into()))
             }
             Some(name) if self.cursors.contains_key(name) || self.portals.contains_key(name) => {

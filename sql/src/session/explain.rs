@@ -16,7 +16,7 @@ use pontoon_types::{Datum, Oid, PgType};
 use super::prepared::is_query_or_dml;
 use super::state::{Session, StatementToRun};
 use super::statement::text_column;
-use crate::engine::run::ReadyRows;
+use crate::engine::run::{BoundExecutable, ReadyRows};
 
 /// Variables outside the category "Query Tuning" that PostgreSQL's SETTINGS option shows.
 const OTHER_PLANNER_SETTINGS: [&str; 10] = [
@@ -50,7 +50,9 @@ impl Session {
                     return Err(SqlError::unsupported("EXPLAIN of this statement"));
                 }
             }
-            statement if is_query_or_dml(statement) => inner = work.inner(statement),
+            statement if is_query_or_dml(statement) && !matches!(statement, Statement::Call(_)) => {
+                inner = work.inner(statement)
+            }
             _ => return Err(SqlError::unsupported("EXPLAIN of this statement")),
         }
         if options.buffers || options.wal {
@@ -64,19 +66,31 @@ impl Session {
             .settings
             .then(|| settings_line(&self.shared.values()))
             .flatten();
-        let (runner, catalog) = Box::pin(
+        let (mut runner, catalog) = Box::pin(
             self.begin_locked(&|runner, catalog| Ok(inner.bound(runner, catalog)?.dependencies)),
         )
         .await?;
         let interrupts = runner.interrupts.clone();
-        let bound = inner.bound(&runner, &catalog)?.statement;
+        let BoundExecutable {
+            statement: bound,
+            dependencies,
+            calls,
+            has_volatile_calls,
+            ..
+        } = inner.bound(&runner, &catalog)?;
         if options.analyze && runner.read_only {
             super::state::check_read_only(&bound)?;
         }
-        let context = runner.context(&catalog, params);
+        let caller = self.begin_calls(
+            &mut runner,
+            self.nesting_within(Some((&dependencies, &catalog))),
+            calls,
+        )?;
+        let context = caller.context(&runner, &catalog, params, has_volatile_calls);
         let lines = interrupts
             .run(exec::explain(&bound, context, options, settings))
             .await?;
+        self.end_calls(&caller);
         self.transaction().statements += 1;
         let row = |line: String| match options.is_json {
             true => vec![Datum::Json(line.into())],

@@ -233,9 +233,12 @@ impl Engine {
             .iter()
             .try_for_each(|(name, _)| check_settable(name, role.is_superuser))?;
         let of_role = [0, database.oid.0].map(|database| role.settings.get(&database));
-        let stored = database
+        let stored = catalog
+            .roles
+            .login
             .settings
             .iter()
+            .chain(&database.settings)
             .chain(of_role.into_iter().flatten().flatten());
         let all = stored.clone().chain(&start.settings);
         let mut settings = Settings::new(&Vec::from_iter(
@@ -292,6 +295,30 @@ impl Engine {
             for statement in
                 session.split(&format!("ALTER ROLE CURRENT_USER PASSWORD '{verifier}'"))?
             {
+                session.run(&statement, true).await?;
+            }
+            session.finish().await
+        })
+    }
+
+    /// Makes an isolation level the default of all new sessions of the cluster, unless it is already.
+    pub fn set_default_isolation(
+        self: &Arc<Self>,
+        level: &'static str,
+    ) -> BoxFuture<'_, Result<(), SqlError>> {
+        const VARIABLE: &str = "default_transaction_isolation";
+        Box::pin(async move {
+            let roles = self.current_shared_objects().await?.roles;
+            if roles
+                .login
+                .settings
+                .iter()
+                .any(|(name, value)| name == VARIABLE && value == level)
+            {
+                return Ok(());
+            }
+            let mut session = self.operator_session()?;
+            for statement in session.split(&format!("ALTER SYSTEM SET {VARIABLE} = '{level}'"))? {
                 session.run(&statement, true).await?;
             }
             session.finish().await

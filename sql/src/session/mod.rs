@@ -31,6 +31,7 @@ mod operator;
 mod past;
 mod prefetch;
 mod prepared;
+mod procedure;
 mod ranges;
 mod recent;
 mod redact;

@@ -1,5 +1,5 @@
-//! [`NestedSession`]: runs the statements of one call of a function as a client's, in a transaction block that it
-//! cannot end. It retries only a single statement; any other conflict goes to the client's session.
+//! [`NestedSession`]: runs the statements of one call of a function as a client's, in a transaction block that only
+//! a procedure can end. It retries only a single statement; any other conflict goes to the client's session.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use super::calls::{CallEffects, Nesting};
 use super::prepared::is_query_or_dml;
 use super::state::{Session, StatementToRun};
 use crate::engine::binding::EmbeddedBinding;
-use crate::engine::cancel::wait_blocking;
+use crate::engine::cancel::{finish_blocking, wait_blocking};
 use crate::engine::context::{SharedSession, StatementContext};
 use crate::engine::run::rows_of;
 use crate::plpgsql::{Environment, Host, StatementResult};
@@ -28,7 +28,6 @@ const BLOCK: &str = "block";
 
 pub(super) struct NestedSession {
     session: Session,
-    txn: Txn,
     /// For each open block, the number of earlier calls on advisory locks.
     advisory_calls: Vec<usize>,
 }
@@ -70,9 +69,9 @@ pub(super) async fn collected(
 fn check_utility(statement: &Statement, nesting: &Nesting) -> Result<(), SqlError> {
     let command = match statement {
         Statement::Show(_) | Statement::Unsupported(_) => return Ok(()),
-        Statement::Ddl(_) if nesting.is_in_write => {
+        Statement::Ddl(_) if nesting.has_fixed_catalog => {
             return Err(SqlError::unsupported(
-                "a schema change in a function that a write calls",
+                "a schema change in a function that COPY or TRUNCATE calls",
             ));
         }
         Statement::Ddl(change) => change.name(),
@@ -88,7 +87,7 @@ fn check_utility(statement: &Statement, nesting: &Nesting) -> Result<(), SqlErro
         Statement::Notify(..) => "NOTIFY",
         Statement::Commit { .. } | Statement::Rollback { .. } => {
             return Err(SqlError::unsupported(
-                "the end of a transaction in a function or in DO",
+                "the end of a transaction in an SQL function or in EXECUTE",
             ));
         }
         _ => return Err(SqlError::unsupported("this statement in a function")),
@@ -120,7 +119,6 @@ impl NestedSession {
         tx.take_over(effects);
         Self {
             session,
-            txn: txn.clone(),
             advisory_calls: Vec::new(),
         }
     }
@@ -132,10 +130,22 @@ impl NestedSession {
 
 impl Host for NestedSession {
     fn environment(&mut self) -> Result<Environment, SqlError> {
+        let txn = self
+            .session
+            .transaction()
+            .txn
+            .clone()
+            .ok_or_else(|| SqlError::internal("a call outside a transaction"))?;
+        let routines = Arc::clone(&self.session.caller.nesting.routines);
         Ok(Environment::new(
-            self.session.runner(self.txn.clone()),
+            self.session.runner(txn),
             self.effects()?.catalog,
+            routines,
         ))
+    }
+
+    fn end_transaction(&mut self, commits: bool, chain: bool) -> Result<(), SqlError> {
+        wait_blocking(self.session.end_in_procedure(commits, chain).boxed())
     }
 
     fn run(
@@ -162,23 +172,27 @@ impl Host for NestedSession {
                 let outcome = session
                     .dispatch(statement, work, Arc::default(), false)
                     .await?;
-                if let Statement::Ddl(_) = statement {
+                if let Statement::Ddl(change) = statement {
                     // Brings a change of temporary objects into the catalog of the next expression.
-                    session.catalog_for_lookup().await?;
+                    let (_, catalog) = session.catalog_for_lookup().await?;
+                    session
+                        .caller
+                        .nesting
+                        .check_tables_kept(change.name(), &catalog)?;
                 }
                 Ok(outcome)
             }
             .boxed()
         };
         let result =
-            wait_blocking(interrupts.run(async { collected(running.await?, rows_max).await }));
+            finish_blocking(interrupts.run(async { collected(running.await?, rows_max).await }));
         session.variables = None;
         // A handler can read the error's detail.
         result.map_err(|error| session.redacted(error))
     }
 
     fn begin_block(&mut self) -> Result<(), SqlError> {
-        wait_blocking(self.session.savepoint(BLOCK).boxed())?;
+        finish_blocking(self.session.savepoint(BLOCK).boxed())?;
         self.advisory_calls
             .push(self.session.shared.advisory.call_count());
         Ok(())

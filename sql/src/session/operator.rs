@@ -21,6 +21,11 @@ use crate::engine::node::Engine;
 const CATALOG_TIME_MAX: Duration = Duration::from_secs(1);
 
 impl Engine {
+    /// Starts the background task that continues the index builds of sessions and nodes that are gone.
+    pub fn start_resuming_index_builds(self: &Arc<Self>) {
+        self.spawn_index_builder(|| Arc::<super::calls::Caller>::default());
+    }
+
     /// Formats key spans for display, using the latest catalog available within a short timeout.
     ///
     /// # Errors

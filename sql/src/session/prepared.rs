@@ -37,6 +37,12 @@ pub(crate) fn is_query_or_dml(statement: &Statement) -> bool {
     statement.class() == StatementClass::Bindable
 }
 
+/// The result columns. CALL returns a row only if it has some.
+fn described(statement: &Statement, bound: &BoundExecutable) -> Option<Arc<[OutputColumn]>> {
+    output_of(&bound.statement)
+        .filter(|columns| !(columns.is_empty() && matches!(statement, Statement::Call(_))))
+}
+
 /// The statement inside DECLARE or EXPLAIN, if it may have parameters.
 pub(crate) fn explained_or_declared_statement(parsed: &Parsed) -> Option<Parsed> {
     if !parsed.text.contains('$') {
@@ -92,7 +98,7 @@ impl Prepared {
             Some(recent) => recent.bound(runner, catalog, declared),
             None => runner.bind_as_of(catalog, &parsed.statement, as_of, declared),
         })?;
-        let (output, params) = (output_of(&bound.statement), bound.params);
+        let (output, params) = (described(&parsed.statement, &bound), bound.params);
         Ok(Self {
             parsed,
             params,
@@ -126,7 +132,7 @@ impl Prepared {
     ) -> Result<BoundExecutable, SqlError> {
         let as_of = self.parsed.as_of.as_ref();
         let bound = runner.bind_as_of(catalog, &self.parsed.statement, as_of, &self.params)?;
-        let same = match (&self.output, output_of(&bound.statement)) {
+        let same = match (&self.output, described(&self.parsed.statement, &bound)) {
             (None, None) => true,
             (Some(a), Some(b)) => {
                 a.len() == b.len() && a.iter().zip(b.iter()).all(|(a, b)| a.ty == b.ty)

@@ -372,7 +372,9 @@ impl Session {
                 .as_ref()
                 .filter(|log| log.covers_all(tx.statements))
         });
-        log.is_some() && !self.shared.is_replay_prevented()
+        log.is_some()
+            && !self.shared.is_replay_prevented()
+            && self.shared.state().cursors.is_empty()
     }
 
     /// Implements `pontoon.force_replay`, at a point where a conflict can occur.

@@ -6,9 +6,11 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use pontoon_base::error::SqlError;
-use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
 use pontoon_catalog::store::uncommitted::schema_conflict;
+use pontoon_exec::write::fire_truncate_triggers;
 use pontoon_exec::{is_rerun, rerun};
+use pontoon_parse::ddl::trigger::TriggerTiming;
 use pontoon_parse::statement::SchemaChange;
 use pontoon_plan::result::{CommandTag, Outcome};
 
@@ -104,9 +106,12 @@ impl Session {
         is_repeated: bool,
     ) -> Result<CommandTag, SqlError> {
         let interrupts = self.interrupts();
-        let (runner, catalog) = interrupts
+        let (mut runner, catalog) = interrupts
             .run(self.begin_ddl(statement, is_repeated).boxed())
             .await?;
+        if let SchemaChange::Truncate(_) = statement {
+            self.begin_utility_calls(&mut runner)?;
+        }
         let is_repeatable = runner.source_as_of.is_none()
             && ddl::is_repeatable(statement, &catalog, &runner.values.search_path);
         let may_lack_objects = !is_repeated && self.shared.is_behind(&runner.txn, &catalog);
@@ -128,6 +133,9 @@ impl Session {
         let tx = self.transaction();
         tx.statements += 1;
         tx.catalog = done.catalog.or(tx.catalog.take());
+        if !done.truncated.is_empty() {
+            self.fire_after_truncate(&done.truncated).boxed().await?;
+        }
         if is_whole_txn {
             self.commit_sole_statement().await?;
         } else if is_repeatable {
@@ -142,5 +150,15 @@ impl Session {
             built?;
         }
         Ok(done.tag)
+    }
+
+    async fn fire_after_truncate(&mut self, tables: &[Arc<TableDesc>]) -> Result<(), SqlError> {
+        let (mut runner, catalog) = self.catalog_for_lookup().await?;
+        self.begin_utility_calls(&mut runner)?;
+        fire_truncate_triggers(
+            tables,
+            TriggerTiming::After,
+            &runner.context(&catalog, Arc::default()),
+        )
     }
 }

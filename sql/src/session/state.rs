@@ -331,6 +331,7 @@ impl Session {
             txn: None,
             functions: None,
             settings_changed: SettingsChanged::default(),
+            is_in_action: false,
         })
     }
 
@@ -450,6 +451,7 @@ impl Session {
     pub(super) fn may_succeed_on_retry(&self, error: &SqlError) -> bool {
         let is_deadlock = error.state == SqlState::DEADLOCK_DETECTED;
         is_conflict(error)
+            && !self.is_continued()
             && !(is_deadlock
                 && (self.shared.advisory.holds_any()
                     || self
@@ -506,7 +508,8 @@ impl Session {
 
     /// A nested session only reruns a statement. A handler in its function may catch any other conflict.
     pub(super) fn may_retry_after(&self, error: &SqlError) -> bool {
-        exec::is_rerun(error) || (is_conflict(error) && self.caller.nesting.depth == 0)
+        exec::is_rerun(error)
+            || (is_conflict(error) && self.caller.nesting.depth == 0 && !self.is_continued())
     }
 
     /// Prepares another attempt of a statement that has failed, or returns its error.
@@ -669,8 +672,14 @@ impl Session {
             }
             exec::execute(&bound.statement, context)
         } else {
-            self.execute_with_calls(bound, runner.clone(), catalog, Arc::clone(&params))
-                .boxed()
+            let control = self.control_for(work.statement(), is_whole_txn);
+            self.execute_with_calls(
+                (bound, control),
+                runner.clone(),
+                catalog,
+                Arc::clone(&params),
+            )
+            .boxed()
         };
         let outcome = runner.interrupts.run(running).await;
         // A rerun may have waited for a schema change, and uses the catalog after that.
@@ -679,15 +688,13 @@ impl Session {
                 .dependencies
                 .require_unchanged(&runner.txn, catalog_at);
         }
-        let mut outcome = outcome?;
+        let outcome = super::procedure::tagged(work.statement(), outcome?);
         if !is_whole_txn && !bound.dependencies.is_write && !is_ahead(&runner.txn, catalog) {
             self.transaction()
                 .used_tables
                 .extend(bound.dependencies.tables());
         }
-        if let Statement::Do(_) = work.statement() {
-            outcome = Outcome::Done("DO".into());
-        }
+
         let may_write =
             bound.statement.target_table().is_some() || bound.calls == FunctionCalls::Volatile;
         if may_write && is_whole_txn && !runner.values.forces_replay {

@@ -63,6 +63,7 @@ impl Session {
             | Statement::Update(..)
             | Statement::Delete(..)
             | Statement::Merge(..)
+            | Statement::Call(..)
             | Statement::WithWrites(..) => self.run_bound(&work, params, is_whole_txn).await,
             Statement::Do(_) => {
                 self.run_bound(&StatementToRun::Unprepared(statement), params, is_whole_txn)
@@ -161,7 +162,12 @@ impl Session {
             Statement::Fetch(f) if !f.is_move => {
                 let of_portal = || self.portals.get(&f.cursor)?.prepared.output.clone();
                 let of_cursor = self.cursors.get(&f.cursor).map(|c| Arc::clone(&c.columns));
-                of_cursor.or_else(of_portal)
+                let of_function = || {
+                    Some(Arc::clone(
+                        &self.shared.state().cursors.find(&f.cursor)?.content.columns,
+                    ))
+                };
+                of_cursor.or_else(of_function).or_else(of_portal)
             }
             _ => None,
         }

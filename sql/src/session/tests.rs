@@ -383,7 +383,8 @@ async fn rollback_to_a_savepoint_fails_after_a_serialization_failure() {
     one.sql("SAVEPOINT s").await;
     other.sql("UPDATE t SET b = 7 WHERE a = 1").await;
     let conflict = "40001 could not serialize access due to concurrent update / \
-                    The transaction might succeed if retried.";
+                    The transaction might succeed if retried. For applications that do not retry, \
+                 set default_transaction_isolation to 'read committed'.";
     one.check("UPDATE t SET b = 3 WHERE a = 1", conflict).await;
     one.check("ROLLBACK TO s", conflict).await;
     one.check("ROLLBACK", "ROLLBACK").await;

@@ -49,6 +49,8 @@ pub(crate) struct SavepointEntry {
     /// The number of notifications before the savepoint, and that of LISTEN and UNLISTEN.
     notifications: usize,
     channel_changes: usize,
+    /// The number of cursors that functions had opened.
+    function_cursors: u64,
 }
 
 /// The transaction that is open.
@@ -87,7 +89,9 @@ pub(crate) struct Transaction {
     pub(super) savepoints_set: u64,
     savepoints: Vec<SavepointEntry>,
     /// The variables at its start, which a rollback restores.
-    settings: SavedSettings,
+    pub(super) settings: SavedSettings,
+    /// A procedure has begun it, so its statement cannot run again.
+    pub(super) is_continued: bool,
 }
 
 /// The modes and AS OF timestamp that AND CHAIN passes to the next transaction.
@@ -138,6 +142,10 @@ impl Transaction {
     /// Whether it has run a query, a write or a schema change, or holds a savepoint.
     pub(super) fn has_begun(&self) -> bool {
         self.statements > 0 || !self.savepoints.is_empty()
+    }
+
+    pub(super) fn has_savepoints(&self) -> bool {
+        !self.savepoints.is_empty()
     }
 
     /// Rolls back the KV transaction and the previous attempt, if any.
@@ -195,6 +203,7 @@ impl Session {
                 replay_log: (!values.read_only).then(ReplayLog::default),
                 cursor_effects: None,
                 savepoints_set: 0,
+                is_continued: false,
                 savepoints: Vec::new(),
                 settings: settings.save(),
             }
@@ -322,6 +331,11 @@ impl Session {
             let mut attempt = 0;
             loop {
                 let txn = self.transaction.as_ref().and_then(|tx| tx.txn.clone());
+                let before_triggers = self
+                    .shared
+                    .deferred
+                    .has_triggers()
+                    .then(|| Box::new(self.shared.retry_point()));
                 let committed = match &txn {
                     Some(txn) => self.commit_once(txn).await,
                     None if self.shared.channels.is_used() => self.commit_in_store(None).await,
@@ -330,6 +344,9 @@ impl Session {
                 let Err(error) = committed else {
                     break;
                 };
+                if let Some(point) = before_triggers.filter(|_| self.may_retry_after(&error)) {
+                    self.shared.rewind(&point);
+                }
                 if let Err(error) = self.replay(error, attempt).await {
                     self.rollback_work().await;
                     return Err(error);
@@ -635,6 +652,7 @@ impl Session {
         let is_made_read_only = self.shared.state().is_made_read_only;
         let advisory = self.shared.advisory.transaction_hold_count();
         let deferred = self.shared.deferred.mark();
+        let function_cursors = self.shared.state().cursors.opened;
         let channels = &self.shared.channels;
         let (notifications, channel_changes) = (channels.sent_count(), channels.change_count());
         let tx = self.transaction();
@@ -655,6 +673,7 @@ impl Session {
             deferred,
             notifications,
             channel_changes,
+            function_cursors,
         });
         Ok(())
     }
@@ -743,6 +762,7 @@ impl Session {
             shared.state().is_made_read_only = entry.is_made_read_only;
             shared.settings().restore(&entry.settings);
             shared.deferred.roll_back_to(&entry.deferred);
+            shared.state().cursors.close_after(entry.function_cursors);
             shared.channels.truncate_sent(entry.notifications);
             shared.channels.truncate_changes(entry.channel_changes);
         }

@@ -210,9 +210,8 @@ impl Function {
             | Oid::REGCONFIG
             | Oid::REGDICTIONARY
             | Oid::REGCOLLATION
-            | Oid::REGROLE
-            | Oid::INT2VECTOR
-            | Oid::OIDVECTOR => true,
+            | Oid::REGROLE => true,
+            Oid::INT2VECTOR | Oid::OIDVECTOR => !self.name.contains("json"),
             _ => false,
         };
         depends_on_type && TEXT_SENSITIVE.contains(&self.name)

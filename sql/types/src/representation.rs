@@ -101,6 +101,7 @@ impl Representation {
             | Oid::CHAR
             | Oid::ACLITEM
             | Oid::PG_NODE_TREE
+            | Oid::REFCURSOR
             | Oid::XML
             | Oid::TSVECTOR
             | Oid::TSQUERY => Self::Text,

@@ -119,9 +119,7 @@ impl WriteSupport for PlainWrites {
     fn acting_as(&self, _: Oid) -> Option<Arc<dyn EvalContext>> {
         None
     }
-    fn is_changed_by_caller(&self, _: Oid) -> bool {
-        false
-    }
+
     fn report_progress(&self, _: Option<Progress>) {}
 }
 

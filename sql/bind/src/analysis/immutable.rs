@@ -7,6 +7,7 @@ use pontoon_base::stack::with_stack;
 use pontoon_types::registry::{Function, Volatility, registry};
 use pontoon_types::{Oid, RangeType, Representation};
 
+use crate::routines::user_function::is_marked_immutable;
 use crate::tree::{CastKind, Expr};
 
 /// Whether a function that is declared immutable reads settings or the catalog.
@@ -34,7 +35,7 @@ pub(crate) fn is_declared_immutable(expr: &Expr) -> bool {
         | Expr::IsDistinct {
             equals: function, ..
         }
-        | Expr::Extreme { less: function, .. } => function.volatility == Volatility::Immutable,
+        | Expr::Extreme { less: function, .. } => is_marked_immutable(function),
         Expr::Cast { arg, kind, ty, .. } => is_immutable_cast(kind, arg.ty().oid, ty.oid),
         _ => true,
     };

@@ -7,7 +7,9 @@ use pontoon_catalog::desc::TableDesc;
 use pontoon_catalog::relations::temporary::TEMPORARY;
 
 use super::walk::children_mut;
-use crate::tree::{BoundStatement, Column, Expr, OutputColumn, Rel, Returning};
+use crate::tree::{
+    BoundInsert, BoundStatement, BoundUpdate, Column, Expr, OutputColumn, Rel, Returning,
+};
 
 impl BoundStatement {
     /// The name of the command, for messages.
@@ -88,7 +90,7 @@ impl BoundStatement {
         }
     }
 
-    /// Calls `visit` for the source and for the outermost subqueries of ON CONFLICT.
+    /// Calls `visit` for the source and for the outermost subqueries of ON CONFLICT and of the tests of new rows.
     pub(crate) fn for_each_rel(&mut self, visit: &mut dyn FnMut(&mut Rel)) {
         fn subqueries(expr: &mut Expr, visit: &mut dyn FnMut(&mut Rel)) {
             if let Expr::Subquery(subquery) = expr {
@@ -103,6 +105,19 @@ impl BoundStatement {
             values
                 .chain(&mut update.filter)
                 .chain(&mut update.test)
+                .for_each(|expr| subqueries(expr, visit));
+        }
+        if let Self::Insert(BoundInsert {
+            tests: Some(tests), ..
+        })
+        | Self::Update(BoundUpdate {
+            tests: Some(tests), ..
+        }) = self
+        {
+            tests
+                .policies
+                .iter_mut()
+                .chain(&mut tests.check_options)
                 .for_each(|expr| subqueries(expr, visit));
         }
         if let Some(source) = self.source_mut() {

@@ -128,6 +128,8 @@ pub enum StoredKind<'a> {
     IndexKey,
     /// WHERE of a partial index.
     IndexPredicate,
+    /// WHEN of a trigger.
+    TriggerCondition,
 }
 
 /// Validates an expression for storage; returns its bound form and canonical text.
@@ -147,12 +149,7 @@ pub fn canonical(
         )
         .at(crate::position_of(e)));
     }
-    if crate::routines::user_function::calls_user_function(&bound) {
-        return Err(
-            SqlError::unsupported(format!("a user-defined function in {what}"))
-                .at(crate::position_of(e)),
-        );
-    }
+
     let is_of_index = matches!(kind, StoredKind::IndexKey | StoredKind::IndexPredicate);
     if is_of_index && !super::index::is_indexable(&bound) {
         let message = format!("functions in {what} must be marked IMMUTABLE");
@@ -245,6 +242,10 @@ fn bind_unfolded(
             let bound = binder.over_columns(e, table, columns, "index expressions")?;
             (bound, "index expression")
         }
+        StoredKind::TriggerCondition => (
+            binder.condition_over_columns(e, table, columns, "trigger WHEN conditions", "WHEN")?,
+            "trigger WHEN condition",
+        ),
         StoredKind::IndexPredicate => {
             let bound =
                 binder.condition_over_columns(e, table, columns, "index predicates", "WHERE")?;

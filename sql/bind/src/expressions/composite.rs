@@ -88,7 +88,7 @@ impl Binder<'_> {
     /// `ROW(items)`. An item of unknown type is text, unless the row is later cast to a composite type.
     pub(crate) fn row(&mut self, items: &[Ast], level: &Level<'_>) -> Result<Expr, SqlError> {
         let mut out = Vec::with_capacity(items.len());
-        for item in &*self.with_variable_fields(items)? {
+        for item in &*self.expanded(items, level)? {
             let bound = self.expr(item, level)?;
             let untyped = (bound.ty().oid == Oid::UNKNOWN).then(|| bound.clone());
             let resolved = self.resolve_unknown(bound)?;

@@ -174,6 +174,18 @@ impl Binder<'_> {
             self.count_copy(&row)?;
             return Ok(row);
         }
+        if let Ast::QualifiedWildcard(name, _) = strip_parens(e)
+            && let [ast::ObjectNamePart::Identifier(alias)] = name.0.as_slice()
+            && self.recording.edits().is_none()
+        {
+            let row = level.star_row(None, alias).or_else(|error| {
+                self.variable_at(char_position(alias.span.start), &alias.value)
+                    .map(|(value, _)| value)
+                    .filter(|own| own.ty().oid.is_record())
+                    .ok_or(error)
+            })?;
+            return self.count_copy(&row).map(|()| row);
+        }
         self.expr(e, level)
     }
 
@@ -251,7 +263,8 @@ impl Binder<'_> {
             BinaryOperator::And | BinaryOperator::Or => self.junction(whole, op, level),
             _ if let Some(NamedOperator { name, position: at }) = NamedOperator::of(op) => {
                 if let (Some(a), Some(b)) = (row_items(left), row_items(right)) {
-                    return self.row_compare(name, a, b, at, level);
+                    let (a, b) = (self.expanded(a, level)?, self.expanded(b, level)?);
+                    return self.row_compare(name, &a, &b, at, level);
                 }
                 if let (Some(a), Ast::Subquery(q)) = (row_items(left), strip_parens(right))
                     && a.len() > 1
@@ -332,6 +345,7 @@ impl Binder<'_> {
     ) -> Result<Expr, SqlError> {
         let at = position_of(a);
         if let (Some(x), Some(y)) = (row_items(a), row_items(b)) {
+            let (x, y) = (&*self.expanded(x, level)?, &*self.expanded(y, level)?);
             if x.len() != y.len() {
                 return Err(row_length_mismatch(at));
             }

@@ -100,7 +100,7 @@ impl Binder<'_> {
 
     /// Runs `bind` for SQL from the catalog.
     pub fn in_stored_sql<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
-        self.in_stored_query(None, bind)
+        self.without_inlining(|binder| binder.in_stored_query(None, bind))
     }
 }
 

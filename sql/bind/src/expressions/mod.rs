@@ -12,6 +12,7 @@ pub(crate) mod collated;
 pub mod collation;
 pub(crate) mod composite;
 pub mod domain;
+pub(crate) mod expansion;
 pub(crate) mod expr;
 pub(crate) mod extension;
 pub(crate) mod fold;

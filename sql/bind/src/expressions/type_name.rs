@@ -74,7 +74,6 @@ fn declared(ty: &DataType, scope: &dyn UserTypes) -> Result<PgType, SqlError> {
 const UNSUPPORTED: &[&str] = &[
     "xml",
     "_xml",
-    "refcursor",
     "anycompatiblerange",
     "anycompatiblemultirange",
 ];

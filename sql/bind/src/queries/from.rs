@@ -493,7 +493,9 @@ impl Binder<'_> {
         let (schema, table) = name_parts(name)?;
         let at = char_position(table.span.start);
         if schema.is_none()
-            && let Some((rel, columns)) = self.cte_ref(&table.value, at)?
+            && let Some((rel, columns)) = self
+                .cte_ref(&table.value, at)?
+                .or_else(|| self.transition_table(&table.value))
         {
             return Ok((
                 rel,

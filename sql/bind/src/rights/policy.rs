@@ -88,6 +88,11 @@ fn filter(input: Rel, predicate: Expr) -> Rel {
     Rel::Filter { input, predicate }
 }
 
+/// Applies a test that raises an error. The barrier keeps it from the rows that the conditions of `rel` reject.
+pub(crate) fn add_test(rel: &mut Rel, test: Expr) {
+    *rel = filter(barrier(std::mem::replace(rel, Rel::Unit)), test);
+}
+
 fn boolean(value: bool) -> Expr {
     Expr::Const(Datum::Bool(value), PgType::new(Oid::BOOL))
 }
@@ -357,8 +362,7 @@ impl Binder<'_> {
         row: (TestedRow, &[(usize, Column)]),
     ) -> Result<(), SqlError> {
         let test = self.policy_test(guarded, commands, row)?;
-        // The barrier keeps the test from rows that the conditions of `rel` reject.
-        *rel = filter(barrier(std::mem::replace(rel, Rel::Unit)), test);
+        add_test(rel, test);
         Ok(())
     }
 }

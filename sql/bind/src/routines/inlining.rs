@@ -40,6 +40,8 @@ pub(crate) struct InliningState {
     has_inlined_reader: bool,
     calls_set_config: Cell<bool>,
     is_in_write: bool,
+    /// Set within [`Binder::without_inlining`].
+    is_suspended: bool,
 }
 
 impl InliningState {
@@ -103,9 +105,29 @@ impl Binder<'_> {
                 || self.uses.function_calls() == FunctionCalls::Volatile)
     }
 
+    /// Runs `bind` for an expression that cannot hold a subquery, or that is kept while its functions change.
+    pub(crate) fn without_inlining<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
+        let outer = std::mem::replace(&mut self.inlining.is_suspended, true);
+        let bound = bind(self);
+        self.inlining.is_suspended = outer;
+        bound
+    }
+
+    /// Whether an index calls a function. Only a call in a query matches that.
+    fn is_indexed(&self, function: &FunctionDesc) -> bool {
+        let mut indexes = self
+            .cx
+            .catalog
+            .users_of(function.oid)
+            .flat_map(|table| &table.indexes);
+        indexes.any(|index| index.required_types().any(|oid| oid == function.oid))
+    }
+
     fn inlinable_query(&self, function: &FunctionDesc, as_set: bool) -> Option<Tree<Query>> {
         let may_inline = function.returns_set == as_set
             && self.folds()
+            && !self.inlining.is_suspended
+            && !self.is_indexed(function)
             && self.policies.are_applied()
             && !self.inlining.is_within(function)
             && self.text.depth() < VIEW_DEPTH_MAX;

@@ -4,5 +4,6 @@
 //! * `variable`: the variables in the SQL of a body.
 
 pub(crate) mod inlining;
+mod procedure;
 pub mod user_function;
 pub mod variable;

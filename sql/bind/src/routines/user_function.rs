@@ -12,7 +12,7 @@ use pontoon_catalog::types::function::stored_name;
 use pontoon_parse::lexer::char_position;
 use pontoon_types::defined::domain::base_of;
 use pontoon_types::defined::user_function::CallSignature;
-use pontoon_types::registry::{Function, registry};
+use pontoon_types::registry::{Function, Volatility, registry};
 use pontoon_types::{Datum, FunctionDesc, Oid, PgType};
 use sqlparser::ast::{ObjectName, TableAlias};
 
@@ -38,6 +38,16 @@ pub enum FunctionCalls {
     Volatile,
 }
 
+impl FunctionCalls {
+    pub(crate) fn of(function: &FunctionDesc) -> Self {
+        if function.volatility == 'v' {
+            Self::Volatile
+        } else {
+            Self::Stable
+        }
+    }
+}
+
 /// A function that takes the number and the names of a call's arguments.
 pub(crate) struct ArgumentMatch<'f> {
     function: &'f Arc<FunctionDesc>,
@@ -53,12 +63,19 @@ pub(crate) struct ArgumentMatch<'f> {
 pub(crate) struct UserCall {
     pub(crate) function: Arc<FunctionDesc>,
     pub(crate) arguments: Vec<Expr>,
-    signature: CallSignature,
+    pub(super) signature: CallSignature,
 }
 
 /// Whether a built-in function of that name stands for a user-defined one.
 pub(crate) fn is_user_call(name: &str) -> bool {
     name.starts_with(CALL)
+}
+
+/// Whether a function is IMMUTABLE, or stands for a user-defined one that is. That still needs a session, so its
+/// internal function is only stable.
+pub(crate) fn is_marked_immutable(function: &Function) -> bool {
+    function.volatility == Volatility::Immutable
+        || function.name.strip_prefix(CALL) == Some("_immutable")
 }
 
 /// The stored name and the arguments of the user-defined function that a call stands for, if it does.
@@ -157,9 +174,25 @@ impl<'a> Binder<'a> {
         args: &mut Vec<Expr>,
         level: &Level<'_>,
     ) -> Result<Option<UserCall>, SqlError> {
+        match self.call_among(&self.user_functions(name), (name, parts), args, level)? {
+            Some(call) if call.function.is_procedure => Err(self
+                .wrong_kind(&call, parts, "is a procedure")
+                .with_hint("To call a procedure, use CALL.")),
+            call => Ok(call),
+        }
+    }
+
+    /// [`Self::user_call`] for these overloads.
+    pub(super) fn call_among(
+        &mut self,
+        overloads: &[&Arc<FunctionDesc>],
+        (name, parts): (&ObjectName, &CallParts<'_>),
+        args: &mut Vec<Expr>,
+        level: &Level<'_>,
+    ) -> Result<Option<UserCall>, SqlError> {
         let matches = Vec::from_iter(
-            self.user_functions(name)
-                .into_iter()
+            overloads
+                .iter()
                 .filter_map(|own| self.argument_match(own, parts)),
         );
         if matches.is_empty() {
@@ -290,17 +323,27 @@ impl<'a> Binder<'a> {
     }
 
     /// The internal function for a call, and its arguments.
-    fn handed_over(&mut self, call: UserCall) -> Result<(&'static Function, Vec<Expr>), SqlError> {
+    pub(super) fn handed_over(
+        &mut self,
+        call: UserCall,
+    ) -> Result<(&'static Function, Vec<Expr>), SqlError> {
         let UserCall {
             function,
             mut arguments,
             signature,
         } = call;
-        let (calls, volatility) = match function.volatility {
-            'v' => (FunctionCalls::Volatile, "_volatile"),
-            _ => (FunctionCalls::Stable, ""),
+        if function.result == Oid::TRIGGER {
+            return Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "trigger functions can only be called as triggers",
+            ));
+        }
+        let volatility = match function.volatility {
+            'v' => "_volatile",
+            'i' if !function.returns_set => "_immutable",
+            _ => "",
         };
-        self.uses.add_user_call(calls);
+        self.uses.add_user_call(FunctionCalls::of(&function));
         let name = match function.oid {
             Oid::INVALID => function.body.clone(),
             oid => stored_name(oid, &function.name),

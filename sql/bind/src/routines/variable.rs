@@ -1,6 +1,5 @@
 //! Binds the variables in the SQL of a function's body, and the conversions of values that are assigned to them.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
@@ -11,7 +10,7 @@ use pontoon_parse::plpgsql::tree::{NameConflict, VariableReference};
 use pontoon_types::defined::composite::has_domain;
 use pontoon_types::defined::domain::base_of;
 use pontoon_types::{Datum, Oid, PgType, UserTypes};
-use sqlparser::ast::{Expr as Ast, Ident, ObjectName};
+use sqlparser::ast::{Ident, ObjectName};
 
 use crate::context::Binder;
 use crate::expressions::coerce::Context;
@@ -61,6 +60,8 @@ pub struct VariableType {
 pub struct Variables {
     pub references: Arc<[VariableReference]>,
     pub types: Vec<VariableType>,
+    /// The name and the row type of each transition table. The arrays of their rows follow the other parameters.
+    pub tables: Vec<(String, Oid)>,
     pub conflict: NameConflict,
     /// For a statement that takes no parameters, such as CREATE TABLE AS, their values.
     pub constants: Option<Arc<[Datum]>>,
@@ -246,36 +247,6 @@ impl Binder<'_> {
             }
             column => column,
         }
-    }
-
-    /// The items of a row, with the fields of each variable in place of `variable.*`.
-    pub(crate) fn with_variable_fields<'q>(
-        &self,
-        items: &'q [Ast],
-    ) -> Result<Cow<'q, [Ast]>, SqlError> {
-        if self.variables().is_none()
-            || !items
-                .iter()
-                .any(|item| matches!(item, Ast::QualifiedWildcard(..)))
-        {
-            return Ok(items.into());
-        }
-        let mut all = Vec::new();
-        for item in items {
-            let Ast::QualifiedWildcard(name, _) = item else {
-                all.push(item.clone());
-                continue;
-            };
-            for (field, _) in
-                self.variable_star(name, SqlError::unsupported("a row expansion in this place"))?
-            {
-                let parts = name.0.iter().filter_map(|part| part.as_ident().cloned());
-                all.push(Ast::CompoundIdentifier(
-                    parts.chain([Ident::new(&*field)]).collect(),
-                ));
-            }
-        }
-        Ok(all.into())
     }
 
     /// The fields for `name.*`. `error` says why the name is not that of a table.

@@ -18,6 +18,8 @@ pub struct StatementUses {
     grouped_keys: BTreeSet<Oid>,
     has_long_call: Cell<bool>,
     function_calls: FunctionCalls,
+    has_triggers: bool,
+    call_outputs: Vec<Option<usize>>,
 }
 
 impl StatementUses {
@@ -41,6 +43,25 @@ impl StatementUses {
     /// The most that the called functions may do.
     pub fn function_calls(&self) -> FunctionCalls {
         self.function_calls
+    }
+
+    /// Whether a write may fire a trigger.
+    pub fn has_triggers(&self) -> bool {
+        self.has_triggers
+    }
+
+    /// For each output of CALL, the parameter that is its argument, if one is.
+    pub fn call_outputs(&self) -> &[Option<usize>] {
+        &self.call_outputs
+    }
+
+    pub(crate) fn add_call_output(&mut self, parameter: Option<usize>) {
+        self.call_outputs.push(parameter);
+    }
+
+    pub(crate) fn add_triggers(&mut self) {
+        self.has_triggers = true;
+        self.add_long_call();
     }
 
     /// The uses of the types, functions and operators of extensions.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_catalog::desc::{IndexDesc, TableDesc};
 use pontoon_parse::ddl::policy::PolicyCommand;
+use pontoon_parse::ddl::trigger::TriggerEvent;
 use pontoon_parse::statement::{ConflictTarget, OnConflict as AstConflict};
 use sqlparser::ast::Expr as Ast;
 
@@ -59,6 +60,7 @@ impl Binder<'_> {
             .at(*position));
         }
         self.require_update(to, set);
+        self.note_write_of(t, TriggerEvent::Update);
         let existing: Vec<(usize, Column)> = t
             .live_columns()
             .map(|(i, d)| (i, self.table_column(d)))

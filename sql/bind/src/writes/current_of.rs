@@ -9,11 +9,13 @@ use std::sync::Arc;
 use pontoon_base::error::SqlError;
 use pontoon_base::stack::with_stack;
 use pontoon_parse::Tree;
+use pontoon_parse::lexer::char_position;
 use pontoon_types::{Datum, Oid, PgType};
 use sqlparser::ast::{Ident, Query};
 
 use crate::context::Binder;
 use crate::queries::lock::TableKey;
+use crate::routines::variable::DeclaredType;
 use crate::tree::{BoundQuery, Column, Expr, OutputColumn, Rel};
 
 /// A column of the key of a scanned table.
@@ -105,10 +107,16 @@ impl Binder<'_> {
     pub(crate) fn current_of(&mut self, cursor: &Ident, key: &TableKey) -> Result<Expr, SqlError> {
         let constant = |value, ty| Expr::Const(value, PgType::new(ty));
         let table = key.table.oid;
+        let name = match self.variable_at(char_position(cursor.span.start), &cursor.value) {
+            Some((variable, _)) if variable.ty().oid == Oid::REFCURSOR => {
+                self.converted(variable, DeclaredType::plain(Oid::TEXT))?
+            }
+            _ => constant(Datum::text(cursor.value.as_str()), Oid::TEXT),
+        };
         let mut is_current = |position: usize, column: Expr, default: Datum| {
             let ty = column.ty();
             let args = vec![
-                constant(Datum::text(cursor.value.as_str()), Oid::TEXT),
+                name.clone(),
                 constant(Datum::Oid(table), Oid::OID),
                 constant(Datum::Int2(position_number(position)?), Oid::INT2),
                 Expr::Const(default, ty),

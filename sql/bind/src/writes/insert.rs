@@ -8,6 +8,7 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::privileges::Privileges;
 use pontoon_catalog::desc::{ColumnDesc, Identity, TableDesc};
 use pontoon_parse::ddl::policy::PolicyCommand;
+use pontoon_parse::ddl::trigger::TriggerEvent;
 use pontoon_parse::lexer::char_position;
 use pontoon_parse::statement::{Insert, InsertTarget, Overriding};
 use pontoon_types::{Datum, Oid, PgType};
@@ -17,6 +18,7 @@ use super::view_write::{Destination, Write};
 use super::write::{column, column_position};
 use crate::context::Binder;
 use crate::expressions::coerce::Assignee;
+use crate::expressions::expansion::is_expansion;
 use crate::expressions::subscript::Source;
 use crate::position_of;
 use crate::queries::lock::TableKey;
@@ -26,6 +28,7 @@ use crate::scope::names::{Clause, Level, Namespace};
 use crate::scope::system_column::RowVersion;
 use crate::scope::table_oid::TableOid;
 use crate::tree::{BoundInsert, CastKind, Column, Expr, Rel};
+use crate::writes::triggers::{RowTests, add_check_options, add_policy_test};
 
 /// The columns that an INSERT supplies values for.
 pub(crate) struct Targets<'a> {
@@ -202,6 +205,7 @@ impl Binder<'_> {
                 .iter()
                 .flatten()
                 .next()
+                .filter(|row| !row.iter().any(is_expansion))
                 .map_or(usize::MAX, |row| row.len()),
         };
         let supplied = supplied_attnums(to.named(), columns, width);
@@ -212,7 +216,8 @@ impl Binder<'_> {
             Some((query, None)) => self.insert_query(&t, query, &targets)?,
         };
         let mut insert = self.insert_rows(Arc::clone(&t), rows)?;
-        insert.source = self.checked_rows(&to, insert.source, &insert.columns)?;
+        let options = self.check_options(&to, &insert.columns)?;
+        add_check_options(&mut insert.source, &mut insert.tests, options);
         let alias = to.alias(alias.as_ref());
         if let Some(clause) = on_conflict {
             insert.on_conflict = Some(self.on_conflict(&to, alias, &insert.columns, clause)?);
@@ -246,12 +251,8 @@ impl Binder<'_> {
             return Ok(());
         };
         let (commands, row) = (to.policy_commands(PolicyCommand::Insert), &insert.columns);
-        self.test_rows(
-            &mut insert.source,
-            &guarded,
-            &commands,
-            (TestedRow::New, row),
-        )?;
+        let test = self.policy_test(&guarded, &commands, (TestedRow::New, row))?;
+        add_policy_test(&mut insert.source, &mut insert.tests, test);
         match insert.on_conflict.as_mut().and_then(|c| c.update.as_mut()) {
             Some(update) => self.test_conflict_update(
                 update,
@@ -302,7 +303,13 @@ impl Binder<'_> {
             .generated_values(&table, &columns)?
             .into_iter()
             .peekable();
-        if generated.peek().is_some() {
+        let tests = self.note_write_of(&table, TriggerEvent::Insert).then(|| {
+            Box::new(RowTests {
+                row: columns.clone(),
+                ..RowTests::default()
+            })
+        });
+        if tests.is_none() && generated.peek().is_some() {
             let mut exprs = Vec::with_capacity(columns.len());
             for (position, column) in &mut columns {
                 let mut value = Expr::Column(column.id, column.ty);
@@ -325,6 +332,7 @@ impl Binder<'_> {
             existed: None,
             on_conflict: None,
             returning: None,
+            tests,
         })
     }
 
@@ -342,7 +350,8 @@ impl Binder<'_> {
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message)
                     .at(row.first().map_or(0, position_of)));
             }
-            let values = self.insert_row(t, &self.with_variable_fields(row)?, targets, &level)?;
+            let row = self.expanded(row, &level)?;
+            let values = self.insert_row(t, &row, targets, &level)?;
             values.iter().try_for_each(check_constant)?;
             bound.push(values);
         }
@@ -498,5 +507,21 @@ fn plain_values(q: &Query) -> Option<Vec<&[Ast]>> {
     match (&*q.body, plain) {
         (SetExpr::Values(v), true) => Some(v.rows.iter().map(|r| r.content.as_slice()).collect()),
         _ => None,
+    }
+}
+
+impl BoundInsert {
+    /// A copy of what follows the rows and their tests.
+    pub fn without_source(&self) -> Self {
+        Self {
+            table: Arc::clone(&self.table),
+            source: Rel::Unit,
+            columns: self.columns.clone(),
+            table_oid: None,
+            existed: self.existed.clone(),
+            on_conflict: self.on_conflict.clone(),
+            returning: self.returning.clone(),
+            tests: None,
+        }
     }
 }

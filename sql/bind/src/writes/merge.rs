@@ -5,6 +5,7 @@
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::privileges::Privileges;
 use pontoon_parse::ddl::policy::PolicyCommand;
+use pontoon_parse::ddl::trigger::TriggerEvent;
 use pontoon_parse::queries::merge::{Merge, MergeAction, WhenClause};
 use pontoon_types::{Datum, Oid, PgType};
 use sqlparser::ast::Expr as Ast;
@@ -19,6 +20,7 @@ use crate::rights::access::{assigned_names, attnums};
 use crate::rights::policy::{GuardedTable, TestedRow};
 use crate::scope::names::{Clause, Level, Namespace};
 use crate::tree::{BoundStatement, Expr, JoinKind, Rel};
+use crate::writes::triggers::add_policy_test;
 
 /// The command of [`BoundSteps`] that stand for a MERGE.
 pub const MERGE: &str = "MERGE";
@@ -83,6 +85,7 @@ impl Binder<'_> {
         Ok(BoundSteps {
             command: MERGE,
             steps,
+            merged_rows: Some(cte),
         })
     }
 
@@ -218,17 +221,16 @@ impl Binder<'_> {
             )?;
         }
         Ok(match action {
-            MergeAction::Delete => BoundStatement::Delete(target.delete(source, None)),
+            MergeAction::Delete => {
+                self.note_write_of(&target.table, TriggerEvent::Delete);
+                BoundStatement::Delete(target.delete(source, None))
+            }
             MergeAction::Update(set) => {
                 let mut update = self.update_rows(target, source, set, &scope.both)?;
                 if let Some(guarded) = &scope.guarded {
                     let (commands, new) = ([command, PolicyCommand::Select], update.new_row());
-                    self.test_rows(
-                        &mut update.source,
-                        guarded,
-                        &commands,
-                        (TestedRow::New, &new),
-                    )?;
+                    let test = self.policy_test(guarded, &commands, (TestedRow::New, &new))?;
+                    add_policy_test(&mut update.source, &mut update.tests, test);
                 }
                 BoundStatement::Update(update)
             }
@@ -241,12 +243,9 @@ impl Binder<'_> {
                 let mut insert =
                     self.insert_for_each(target.table, &targets, values, source, &scope.source)?;
                 if let Some(guarded) = &scope.guarded {
-                    self.test_rows(
-                        &mut insert.source,
-                        guarded,
-                        &[command],
-                        (TestedRow::New, &insert.columns),
-                    )?;
+                    let test =
+                        self.policy_test(guarded, &[command], (TestedRow::New, &insert.columns))?;
+                    add_policy_test(&mut insert.source, &mut insert.tests, test);
                 }
                 BoundStatement::Insert(insert)
             }

@@ -11,6 +11,7 @@ mod current_of;
 mod insert;
 pub(crate) mod merge;
 pub mod steps;
+pub mod triggers;
 mod update;
 pub(crate) mod view_write;
 pub(crate) mod write;

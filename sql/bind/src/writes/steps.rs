@@ -27,6 +27,8 @@ pub struct BoundSteps {
     pub command: &'static str,
     /// In the order of execution.
     pub steps: Vec<Step>,
+    /// For MERGE, the CTE from which each action takes its rows.
+    pub merged_rows: Option<u32>,
 }
 
 #[derive(Clone, Debug)]
@@ -61,7 +63,11 @@ impl Binder<'_> {
         &mut self,
         statement: &Statement,
     ) -> Result<BoundStatement, SqlError> {
-        let BoundSteps { command, mut steps } = self.steps_of(statement, None)?;
+        let BoundSteps {
+            command,
+            mut steps,
+            merged_rows,
+        } = self.steps_of(statement, None)?;
         let mut depth = Ok(());
         for step in &mut steps {
             step.statement
@@ -77,6 +83,7 @@ impl Binder<'_> {
         Ok(BoundStatement::Steps(BoundSteps {
             command,
             steps: in_execution_order(steps),
+            merged_rows,
         }))
     }
 
@@ -134,7 +141,11 @@ impl Binder<'_> {
             None => vec![Step { cte, statement }],
         };
         self.leave_with_for_steps(with_queries, &mut steps)?;
-        Ok(BoundSteps { command, steps })
+        Ok(BoundSteps {
+            command,
+            steps,
+            merged_rows: None,
+        })
     }
 
     fn with_writes(&mut self, with: &WithWrites) -> Result<BoundSteps, SqlError> {
@@ -158,6 +169,7 @@ impl Binder<'_> {
         Ok(BoundSteps {
             command: body.command,
             steps,
+            merged_rows: body.merged_rows,
         })
     }
 

@@ -7,6 +7,7 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::privileges::Privileges;
 use pontoon_catalog::desc::{ColumnDesc, Identity, TableDesc};
 use pontoon_parse::ddl::policy::PolicyCommand;
+use pontoon_parse::ddl::trigger::TriggerEvent;
 use pontoon_parse::lexer::char_position;
 use pontoon_parse::statement::{Delete, SetClause, Update, WriteFilter};
 use pontoon_types::Datum;
@@ -26,6 +27,7 @@ use crate::scope::names::{Clause, Level, Namespace};
 use crate::scope::system_column::RowVersion;
 use crate::syntax::position::strip_parens;
 use crate::tree::{BoundDelete, BoundUpdate, Column, Expr, JoinKind, Rel, Returning};
+use crate::writes::triggers::{RowTests, add_check_options, add_policy_test};
 
 /// The rows that an UPDATE, DELETE or MERGE changes.
 #[derive(Clone)]
@@ -40,7 +42,7 @@ pub(crate) struct Target {
 impl Target {
     /// The columns of `row` that identify a stored row of the target; `None` if it lacks the hidden row id.
     fn key_within(&self, row: &[(usize, Column)]) -> Option<TableKey> {
-        TableKey::within(&self.table, self.tree.as_ref(), row)
+        TableKey::within(&self.table, self.tree.as_ref(), row).filter(|_| self.table.view.is_none())
     }
 
     pub(crate) fn delete(self, source: Rel, returning: Option<Returning>) -> BoundDelete {
@@ -141,6 +143,7 @@ impl Binder<'_> {
             )
             .at(position_of(e)));
         }
+        let inner = &*self.expanded(inner, level)?;
         if inner.len() != names.len() {
             return Err(SqlError::new(
                 SqlState::SYNTAX_ERROR,
@@ -252,16 +255,12 @@ impl Binder<'_> {
         if let Some(guarded) = self.guarded_destination(&to)? {
             let (commands, new) = (to.policy_commands(PolicyCommand::Update), update.new_row());
             self.hide_rows(&mut update.source, &guarded, &commands, &update.old)?;
-            self.test_rows(
-                &mut update.source,
-                &guarded,
-                &commands,
-                (TestedRow::New, &new),
-            )?;
+            let test = self.policy_test(&guarded, &commands, (TestedRow::New, &new))?;
+            add_policy_test(&mut update.source, &mut update.tests, test);
         }
         if to.has_check_option() {
-            let new = update.new_row();
-            update.source = self.checked_rows(&to, update.source, &new)?;
+            let options = self.check_options(&to, &update.new_row())?;
+            add_check_options(&mut update.source, &mut update.tests, options);
         }
         Ok(BoundUpdate {
             returning,
@@ -302,7 +301,13 @@ impl Binder<'_> {
         let mut source = self.with_new_values(&t, rel, values, &mut new)?;
         // Generated columns read the results of SET, so that a volatile value is computed once.
         let generated = self.generated_values(&t, &assigned(&old, &new))?;
-        if !generated.is_empty() {
+        let tests = self.note_write_of(&t, TriggerEvent::Update).then(|| {
+            Box::new(RowTests {
+                row: assigned(&old, &new),
+                ..RowTests::default()
+            })
+        });
+        if tests.is_none() && !generated.is_empty() {
             source = self.with_new_values(&t, source, generated, &mut new)?;
         }
         Ok(BoundUpdate {
@@ -313,6 +318,7 @@ impl Binder<'_> {
             set: new,
             returning: None,
             returning_row: Vec::new(),
+            tests,
         })
     }
 
@@ -394,7 +400,10 @@ impl Binder<'_> {
         only: bool,
     ) -> Result<(Rel, Target), SqlError> {
         let tree = self.tree_below(t, only)?;
-        let (rel, old) = self.scan(t, tree.clone(), true);
+        let (rel, old) = match self.is_view(t) {
+            true => self.view_rows(t)?,
+            false => self.scan(t, tree.clone(), true),
+        };
         Ok((
             rel,
             Target {
@@ -418,6 +427,7 @@ impl Binder<'_> {
         } = d;
         let to = self.destination(table, *only, Write::Delete)?;
         self.require_write(&to, Privileges::DELETE, None);
+        self.note_write_of(&to.table, TriggerEvent::Delete);
         let (mut rel, target) = self.target_scan(&to.table, to.only)?;
         rel.set_alias(to.alias(alias.as_ref()));
         let mut rel = self.shown_rows(&to, rel, &target.old)?;

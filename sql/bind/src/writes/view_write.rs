@@ -10,6 +10,7 @@ use pontoon_base::privileges::Privileges;
 use pontoon_catalog::desc::{RelationKind, TableDesc};
 use pontoon_catalog::relations::view_options::CheckOption;
 use pontoon_parse::ddl::policy::PolicyCommand;
+use pontoon_parse::ddl::trigger::{TriggerEvent, TriggerTiming};
 use pontoon_parse::parse_query;
 use pontoon_parse::statement::SetClause;
 use pontoon_types::{Datum, Oid, PgType};
@@ -47,6 +48,18 @@ impl Write {
         }
     }
 
+    /// Whether a trigger of a view takes the place of this write.
+    fn is_replaced_in(self, view: &TableDesc) -> bool {
+        view.has_row_trigger(
+            TriggerTiming::InsteadOf,
+            match self {
+                Self::Insert => TriggerEvent::Insert,
+                Self::Update => TriggerEvent::Update,
+                Self::Delete => TriggerEvent::Delete,
+            },
+        )
+    }
+
     /// The error for a view that is not updatable. `reason` follows the word "Views".
     fn refusal(self, view: &TableDesc, reason: &str) -> SqlError {
         let [verb, participle, keyword] = self.words();
@@ -71,7 +84,7 @@ struct Layer {
     is_outermost: bool,
 }
 
-/// The relation that a write names, and the table that it changes.
+/// The relation that a write names, and the table that it changes. That is a view if a trigger writes instead.
 pub(crate) struct Destination {
     pub(crate) table: Arc<TableDesc>,
     /// The table's descendants stay unchanged.
@@ -251,12 +264,14 @@ fn simple_select(query: Query) -> Result<Box<Select>, &'static str> {
     }
 }
 
-/// For each column of a view, whether a write can assign it. Fails if the view is not updatable.
+/// For each column of a view, whether a write can assign it. Fails if the view is not updatable without
+/// triggers. With `is_alone`, any view below it counts as updatable.
 pub fn updatable_columns(
     cx: &BindContext<'_>,
     view: &Arc<TableDesc>,
+    is_alone: bool,
 ) -> Result<Vec<bool>, SqlError> {
-    let to = Binder::new(cx).below_view(Arc::clone(view), Write::Delete)?;
+    let to = Binder::new(cx).below_view(Arc::clone(view), Write::Delete, |_| is_alone)?;
     Ok(to.positions.iter().map(Option::is_some).collect())
 }
 
@@ -271,7 +286,12 @@ impl Binder<'_> {
         let relation = self.relation(name)?;
         self.require_lookup(&relation);
         let to = match relation {
-            Relation::Table(view) if self.is_view(&view) => self.below_view(view, write)?,
+            Relation::Table(view) if write.is_replaced_in(&view) => {
+                Destination::new(view, only, write, Vec::new())
+            }
+            Relation::Table(view) if self.is_view(&view) => {
+                self.below_view(view, write, |below| write.is_replaced_in(below))?
+            }
             relation => Destination::new(self.writable(relation)?, only, write, Vec::new()),
         };
         self.require_if_read((to.named().oid, None), &to.reads, true);
@@ -327,6 +347,7 @@ impl Binder<'_> {
         &mut self,
         mut view: Arc<TableDesc>,
         write: Write,
+        is_target: impl Fn(&TableDesc) -> bool,
     ) -> Result<Destination, SqlError> {
         let (mut layers, mut subquery) = (Vec::new(), None);
         let (table, only) = loop {
@@ -365,6 +386,9 @@ impl Binder<'_> {
                     match self.in_stored_query(names, |binder| binder.relation(&name))? {
                         _ if self.clauses.sample(&name).is_some() => {
                             return Err(write.refusal(&view, "containing TABLESAMPLE"));
+                        }
+                        Relation::Table(below) if self.is_view(&below) && is_target(&below) => {
+                            break (below, true);
                         }
                         Relation::Table(below) if self.is_view(&below) => view = below,
                         relation => match self.writable(relation) {
@@ -511,16 +535,15 @@ impl Binder<'_> {
         Ok(rel)
     }
 
-    /// Adds filters to `rel` that raise an error if a new row, whose columns are `row`, violates a CHECK
-    /// OPTION.
-    pub(crate) fn checked_rows(
+    /// The tests that raise an error if a new row, whose columns are `row`, violates a CHECK OPTION.
+    pub(crate) fn check_options(
         &mut self,
         to: &Destination,
-        mut rel: Rel,
         row: &[(usize, Column)],
-    ) -> Result<Rel, SqlError> {
+    ) -> Result<Vec<Expr>, SqlError> {
+        let mut tests = Vec::new();
         if !to.has_check_option() {
-            return Ok(rel);
+            return Ok(tests);
         }
         let (mut checks, mut cascades) = (Vec::new(), false);
         for (layer, condition) in to.layers.iter().zip(self.seen_row(to, row)?.conditions) {
@@ -546,16 +569,12 @@ impl Binder<'_> {
                 vec![view, Expr::Row(values.clone(), None)],
                 ty,
             )?;
-            let predicate = Expr::Case {
+            tests.push(Expr::Case {
                 whens: vec![(condition, Expr::Const(Datum::Bool(true), ty))],
                 otherwise: Some(Box::new(fail)),
                 ty,
-            };
-            rel = Rel::Filter {
-                input: Box::new(rel),
-                predicate,
-            };
+            });
         }
-        Ok(rel)
+        Ok(tests)
     }
 }

@@ -102,6 +102,9 @@ pub struct LoginDesc {
     /// Random bytes from which the salts of roles without a password are derived. Empty until the first
     /// password is set.
     pub secret: Vec<u8>,
+    /// ALTER SYSTEM SET: variables and their values at the start of a session.
+    #[serde(default)]
+    pub settings: Vec<(String, String)>,
 }
 
 /// All roles.

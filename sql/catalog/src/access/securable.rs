@@ -127,7 +127,7 @@ impl Securable {
             Self::Schema(schema) => ("schema", &schema.name),
             Self::Database(database) => ("database", &database.name),
             Self::Collation(collation) => ("collation", &collation.name),
-            Self::Function(function) => ("function", &function.name),
+            Self::Function(function) => (function.kind_name(), &function.name),
             Self::Extension(x) => (
                 "extension",
                 all_extensions()

@@ -12,5 +12,6 @@ pub mod partition_hash;
 pub mod partition_map;
 pub mod placement;
 pub mod temporary;
+pub mod trigger;
 pub mod tuning;
 pub mod view_options;

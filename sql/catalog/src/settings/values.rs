@@ -69,6 +69,8 @@ pub struct SettingValues {
     pub date_style: DateStyle,
     /// `IntervalStyle`.
     pub interval_style: IntervalStyle,
+    /// `bytea_output` is `escape`.
+    pub escapes_bytea: bool,
     /// `extra_float_digits`.
     pub extra_float_digits: i8,
     /// `statement_timeout`, 0 for none.
@@ -129,6 +131,7 @@ impl Default for SettingValues {
             client_encoding: None,
             date_style: DateStyle::default(),
             interval_style: IntervalStyle::default(),
+            escapes_bytea: false,
             extra_float_digits: 1,
             statement_timeout_ms: 0,
             lock_timeout_ms: 0,
@@ -245,6 +248,7 @@ impl SettingValues {
                 self.date_style = default.changed(canonical, default).unwrap_or(default);
             }
             "IntervalStyle" => self.interval_style = IntervalStyle::named(canonical),
+            "bytea_output" => self.escapes_bytea = canonical == "escape",
             "extra_float_digits" => self.extra_float_digits = canonical.parse().unwrap_or(1),
             "statement_timeout" => self.statement_timeout_ms = number(),
             "lock_timeout" => self.lock_timeout_ms = number(),

@@ -331,7 +331,7 @@ fn check_meaning(variable: &Variable, value: String) -> Result<String, SqlError>
         }
         "DateStyle" => changed_date_style(variable, &value, [DateStyle::default(); 2]),
         "standard_conforming_strings" | "integer_datetimes" => only(&["on"]),
-        "bytea_output" => only(&["hex"]),
+
         "default_with_oids" => only(&["off"]),
         "array_nulls" => only(&["on"]),
         "timezone_abbreviations" => only(&["", "Default"]),

@@ -462,7 +462,7 @@ impl TableDesc {
         all
     }
 
-    /// The SQL of its defaults, generated columns, checks, indexes, partition key, policies and view query.
+    /// The SQL of its defaults, generated columns, checks, indexes, partition key, policies, triggers and view query.
     pub fn stored_sql(&self) -> impl Iterator<Item = &String> {
         let of_columns = self
             .live_columns()
@@ -472,6 +472,7 @@ impl TableDesc {
             .chain(self.checks.iter().map(|check| &check.expr))
             .chain(of_indexes.chain(self.partition_sql()).map(|sql| &sql.text))
             .chain(self.row_security.conditions().map(|own| &own.sql))
+            .chain(self.triggers.iter().flat_map(|own| &own.condition))
             .chain(&self.view)
     }
 
@@ -484,6 +485,7 @@ impl TableDesc {
                     .flat_map(|(_, column)| column.required_types()),
             )
             .chain(self.indexes.iter().flat_map(|index| index.required_types()))
+            .chain(self.triggers.iter().flat_map(|own| own.required_types()))
             .chain(self.of_type)
             .collect()
     }

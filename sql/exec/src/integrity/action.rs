@@ -5,6 +5,7 @@ use std::sync::Arc;
 use pontoon_base::error::SqlError;
 use pontoon_bind::definitions::stored::position_columns;
 use pontoon_bind::tree::Expr;
+use pontoon_catalog::desc::TableDesc;
 use pontoon_parse::statement::ReferentialAction;
 use pontoon_plan::eval::eval;
 use pontoon_types::Datum;
@@ -54,7 +55,8 @@ impl ChildChange {
             };
             set.push((*position, value));
         }
-        if !positions.is_empty() {
+        // With triggers, the writer computes generated columns and checks the row.
+        if !positions.is_empty() && cx.triggers.is_none() {
             set.extend(
                 stored.bind(|binder| binder.generated_values(table, &position_columns(table)))?,
             );
@@ -69,6 +71,14 @@ impl ChildChange {
             checks: cx.node_resources.checks(table, cx)?,
             set,
         })
+    }
+
+    /// The names of the columns that it sets.
+    pub(super) fn assigned(&self, child: &TableDesc) -> Vec<String> {
+        self.set
+            .iter()
+            .filter_map(|(at, _)| Some(child.columns.get(*at)?.name.clone()))
+            .collect()
     }
 
     /// The update or deletion of the child row `old`. `parent` is the parent's change, whose `related_key` is
@@ -89,7 +99,9 @@ impl ChildChange {
                     *place = value;
                 }
             }
-            check_row(link.child, &self.checks, row, cx)?;
+            if cx.triggers.is_none() {
+                check_row(link.child, &self.checks, row, cx)?;
+            }
         }
         Ok(RowChange {
             old: Some(old),

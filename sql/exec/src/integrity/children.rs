@@ -9,9 +9,11 @@ use std::sync::Arc;
 use pontoon_base::error::SqlError;
 use pontoon_base::interrupt::InterruptCounter;
 use pontoon_base::memory_limit;
+use pontoon_catalog::desc::TableDesc;
 use pontoon_catalog::relations::foreign_key::ForeignKeyDesc;
 use pontoon_catalog::table::key;
-use pontoon_kv::{Key, SpanGuard};
+use pontoon_kv::{Key, LockStrength, SpanGuard};
+use pontoon_parse::ddl::trigger::TriggerEvent;
 use pontoon_parse::statement::ReferentialAction;
 use pontoon_types::Datum;
 
@@ -23,7 +25,7 @@ use crate::context::ExecContext;
 use crate::error::is_rerun;
 use crate::reader::RowReader;
 use crate::vector::batch_size::BATCH_BYTES;
-use crate::write::{apply, values_at};
+use crate::write::{RowChange, RowWriter, apply, lock_as, values_at};
 
 /// Children changed per batch; fewer if the rows are wide.
 const BATCH_ROWS: usize = 16_384;
@@ -143,6 +145,9 @@ async fn act(
     removed: &Removed<'_>,
     change: &ChildChange,
 ) -> Result<Arc<Events>, SqlError> {
+    if link.cx.triggers.is_some() {
+        return Box::pin(act_with_triggers(link, removed, change)).await;
+    }
     let txn = &link.cx.txn;
     for _ in 0..ATTEMPTS_MAX {
         let (events, before) = (Arc::<Events>::default(), txn.savepoint());
@@ -185,4 +190,69 @@ async fn act_once(
     apply(link.child, &batch, cx).await?;
     search.guard.validate_at_commit();
     Ok(())
+}
+
+/// The table on which a foreign key was declared: the child, or a partitioned table above it.
+fn declaring_table<'a>(link: &Link<'a>) -> &'a Arc<TableDesc> {
+    let (mut table, mut key) = (link.child, link.desc.oid);
+    while let Some(above) = table.inheritance.attached_to(key)
+        && let Some(parent) = link.cx.catalog.owning_table(above)
+    {
+        (table, key) = (parent, above);
+    }
+    table
+}
+
+/// Applies the action as a statement of the child's owner. Its AFTER triggers are among the returned events.
+async fn act_with_triggers(
+    link: &Link<'_>,
+    removed: &Removed<'_>,
+    change: &ChildChange,
+) -> Result<Arc<Events>, SqlError> {
+    let (root, events, assigned) = (
+        declaring_table(link),
+        Arc::<Events>::default(),
+        change.assigned(link.child),
+    );
+    let mut cx = ExecContext {
+        changes_to_check: Some(Arc::clone(&events)),
+        step: None,
+        ..link.cx.acting_as(root.owner)
+    };
+    cx.eval = cx.eval.writes()?.within_action().unwrap_or(cx.eval);
+    let (event, strength) = match assigned.is_empty() {
+        true => (TriggerEvent::Delete, LockStrength::Update),
+        false => (TriggerEvent::Update, LockStrength::NoKeyUpdate),
+    };
+    let (mut search, mut children, mut keys) = (
+        ChildSearch::start(link, removed).await?,
+        Vec::new(),
+        Vec::new(),
+    );
+    while let Some(found) = search.next().await? {
+        for (row, parent) in found {
+            let bytes = row.iter().map(Datum::memory).sum();
+            keys.push(key::row_key(link.child, &row)?);
+            memory_limit::push(&mut children, (row, parent), bytes)?;
+        }
+    }
+    lock_as(&cx, &keys, strength).await?;
+    search.guard.validate_at_commit();
+    let (reader, tree) = (
+        cx.txn.with_current_writes(),
+        root.is_partitioned().then(|| cx.tree(root)).transpose()?,
+    );
+    let mut writer = RowWriter::begin(root, tree, &[event], assigned, &cx)?;
+    writer.allow_batches()?;
+    let table = writer.table(link.child)?;
+    for (row, parent) in children {
+        let RowChange { old, new } = change.of(link, row, parent)?;
+        let old = (Arc::clone(&table), old.unwrap_or_default());
+        match new {
+            Some(new) => writer.update(old, new, &reader, None).await.map(drop)?,
+            None => writer.delete(old, &reader).await.map(drop)?,
+        }
+    }
+    writer.flush().await?;
+    writer.end().map(|()| events)
 }

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use pontoon_parse::statement::Deferral;
 use pontoon_types::Oid;
 
-use super::events::{Event, Subject};
+use crate::integrity::events::Pending;
 
 /// The SET CONSTRAINTS modes: true for DEFERRED.
 #[derive(Clone, Default)]
@@ -22,12 +22,13 @@ impl Modes {
     }
 }
 
-/// A list of row changes whose check against one constraint is deferred.
+/// A deferred trigger, or a list of row changes whose check against one constraint is deferred.
 struct Postponed {
-    /// The constraint, the written table and the kind of change.
-    subject: Subject,
+    constraint: Oid,
     deferral: Deferral,
-    events: Vec<Event>,
+    written_table: Oid,
+    /// `None` once the commit has taken it.
+    pending: Option<Pending>,
     /// The round (call of [`Deferred::take_due`]) that checked this list; `None` while it is pending. A
     /// checked list is kept, because a rollback to an earlier savepoint makes it pending again.
     checked_in: Option<u64>,
@@ -59,34 +60,56 @@ impl Deferred {
         self.0.lock().modes.defers(constraint, deferral)
     }
 
-    pub(super) fn postpone(&self, subject: Subject, deferral: Deferral, events: Vec<Event>) {
+    pub(super) fn postpone(
+        &self,
+        (constraint, deferral): (Oid, Deferral),
+        written_table: Oid,
+        pending: Pending,
+    ) {
         self.0.lock().lists.push(Postponed {
-            subject,
+            constraint,
             deferral,
-            events,
+            written_table,
+            pending: Some(pending),
             checked_in: None,
         });
     }
 
-    /// Returns the events (row changes) whose check is no longer deferred, all of them at commit, and marks
-    /// them as checked. Subjects are ordered by their first event.
-    pub(super) fn take_due(&self, commits: bool) -> Vec<(Subject, Vec<Event>)> {
+    /// Returns what is no longer deferred, everything at commit, and marks it as checked. Between two triggers, the
+    /// events of a subject join its first one.
+    pub(super) fn take_due(&self, commits: bool) -> Vec<Pending> {
         let backlog = &mut *self.0.lock();
         backlog.rounds += 1;
-        let mut due: Vec<(Subject, Vec<Event>)> = Vec::new();
+        let mut due = Vec::new();
         for list in backlog.lists.iter_mut().filter(|l| l.checked_in.is_none()) {
-            let events = match commits {
-                true => std::mem::take(&mut list.events),
-                false if backlog.modes.defers(list.subject.constraint, list.deferral) => continue,
-                false => list.events.clone(),
+            let mut pending = match commits {
+                true => list.pending.take(),
+                false if backlog.modes.defers(list.constraint, list.deferral) => continue,
+                false => list.pending.clone(),
             };
             list.checked_in = Some(backlog.rounds);
-            match due.iter_mut().find(|(subject, _)| *subject == list.subject) {
-                Some((_, known)) => known.extend(events),
-                None => due.push((list.subject, events)),
+            let mut checks = due.iter_mut().rev().map_while(|own| match own {
+                Pending::Check(subject, events) => Some((*subject, events)),
+                Pending::Trigger(_) => None,
+            });
+            if let Some(Pending::Check(subject, events)) = &mut pending
+                && let Some((_, known)) = checks.find(|(own, _)| own == subject)
+            {
+                known.append(events);
+            } else {
+                due.extend(pending);
             }
         }
         due
+    }
+
+    /// Whether a trigger is among the pending events.
+    pub fn has_triggers(&self) -> bool {
+        self.0
+            .lock()
+            .lists
+            .iter()
+            .any(|own| own.checked_in.is_none() && matches!(own.pending, Some(Pending::Trigger(_))))
     }
 
     /// Whether checks are pending for writes to `table`, or to any table if `None`.
@@ -97,7 +120,7 @@ impl Deferred {
             .iter()
             .rev()
             .filter(|l| l.checked_in.is_none());
-        pending.any(|list| table.is_none_or(|table| list.subject.written_table == table))
+        pending.any(|list| table.is_none_or(|table| list.written_table == table))
     }
 
     /// SET CONSTRAINTS; `None` is ALL.

@@ -1,4 +1,4 @@
-//! [`Events`]: the changes of one statement or action that constraints have yet to check.
+//! [`Events`]: the changes of one statement or action that constraints have yet to check, and its AFTER triggers.
 //!
 //! For a foreign key, a *parent* is a referenced row, a *child* a referencing one, and an *action* is
 //! CASCADE, SET NULL or SET DEFAULT.
@@ -17,6 +17,7 @@ use pontoon_types::{Datum, Oid, are_identical};
 use super::link::{Link, key_to};
 use super::parents;
 use crate::context::ExecContext;
+use crate::write::triggers::Firing;
 use crate::write::{RowChange, values_at};
 
 /// Number of new child rows at which their parents are looked up early, before the statement ends. Children
@@ -74,9 +75,18 @@ struct EventList {
     looked_up: usize,
 }
 
+/// What a statement has left to do.
+#[derive(Clone)]
+pub(super) enum Pending {
+    Check(Subject, Vec<Event>),
+    Trigger(Firing),
+}
+
 /// The events of one statement or action.
 #[derive(Default)]
 pub struct Events {
+    /// These precede `lists`.
+    ordered: Mutex<Vec<Pending>>,
     lists: Mutex<BTreeMap<Subject, EventList>>,
     /// By its key, the new values of each row that an update is about to move to another partition.
     moved: Mutex<HashMap<Key, Vec<Datum>>>,
@@ -286,11 +296,52 @@ impl Events {
         are_many.then(|| list.events.split_off(list.looked_up))
     }
 
-    /// Drains all events in processing order.
-    pub(super) fn take(&self) -> impl Iterator<Item = (Subject, Vec<Event>)> + use<> {
+    pub(crate) fn of(cx: &ExecContext) -> Result<&Self, SqlError> {
+        cx.changes_to_check
+            .as_deref()
+            .ok_or_else(|| SqlError::internal("a write collects no events"))
+    }
+
+    /// Makes the events so far precede all later ones.
+    fn seal(&self) {
         let lists = std::mem::take(&mut *self.lists.lock());
-        lists
-            .into_iter()
-            .map(|(subject, list)| (subject, list.events))
+        if !lists.is_empty() {
+            self.ordered.lock().extend(
+                lists
+                    .into_iter()
+                    .map(|(subject, list)| Pending::Check(subject, list.events)),
+            );
+        }
+    }
+
+    /// [`Self::note`] for one row, whose actions run apart from those of other rows, since triggers show their order.
+    pub(crate) async fn note_in_order(
+        &self,
+        table: &TableDesc,
+        change: &RowChange,
+        cx: &ExecContext,
+    ) -> Result<(), SqlError> {
+        self.note(table, std::slice::from_ref(change), cx).await?;
+        if self
+            .lists
+            .lock()
+            .keys()
+            .any(|own| matches!(own.cause, Cause::ParentDeleted | Cause::ParentUpdated))
+        {
+            self.seal();
+        }
+        Ok(())
+    }
+
+    pub(crate) fn push_trigger(&self, firing: Firing) -> Result<(), SqlError> {
+        self.seal();
+        let bytes = firing.rows.iter().map(Datum::estimated_memory).sum();
+        memory_limit::push(&mut self.ordered.lock(), Pending::Trigger(firing), bytes)
+    }
+
+    /// Drains all events in processing order.
+    pub(super) fn take(&self) -> Vec<Pending> {
+        self.seal();
+        std::mem::take(&mut self.ordered.lock())
     }
 }

@@ -13,11 +13,13 @@ use pontoon_kv::ConflictReason;
 use pontoon_parse::statement::{Deferral, ReferentialAction};
 
 use super::children::{self, action_of};
-use super::events::{Cause, Event, Subject};
+use super::events::{Cause, Subject};
 use super::exclusion::Exclusion;
 use super::link::{Link, key_to};
 use super::{parents, unique};
 use crate::context::ExecContext;
+use crate::integrity::events::Pending;
+use crate::write::triggers::Firing;
 
 /// Maximum attempts of a check whose rows other transactions change.
 pub(super) const ATTEMPTS_MAX: usize = 64;
@@ -29,8 +31,8 @@ pub(super) fn conflict() -> SqlError {
 }
 
 /// Ends a statement: runs the referential actions (such as CASCADE) of its events, and checks or defers the
-/// rest. A check that meets a concurrent change retries by itself, so the caller is never asked to rerun the
-/// statement.
+/// rest. A check that meets a concurrent change retries by itself, so only an action with triggers asks the caller
+/// to rerun the statement.
 pub async fn run_actions_and_checks(cx: &ExecContext) -> Result<(), SqlError> {
     let queue: VecDeque<_> = cx
         .changes_to_check
@@ -45,17 +47,31 @@ pub async fn run_actions_and_checks(cx: &ExecContext) -> Result<(), SqlError> {
 
 /// Runs the pending checks that are no longer deferred, or all of them if the transaction `commits`.
 pub async fn check_deferred(commits: bool, cx: &ExecContext) -> Result<(), SqlError> {
-    handle(cx.deferred.take_due(commits).into(), false, cx).await
+    // A trigger can defer further events.
+    loop {
+        let due = cx.deferred.take_due(commits);
+        if due.is_empty() {
+            return Ok(());
+        }
+        handle(due.into(), false, cx).await?;
+    }
 }
 
 fn handle(
-    mut queue: VecDeque<(Subject, Vec<Event>)>,
+    mut queue: VecDeque<Pending>,
     may_defer: bool,
     cx: &ExecContext,
 ) -> BoxFuture<'_, Result<(), SqlError>> {
     Box::pin(async move {
-        while let Some((subject, events)) = queue.pop_front() {
+        while let Some(pending) = queue.pop_front() {
             scheduling::yield_if_long().await;
+            let (subject, events) = match pending {
+                Pending::Check(subject, events) => (subject, events),
+                Pending::Trigger(firing) => {
+                    fire_or_defer(firing, may_defer, cx)?;
+                    continue;
+                }
+            };
             let Subject {
                 cause, constraint, ..
             } = subject;
@@ -76,7 +92,11 @@ fn handle(
                 _ => Deferral::Never,
             };
             if may_defer && cx.deferred.defers(constraint, deferral) {
-                cx.deferred.postpone(subject, deferral, events);
+                cx.deferred.postpone(
+                    (constraint, deferral),
+                    subject.written_table,
+                    Pending::Check(subject, events),
+                );
             } else if let Some(index) = index.filter(|index| index.is_exclusion()) {
                 Exclusion::new(table, index, cx)
                     .check_written(&events)
@@ -97,4 +117,19 @@ fn handle(
         }
         Ok(())
     })
+}
+
+fn fire_or_defer(firing: Firing, may_defer: bool, cx: &ExecContext) -> Result<(), SqlError> {
+    let (table, deferral) = (
+        firing.trigger.table.oid,
+        firing.trigger.desc.clauses.deferral,
+    );
+    match firing.trigger.desc.constraint {
+        Some((constraint, _)) if may_defer && cx.deferred.defers(constraint, deferral) => {
+            cx.deferred
+                .postpone((constraint, deferral), table, Pending::Trigger(firing));
+            Ok(())
+        }
+        _ => firing.run(cx),
+    }
 }

@@ -152,6 +152,7 @@ impl Database {
             // `execute` sets it if needed.
             changes_to_check: None,
             step: None,
+            triggers: None,
         }
     }
 

@@ -18,6 +18,7 @@ pub(crate) fn insert(table: &Arc<TableDesc>, rows: Vec<Vec<Expr>>) -> BoundInser
         .map(|(p, c)| (p, ids.column(&c.name, c.ty)))
         .collect();
     BoundInsert {
+        tests: None,
         table_oid: None,
         existed: None,
         table: Arc::clone(table),
@@ -122,6 +123,7 @@ fn update(t: &Arc<TableDesc>, set: usize, value: Expr, where_a: Option<Expr>) ->
     let value = pontoon_plan::free::substitute(&value, &|id| columns.get(id.0 as usize).map(col));
     exprs.push((value.expect("value"), new.clone()));
     BoundUpdate {
+        tests: None,
         tree: None,
         table: Arc::clone(t),
         source: Rel::Project {

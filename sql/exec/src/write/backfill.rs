@@ -24,6 +24,7 @@ pub fn backfill_rows<'a>(
     cx: &'a ExecContext,
 ) -> BoxFuture<'a, Result<(), SqlError>> {
     Box::pin(async move {
+        let cx = &cx.acting_as(table.owner);
         let layout = cx.layout(table)?;
         let mut unique: Vec<(Key, Value, Vec<Datum>)> = Vec::new();
         for (row_key, stored) in row_keys.iter().zip(cx.txn.multi_get(row_keys).await?) {

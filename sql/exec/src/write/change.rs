@@ -84,7 +84,11 @@ pub async fn lock(cx: &ExecContext, keys: &[Key]) -> Result<(), SqlError> {
     lock_as(cx, keys, LockStrength::NoKeyUpdate).await
 }
 
-async fn lock_as(cx: &ExecContext, keys: &[Key], strength: LockStrength) -> Result<(), SqlError> {
+pub(crate) async fn lock_as(
+    cx: &ExecContext,
+    keys: &[Key],
+    strength: LockStrength,
+) -> Result<(), SqlError> {
     if keys.is_empty() {
         return Ok(());
     }
@@ -245,7 +249,6 @@ pub async fn apply(
     changes: &[RowChange],
     cx: &ExecContext,
 ) -> Result<(), SqlError> {
-    check_not_changed_by_caller(table, cx)?;
     if cx.lock_table(table.oid, LockMode::RowExclusive).await? {
         return Err(rerun());
     }
@@ -324,17 +327,6 @@ pub async fn apply(
         Some(events) => events.note(table, changes, cx).await,
         None => Ok(()),
     }
-}
-
-/// The calling statement would later remove the index entries of rows that are no longer there.
-fn check_not_changed_by_caller(table: &TableDesc, cx: &ExecContext) -> Result<(), SqlError> {
-    if !cx.eval.writes()?.is_changed_by_caller(table.oid) {
-        return Ok(());
-    }
-    Err(SqlError::unsupported(
-        "a function that writes a table which its caller updates or deletes from",
-    )
-    .with_table(&table.schema_name, &table.name))
 }
 
 /// Fails if a key that must be unique is added twice, or is among the `taken` ones.

@@ -150,7 +150,7 @@ pub(super) fn return_inserted(
 }
 
 /// Finds the rows that proposed rows conflict with.
-struct Arbiter<'a> {
+pub(super) struct Arbiter<'a> {
     insert: &'a BoundInsert,
     conflict: &'a OnConflict,
     cx: &'a ExecContext,
@@ -190,7 +190,7 @@ fn arbiter_key(
 
 impl<'a> Arbiter<'a> {
     /// Locks and reads the arbiter keys of the proposed `rows`.
-    async fn new(
+    pub(super) async fn new(
         insert: &'a BoundInsert,
         conflict: &'a OnConflict,
         rows: &[Vec<Datum>],
@@ -265,6 +265,14 @@ impl<'a> Arbiter<'a> {
         })
     }
 
+    /// The key of the stored row with which a proposed row conflicts.
+    pub(super) fn conflict_of(&self, row: &[Datum]) -> Result<Option<Key>, SqlError> {
+        Ok(self
+            .keys_of(row)?
+            .iter()
+            .find_map(|(key, index)| self.conflicting_row(key, *index)))
+    }
+
     /// Turns each proposed row into an insert, an update of the row it conflicts with, or nothing.
     async fn decide(self, rows: Vec<Vec<Datum>>) -> Result<Vec<RowChange>, SqlError> {
         let table = &self.insert.table;
@@ -312,7 +320,7 @@ impl<'a> Arbiter<'a> {
     }
 
     /// Locks and reads the row that a proposed one conflicts with.
-    async fn stored_row(&self, row_key: &Key) -> Result<Vec<Datum>, SqlError> {
+    pub(super) async fn stored_row(&self, row_key: &Key) -> Result<Vec<Datum>, SqlError> {
         let mut stored = self.stored.get(row_key).cloned();
         if stored.is_none() {
             lock(self.cx, std::slice::from_ref(row_key)).await?;
@@ -323,7 +331,7 @@ impl<'a> Arbiter<'a> {
     }
 
     /// The existing row after DO UPDATE; `None` if WHERE is not true.
-    async fn updated(
+    pub(super) async fn updated(
         &self,
         update: &ConflictUpdate,
         old: &[Datum],
@@ -388,7 +396,7 @@ impl<'a> Arbiter<'a> {
 }
 
 /// The values of a table's row for `columns`, which come with their positions in the table.
-fn project(columns: &[(usize, Column)], row: &[Datum]) -> (Slots, Vec<Datum>) {
+pub(super) fn project(columns: &[(usize, Column)], row: &[Datum]) -> (Slots, Vec<Datum>) {
     let value = |position: &usize| row.get(*position).cloned().unwrap_or_default();
     let (columns, values): (Vec<_>, _) = columns
         .iter()
@@ -398,7 +406,7 @@ fn project(columns: &[(usize, Column)], row: &[Datum]) -> (Slots, Vec<Datum>) {
 }
 
 /// The error for a DO UPDATE that would move the row to another partition.
-fn moving_update() -> SqlError {
+pub(super) fn moving_update() -> SqlError {
     SqlError::new(
         SqlState::FEATURE_NOT_SUPPORTED,
         "invalid ON UPDATE specification",
@@ -406,7 +414,7 @@ fn moving_update() -> SqlError {
     .with_detail("The result tuple would appear in a different partition than the original tuple.")
 }
 
-fn second_update() -> SqlError {
+pub(super) fn second_update() -> SqlError {
     let message = "ON CONFLICT DO UPDATE command cannot affect row a second time";
     SqlError::new(SqlState::CARDINALITY_VIOLATION, message).with_hint(
         "Ensure that no rows proposed for insertion within the same command have duplicate \

@@ -8,6 +8,7 @@
 //!   by its position in the table. `entries`: a row's values in partial and expression indexes.
 //! * `tree`: writes of a table with partitions or inheriting tables. `partition`: routes rows; `descend` finds
 //!   a row's partition.
+//! * `row_by_row`: writes with `triggers` or volatile functions, which see each earlier row. `RowWriter` writes one.
 //! * `Returned`: the row count and RETURNING rows. `outcome`: builds the client's result.
 //! * `row_id`: generates the keys of rows without a primary key. `lock_wait`: the policy from `lock_timeout`.
 //! * `values_at`: picks values from a row by position. `values_text`: formats values for an error detail.
@@ -22,10 +23,13 @@ mod entries;
 pub(crate) mod insert;
 mod partition;
 mod returning;
+mod row_by_row;
 mod row_id;
+mod row_writer;
 mod storage;
 pub mod table_lock;
 mod tree;
+pub(crate) mod triggers;
 pub(crate) mod update;
 
 pub use backfill::backfill_rows;
@@ -39,3 +43,8 @@ pub use partition::has_row_out_of_bounds;
 pub use returning::{Returned, outcome};
 pub use storage::{backfill_index, delete_storage, insert_in_batches, insert_rows, null_row};
 pub use update::{delete, update};
+
+pub(crate) use change::lock_as;
+pub(crate) use row_by_row::{events_of, row_by_row};
+pub use row_writer::RowWriter;
+pub use triggers::{TriggerState, fire_truncate_triggers};

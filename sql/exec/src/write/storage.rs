@@ -114,6 +114,7 @@ pub fn backfill_index<'a>(
     cx: &'a ExecContext,
 ) -> BoxFuture<'a, Result<(), SqlError>> {
     Box::pin(async move {
+        let cx = &cx.acting_as(table.owner);
         let layout = cx.layout(table)?;
         // Also for an empty table: an index whose stored text does not bind would fail every write.
         BoundIndex::of(&cx.for_stored_expressions(), table, index)?;

@@ -12,7 +12,7 @@ use pontoon_base::interrupt::InterruptCounter;
 use pontoon_bind::analysis::walk::every_node_mut;
 use pontoon_bind::definitions::stored::position_columns;
 use pontoon_bind::queries::table_tree::{Member, TableTree};
-use pontoon_bind::tree::{BoundDelete, BoundInsert, BoundUpdate, Expr, Rel};
+use pontoon_bind::tree::{BoundDelete, BoundInsert, BoundUpdate, Expr};
 use pontoon_catalog::table::key;
 use pontoon_plan::eval::eval;
 use pontoon_types::Datum;
@@ -42,7 +42,7 @@ fn move_positions<T>(list: &mut [(usize, T)], member: &Member) -> Result<(), Sql
 }
 
 /// Rewrites an insert into a partitioned table to target `partition`. The result has no source relation.
-fn insert_into(
+pub(super) fn insert_into(
     partition: &Member,
     insert: &BoundInsert,
     cx: &ExecContext,
@@ -50,12 +50,7 @@ fn insert_into(
     let table = &partition.table;
     let mut own = BoundInsert {
         table: Arc::clone(table),
-        source: Rel::Unit,
-        columns: insert.columns.clone(),
-        table_oid: None,
-        existed: insert.existed.clone(),
-        on_conflict: insert.on_conflict.clone(),
-        returning: insert.returning.clone(),
+        ..insert.without_source()
     };
     move_positions(&mut own.columns, partition)?;
     if let Some(conflict) = &mut own.on_conflict {
@@ -127,7 +122,10 @@ pub(super) async fn insert_batch(
 }
 
 /// The member that stores a tree row.
-fn member_of<'a>(tree: &'a TableTree, tree_row: &[Datum]) -> Result<Routed<'a>, SqlError> {
+pub(super) fn member_of<'a>(
+    tree: &'a TableTree,
+    tree_row: &[Datum],
+) -> Result<Routed<'a>, SqlError> {
     match tree_row.get(tree.oid_position()) {
         Some(Datum::Oid(oid)) => tree.member(*oid),
         _ => Err(no_member()),

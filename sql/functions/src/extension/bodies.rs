@@ -18,6 +18,10 @@ pub(crate) fn body(extension: &Extension, function: &str) -> Option<FunctionBody
         "hstore" => (hstore::SCALARS, hstore::SET_FUNCTIONS),
         "intarray" => (intarray::SCALARS, &[]),
         "ltree" => (ltree::SCALARS, &[]),
+        "moddatetime" => (
+            &[("moddatetime", crate::server::clause::outside_trigger)],
+            &[],
+        ),
         "pg_trgm" => (trigram::SCALARS, &[]),
         "pgcrypto" => (pgcrypto::SCALARS, &[]),
         "tablefunc" => (&[], tablefunc::SET_FUNCTIONS),

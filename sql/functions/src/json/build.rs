@@ -30,7 +30,7 @@ fn scalar_text(value: &Datum, cx: &dyn EvalContext) -> String {
         Datum::Float8(v) => io::write_float8(*v, cx.extra_float_digits(), &mut out),
         Datum::Numeric(v) => v.write(&mut out),
         Datum::Text(v) | Datum::Json(v) => out.push_str(v),
-        Datum::Bytea(v) => io::write_bytea(v, &mut out),
+        Datum::Bytea(v) => io::write_bytea(v, cx.escapes_bytea(), &mut out),
         Datum::Date(v) => datetime::write_date(*v, &mut out),
         Datum::Time(v) => datetime::write_time(*v, &mut out),
         Datum::TimeTz(v, offset) => datetime::write_timetz(*v, *offset, &mut out),

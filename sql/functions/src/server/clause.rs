@@ -84,6 +84,14 @@ fn cursor_key(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(value.unwrap_or_else(|| a.datum(3).clone()))
 }
 
+/// The direct call of a built-in trigger function. The executor has their bodies.
+pub(crate) fn outside_trigger(_: &dyn EvalContext, _: &[Datum]) -> Result<Datum, SqlError> {
+    Err(SqlError::new(
+        SqlState::TRIGGER_PROTOCOL_VIOLATED,
+        "trigger functions can only be called as triggers",
+    ))
+}
+
 pub(crate) const SCALARS: &[Scalar] = &[
     ("pontoon_cursor_key", cursor_key),
     ("pontoon_check_option", check_option),
@@ -92,6 +100,12 @@ pub(crate) const SCALARS: &[Scalar] = &[
         Ok(cx.user_code()?.call_function(a)?.pop().unwrap_or_default())
     }),
     ("pontoon_sample", sample),
+    ("pg_trigger_depth", |cx, _| {
+        Ok(Datum::Int4(cx.user_code()?.trigger_depth()))
+    }),
+    ("suppress_redundant_updates_trigger", outside_trigger),
+    ("tsvector_update_trigger_byid", outside_trigger),
+    ("tsvector_update_trigger_bycolumn", outside_trigger),
 ];
 
 pub(crate) const SET_FUNCTIONS: &[SetReturning] = &[(

@@ -268,7 +268,7 @@ fn no(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
 /// Warns and returns false, as PostgreSQL does when it cannot start a reload.
 fn reload_configuration(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     let message = "the configuration is not reloaded";
-    let hint = "A node reads its options when it starts. Host rules apply without a reload.";
+    let hint = "A node reads its options when it starts. ALTER SYSTEM applies to new sessions without a reload.";
     let warning = SqlError::notice(Severity::Warning, SqlState::WARNING, message);
     cx.session()?.notice(warning.with_hint(hint));
     Ok(Datum::Bool(false))
@@ -276,10 +276,7 @@ fn reload_configuration(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
 fn null(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::Null)
 }
-/// The `int4` 0.
-fn zero4(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
-    Ok(Datum::Int4(0))
-}
+
 /// The bytes of a value in a stored row, before compression.
 fn column_size(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let mut out = Vec::new();
@@ -353,7 +350,6 @@ pub(crate) const SCALARS: &[Scalar] = &[
     ("pg_last_wal_replay_lsn", null),
     ("pg_last_xact_replay_timestamp", null),
     ("pg_my_temp_schema", temporary_schema),
-    ("pg_trigger_depth", zero4),
     ("timeofday", timeofday),
     ("pg_column_size", column_size),
     ("pg_column_compression", null),

@@ -9,6 +9,7 @@ use pontoon_types::errors::invalid_parameter;
 use pontoon_types::io;
 use pontoon_types::oid::Oid;
 use pontoon_types::registry::EvalContext;
+use unicode_normalization::UnicodeNormalization;
 
 /// Number of characters.
 pub(super) fn char_count(text: &str) -> usize {
@@ -251,25 +252,22 @@ fn chr(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 fn name_concat_oid(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::text(format!("{}_{}", a.text(0)?, a.oid(1)?.0)))
 }
-fn normalize(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    let form = a.text(1)?;
-    if a.text(0)?.is_ascii()
-        && matches!(
-            form.to_ascii_uppercase().as_str(),
-            "NFC" | "NFD" | "NFKC" | "NFKD"
-        )
-    {
-        return Ok(a.datum(0).clone());
-    }
-    if !matches!(
-        form.to_ascii_uppercase().as_str(),
-        "NFC" | "NFD" | "NFKC" | "NFKD"
-    ) {
-        return Err(invalid_parameter(format!(
-            "invalid normalization form: {form}"
-        )));
-    }
-    Err(SqlError::unsupported("normalize of text beyond ASCII"))
+fn normalized(a: &[Datum]) -> Result<String, SqlError> {
+    let (text, form) = (
+        a.text(0)?,
+        a.get(1).and_then(Datum::as_str).unwrap_or("NFC"),
+    );
+    Ok(match form.to_ascii_uppercase().as_str() {
+        "NFC" => text.nfc().collect(),
+        "NFD" => text.nfd().collect(),
+        "NFKC" => text.nfkc().collect(),
+        "NFKD" => text.nfkd().collect(),
+        _ => {
+            return Err(invalid_parameter(format!(
+                "invalid normalization form: {form}"
+            )));
+        }
+    })
 }
 
 /// Implementations by `pg_proc.prosrc`, or by `sql_<OID>` where PostgreSQL defines the function in SQL.
@@ -300,5 +298,10 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("ascii", ascii),
     ("chr", chr),
     ("nameconcatoid", name_concat_oid),
-    ("unicode_normalize_func", normalize),
+    ("unicode_normalize_func", |_, a| {
+        normalized(a).map(Datum::text)
+    }),
+    ("unicode_is_normalized", |_, a| {
+        Ok(Datum::Bool(normalized(a)? == a.text(0)?))
+    }),
 ];

@@ -3,6 +3,7 @@
 use pontoon_base::privileges::AclClass;
 use sqlparser::ast::Ident;
 
+use crate::ddl::function::RoutineKeyword;
 use crate::statement::{Name, SetValue};
 
 /// How a statement names a role.
@@ -96,8 +97,8 @@ pub enum GrantTarget {
     Domains(Vec<Name>),
     /// Functions by signature.
     Functions(Vec<super::function::FunctionSignature>),
-    /// All procedures in these schemas.
-    ProceduresInSchemas(Vec<Ident>),
+    /// ALL FUNCTIONS or ALL PROCEDURES IN SCHEMA.
+    RoutinesInSchemas(RoutineKeyword, Vec<Ident>),
     /// All objects of a class in these schemas.
     InSchemas(AclClass, Vec<Ident>),
     /// ALTER DEFAULT PRIVILEGES: the objects that roles will create, perhaps in some schemas.
@@ -125,6 +126,8 @@ pub enum AccessChange {
     DropOwned(Vec<RoleName>, bool),
     /// ALTER SYSTEM SET of the host rules; `None` for RESET.
     HostRules(Option<String>),
+    /// ALTER SYSTEM for any other variable; `None` is RESET ALL.
+    SystemSetting(Option<(String, Option<Vec<SetValue>>)>),
 }
 
 impl AccessChange {
@@ -141,7 +144,7 @@ impl AccessChange {
             Self::Privileges(..) => "REVOKE",
             Self::ReassignOwned(..) => "REASSIGN OWNED",
             Self::DropOwned(..) => "DROP OWNED",
-            Self::HostRules(_) => "ALTER SYSTEM",
+            Self::HostRules(_) | Self::SystemSetting(_) => "ALTER SYSTEM",
         }
     }
 }

@@ -369,8 +369,8 @@ pub enum AlterAction {
     AlterConstraint(Ident, Deferral),
     /// VALIDATE CONSTRAINT.
     ValidateConstraint(Ident),
-    /// ENABLE TRIGGER (true) and DISABLE TRIGGER.
-    EnableTriggers(Triggers, bool),
+    /// ENABLE and DISABLE TRIGGER.
+    EnableTriggers(Triggers, super::trigger::TriggerMode),
     /// ENABLE, DISABLE, FORCE or NO FORCE ROW LEVEL SECURITY.
     RowSecurity(super::policy::RowSecurityAction),
     /// SET (parameter = value, ...).
@@ -546,6 +546,8 @@ pub enum CommentTarget {
     Constraint(Ident, Name),
     /// POLICY name ON table.
     Policy(Ident, Name),
+    /// A trigger of a relation.
+    Trigger(Ident, Name),
     /// FUNCTION.
     Function(super::function::FunctionSignature),
     /// DATABASE.

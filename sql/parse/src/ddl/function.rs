@@ -1,4 +1,5 @@
-//! The syntax of DO, of CREATE, ALTER and DROP FUNCTION, and of the signature by which a statement names a function.
+//! The syntax of DO and CALL, of CREATE, ALTER and DROP for functions and procedures, and of the signature by which a
+//! statement names one.
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::keywords;
@@ -29,9 +30,34 @@ pub struct WrittenParameter {
     pub default: Option<Expr>,
 }
 
+/// The word before a signature, which limits what it can name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RoutineKeyword {
+    Function,
+    Procedure,
+    Routine,
+}
+
+impl RoutineKeyword {
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Function => "function",
+            Self::Procedure => "procedure",
+            Self::Routine => "routine",
+        }
+    }
+
+    pub(crate) fn eat(p: &mut Parser<'_>) -> Option<Self> {
+        [Self::Function, Self::Procedure, Self::Routine]
+            .into_iter()
+            .find(|own| p.eat(&[own.word()]))
+    }
+}
+
 /// A function as a statement names it.
 #[derive(Debug, Clone)]
 pub struct FunctionSignature {
+    pub keyword: RoutineKeyword,
     pub name: Name,
     /// `None` without parentheses.
     pub parameters: Option<Vec<WrittenParameter>>,
@@ -60,6 +86,8 @@ pub enum FunctionOption {
     Definer(bool),
     /// SET of a variable, or RESET if it has no values; `None` for RESET ALL.
     Set(Option<(String, Option<Vec<SetValue>>)>),
+    /// SET FROM CURRENT.
+    SetFromCurrent(String),
 }
 
 /// CREATE FUNCTION.
@@ -94,10 +122,24 @@ pub enum FunctionChange {
 
 impl FunctionChange {
     pub fn tag(&self) -> &'static str {
-        match self {
-            Self::Create(_) => "CREATE FUNCTION",
-            Self::Alter(..) | Self::SetOptions(..) => "ALTER FUNCTION",
-            Self::Drop { .. } => "DROP FUNCTION",
+        let (signature, [function, procedure, routine]) = match self {
+            Self::Create(create) => (
+                Some(&create.signature),
+                ["CREATE FUNCTION", "CREATE PROCEDURE", ""],
+            ),
+            Self::Alter(own, _) | Self::SetOptions(own, _) => (
+                Some(own),
+                ["ALTER FUNCTION", "ALTER PROCEDURE", "ALTER ROUTINE"],
+            ),
+            Self::Drop { signatures, .. } => (
+                signatures.first(),
+                ["DROP FUNCTION", "DROP PROCEDURE", "DROP ROUTINE"],
+            ),
+        };
+        match signature.map(|own| own.keyword) {
+            Some(RoutineKeyword::Function) | None => function,
+            Some(RoutineKeyword::Procedure) => procedure,
+            Some(RoutineKeyword::Routine) => routine,
         }
     }
 
@@ -206,6 +248,17 @@ pub(crate) fn code_block(p: &mut Parser<'_>) -> Parse<Statement> {
     }
 }
 
+/// CALL.
+pub(crate) fn call(p: &mut Parser<'_>) -> Parse<Statement> {
+    p.advance();
+    match crate::expressions::expr::expr(p)? {
+        Expr::Function(call) if call.over.is_none() && call.filter.is_none() => {
+            Ok(Statement::Call(p.tree(Box::new(call))))
+        }
+        _ => p.unexpected(),
+    }
+}
+
 fn signed_number(p: &mut Parser<'_>) -> Parse<f32> {
     let sign = if p.eat_token(&Token::Minus) {
         -1.0
@@ -218,8 +271,23 @@ fn signed_number(p: &mut Parser<'_>) -> Parse<f32> {
 
 /// SET or RESET.
 fn setting(p: &mut Parser<'_>) -> Parse<FunctionOption> {
-    if p.word_at(2) == Some("from") {
-        return refuse(p, "this option of a function");
+    let from_current = |p: &mut Parser<'_>| {
+        p.expect_words(&["set"])?;
+        let name = p.qualified()?;
+        let parts = Vec::from_iter(
+            name.0
+                .iter()
+                .filter_map(|part| Some(part.as_ident()?.value.as_str())),
+        );
+        p.expect_words(&["from", "current"])
+            .map(|()| parts.join("."))
+    };
+    match p.attempt(from_current) {
+        Some(name) if matches!(&*name, "role" | "session_authorization") => {
+            return refuse(p, "this option of a function");
+        }
+        Some(name) => return Ok(FunctionOption::SetFromCurrent(name)),
+        None => {}
     }
     let parse = if p.at(&["set"]) {
         crate::utility::set
@@ -238,12 +306,15 @@ fn setting(p: &mut Parser<'_>) -> Parse<FunctionOption> {
     }))
 }
 
-pub(crate) fn signature(p: &mut Parser<'_>) -> Parse<FunctionSignature> {
-    let name =
-        match p.word().is_some_and(keywords::is_function_name) && *p.ahead(1) == Token::LParen {
-            true => p.label()?.into(),
-            false => p.qualified()?,
-        };
+pub(crate) fn function_name(p: &mut Parser<'_>) -> Parse<Name> {
+    match p.word().is_some_and(keywords::is_function_name) && *p.ahead(1) == Token::LParen {
+        true => Ok(p.label()?.into()),
+        false => p.qualified(),
+    }
+}
+
+pub(crate) fn signature(p: &mut Parser<'_>, keyword: RoutineKeyword) -> Parse<FunctionSignature> {
+    let name = function_name(p)?;
     let list = |p: &mut Parser<'_>| match p.ahead(0) {
         Token::RParen => Ok(Vec::new()),
         _ => p.commas(parameter),
@@ -251,7 +322,11 @@ pub(crate) fn signature(p: &mut Parser<'_>) -> Parse<FunctionSignature> {
     let parameters = (*p.ahead(0) == Token::LParen)
         .then(|| p.parens(list))
         .transpose()?;
-    Ok(FunctionSignature { name, parameters })
+    Ok(FunctionSignature {
+        keyword,
+        name,
+        parameters,
+    })
 }
 
 /// The options that have no argument.
@@ -315,10 +390,12 @@ fn options(p: &mut Parser<'_>, is_new: bool) -> Parse<Vec<FunctionOption>> {
     let mut all = Vec::new();
     while !p.finished() && !p.at(&["restrict"]) {
         let (position, next) = (p.position(), option(p, is_new)?);
-        if !matches!(next, FunctionOption::Set(_))
-            && all
-                .iter()
-                .any(|earlier| std::mem::discriminant(earlier) == std::mem::discriminant(&next))
+        if !matches!(
+            next,
+            FunctionOption::Set(_) | FunctionOption::SetFromCurrent(_)
+        ) && all
+            .iter()
+            .any(|earlier| std::mem::discriminant(earlier) == std::mem::discriminant(&next))
         {
             let error = SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options");
             return Err(error.at(position).into());
@@ -328,9 +405,15 @@ fn options(p: &mut Parser<'_>, is_new: bool) -> Parse<Vec<FunctionOption>> {
     Ok(all)
 }
 
-/// The rest of CREATE FUNCTION.
+/// CREATE, from FUNCTION or PROCEDURE on.
 pub(crate) fn create(p: &mut Parser<'_>, replace: bool) -> Parse<Statement> {
-    let mut signature = signature(p)?;
+    let Some(keyword) = RoutineKeyword::eat(p) else {
+        return p.unexpected();
+    };
+    let mut signature = signature(p, keyword)?;
+    if keyword == RoutineKeyword::Procedure && p.at(&["returns"]) {
+        return p.unexpected();
+    }
     let Some(parameters) = &mut signature.parameters else {
         return p.unexpected();
     };
@@ -359,8 +442,8 @@ pub(crate) fn create(p: &mut Parser<'_>, replace: bool) -> Parse<Statement> {
 }
 
 /// The rest of ALTER FUNCTION.
-pub(crate) fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
-    let signature = signature(p)?;
+pub(crate) fn alter(p: &mut Parser<'_>, keyword: RoutineKeyword) -> Parse<Statement> {
+    let signature = signature(p, keyword)?;
     if let Some(action) = common_action(p)? {
         return Ok(FunctionChange::Alter(signature, action).into_statement());
     }
@@ -373,8 +456,11 @@ pub(crate) fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
 }
 
 /// The rest of DROP FUNCTION.
-pub(crate) fn drop(p: &mut Parser<'_>) -> Parse<Statement> {
-    let (if_exists, signatures) = (p.eat(&["if", "exists"]), p.commas(signature)?);
+pub(crate) fn drop(p: &mut Parser<'_>, keyword: RoutineKeyword) -> Parse<Statement> {
+    let (if_exists, signatures) = (
+        p.eat(&["if", "exists"]),
+        p.commas(|p| signature(p, keyword))?,
+    );
     Ok(FunctionChange::Drop {
         signatures,
         if_exists,

@@ -7,6 +7,7 @@ use super::access::{AccessChange, GrantMode, GrantTarget, PrivilegeName};
 use super::role::{role_name, statement};
 use super::table::{cascade, refuse};
 use crate::cursor::{Parse, Parser};
+use crate::ddl::function::RoutineKeyword;
 use crate::statement::Statement;
 
 /// Parses a privilege, or a role in the place of one.
@@ -42,10 +43,16 @@ fn plural_class(p: &mut Parser<'_>) -> Parse<AclClass> {
 
 /// Parses the objects after ON.
 fn target(p: &mut Parser<'_>) -> Parse<GrantTarget> {
-    if p.eat(&["all", "procedures", "in", "schema"]) {
-        return p
-            .commas(Parser::column_id)
-            .map(GrantTarget::ProceduresInSchemas);
+    for (word, keyword) in [
+        ("functions", RoutineKeyword::Function),
+        ("procedures", RoutineKeyword::Procedure),
+    ] {
+        if p.eat(&["all", word, "in", "schema"]) {
+            return Ok(GrantTarget::RoutinesInSchemas(
+                keyword,
+                p.commas(Parser::column_id)?,
+            ));
+        }
     }
     if p.eat(&["all"]) {
         if p.at(&["types"]) || p.at(&["schemas"]) {
@@ -58,6 +65,11 @@ fn target(p: &mut Parser<'_>) -> Parse<GrantTarget> {
     // A table may have the name of a class.
     let is_class =
         matches!(p.ahead(1), Token::Word(_)) && !matches!(p.word_at(1), Some("to" | "from"));
+    if is_class && let Some(keyword) = RoutineKeyword::eat(p) {
+        return p
+            .commas(|p| super::function::signature(p, keyword))
+            .map(GrantTarget::Functions);
+    }
     let class = match p.word().filter(|_| is_class) {
         None => {
             return Ok(GrantTarget::Objects(
@@ -74,13 +86,7 @@ fn target(p: &mut Parser<'_>) -> Parse<GrantTarget> {
             p.advance();
             return p.commas(Parser::qualified).map(GrantTarget::Domains);
         }
-        Some("function" | "routine") => {
-            p.advance();
-            return p
-                .commas(super::function::signature)
-                .map(GrantTarget::Functions);
-        }
-        Some("procedure" | "language" | "large" | "foreign" | "parameter" | "tablespace") => {
+        Some("language" | "large" | "foreign" | "parameter" | "tablespace") => {
             return refuse(p, "privileges on this kind of object");
         }
         Some(_) => {

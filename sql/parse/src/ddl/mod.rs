@@ -21,5 +21,6 @@ pub mod policy;
 pub(crate) mod role;
 pub(crate) mod storage;
 pub(crate) mod table;
+pub mod trigger;
 pub mod tuning;
 pub mod user_type;

@@ -9,6 +9,7 @@ use super::constraint::optional_columns;
 use super::storage::{parenthesized, storage_options};
 use crate::command::skip_unsupported;
 use crate::cursor::{Parse, Parser};
+use crate::ddl::function::RoutineKeyword;
 use crate::expressions::type_name::type_name;
 use crate::queries::query::query_tree;
 use crate::statement::{
@@ -383,8 +384,11 @@ pub(crate) fn comment(p: &mut Parser<'_>) -> Parse<Statement> {
         let name = p.column_id()?;
         p.expect_words(&["on"])?;
         CommentTarget::Policy(name, p.qualified()?)
-    } else if p.eat(&["function"]) || p.eat(&["routine"]) {
-        CommentTarget::Function(super::function::signature(p)?)
+    } else if p.eat(&["trigger"]) {
+        let (name, table) = super::trigger::name_on_table(p)?;
+        CommentTarget::Trigger(name, table)
+    } else if let Some(keyword) = RoutineKeyword::eat(p) {
+        CommentTarget::Function(super::function::signature(p, keyword)?)
     } else if p.eat(&["database"]) {
         CommentTarget::Database(p.column_id()?.value)
     } else {

@@ -6,7 +6,6 @@ use pontoon_base::error::{SqlError, SqlState};
 
 use super::access::{AccessChange, GrantMode, RoleChange, RoleFlag, RoleName, RoleOption};
 use super::table::{cascade, refuse};
-use crate::command::skip_unsupported;
 use crate::cursor::{Parse, Parser};
 use crate::statement::{SchemaChange, Set, SetValue, Statement};
 use crate::utility;
@@ -237,14 +236,14 @@ pub(crate) fn comment(p: &mut Parser<'_>) -> Parse<Statement> {
     ))
 }
 
-/// Parses the rest of ALTER SYSTEM, which sets only the host rules.
+/// Parses the rest of ALTER SYSTEM.
 pub(crate) fn alter_system(p: &mut Parser<'_>) -> Parse<Statement> {
-    match p.attempt(variable_change).flatten() {
+    match variable_change(p)? {
         Some((name, values)) if name == HOST_RULES => {
             let lines =
                 values.map(|lines| Vec::from_iter(lines.iter().map(SetValue::text)).join("\n"));
             statement(AccessChange::HostRules(lines))
         }
-        _ => Ok(skip_unsupported(p, "ALTER SYSTEM")),
+        variable => statement(AccessChange::SystemSetting(variable)),
     }
 }

@@ -16,7 +16,7 @@ use crate::queries::query::query_tree;
 use crate::statement::{
     AlterAction, AlterSplitPoints, AlterTable, ColumnDef, CreateTable, CreateTableAs, IdentityDef,
     LikeClause, Name, ObjectKind, SchemaChange, SequenceOptions, SplitPoints, Statement,
-    TableElement, Triggers,
+    TableElement,
 };
 use crate::syntax::clauses::Tree;
 
@@ -360,7 +360,6 @@ pub(crate) fn cascade(p: &mut Parser<'_>) -> bool {
     cascade
 }
 
-#[expect(clippy::too_many_lines, reason = "one arm for each action")]
 fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
     if let Some(action) = tuning::of_table(p)? {
         return Ok(AlterAction::Tune(action));
@@ -451,21 +450,11 @@ fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
             p.advance();
             Ok(AlterAction::ResetOptions(parenthesized(p)?))
         }
-        Some("enable" | "disable") if matches!(p.ahead(1), Token::Word(w) if w.value == "trigger") =>
-        {
-            let enabled = p.at(&["enable"]);
-            p.advance();
-            p.advance();
-            let triggers = if p.eat(&["all"]) {
-                Triggers::All
-            } else if p.eat(&["user"]) {
-                Triggers::User
-            } else {
-                Triggers::Named(p.column_id()?)
-            };
-            Ok(AlterAction::EnableTriggers(triggers, enabled))
-        }
+
         Some("no" | "enable" | "disable" | "force") => {
+            if let Some(action) = super::trigger::enable_action(p)? {
+                return Ok(action);
+            }
             match super::policy::row_security_action(p) {
                 Some(action) => Ok(AlterAction::RowSecurity(action)),
                 None => refuse(p, "this form of ALTER TABLE"),

@@ -371,6 +371,23 @@ fn keyword_operator(
 fn is(p: &mut Parser<'_>, left: Expr, is_b_expr: bool) -> Parse<Expr> {
     p.expect_words(&["is"])?;
     let negated = p.eat(&["not"]);
+    let (span, form) = (p.peek().span, super::special::normal_form(p));
+    if form.is_some() || p.at(&["normalized"]) {
+        p.expect_words(&["normalized"])?;
+        let test = pg_catalog_call(
+            "is_normalized",
+            span,
+            [left].into_iter().chain(form).collect(),
+        );
+        return Ok(if negated {
+            Expr::UnaryOp {
+                op: UnaryOperator::Not,
+                expr: Box::new(test),
+            }
+        } else {
+            test
+        });
+    }
     let e = Box::new(left);
     if p.eat(&["distinct", "from"]) {
         let right = Box::new(subexpr(p, power::IS, is_b_expr)?);
@@ -389,11 +406,8 @@ fn is(p: &mut Parser<'_>, left: Expr, is_b_expr: bool) -> Parse<Expr> {
         (Some("false"), true) => Expr::IsNotFalse(e),
         (Some("unknown"), false) => Expr::IsUnknown(e),
         (Some("unknown"), true) => Expr::IsNotUnknown(e),
-        (Some("document" | "normalized" | "nfc" | "nfd" | "nfkc" | "nfkd"), _) => {
-            let what = p.word().unwrap_or("").to_uppercase();
-            return Err(SqlError::unsupported(format!("IS {what}"))
-                .at(p.position())
-                .into());
+        (Some("document"), _) => {
+            return Err(SqlError::unsupported("IS DOCUMENT").at(p.position()).into());
         }
         _ => return p.unexpected(),
     };

@@ -40,7 +40,10 @@ pub(crate) fn postfix(p: &mut Parser<'_>, mut root: Expr) -> Parse<Expr> {
                 p.advance();
                 chain.push(AccessExpr::Subscript(subscript(p)?));
             }
-            Token::Period if !chain.is_empty() || !matches!(root, Expr::Value(_)) => {
+            Token::Period
+                if !chain.is_empty()
+                    || !matches!(&root, Expr::Value(own) if !matches!(own.value, Value::Placeholder(_))) =>
+            {
                 p.advance();
                 if matches!(p.peek().token, Token::Mul) {
                     let token = p.next_token();

@@ -179,8 +179,12 @@ pub(crate) fn keyword_expr(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<
             p.advance();
             Some(trim(p, span)?)
         }
-        "normalize" | "treat" | "xmlconcat" | "xmlelement" | "xmlexists" | "xmlforest"
-        | "xmlparse" | "xmlpi" | "xmlroot" | "xmlserialize"
+        "normalize" if paren => {
+            p.advance();
+            Some(p.parens(|p| normalize(p, span))?)
+        }
+        "treat" | "xmlconcat" | "xmlelement" | "xmlexists" | "xmlforest" | "xmlparse" | "xmlpi"
+        | "xmlroot" | "xmlserialize"
             if paren =>
         {
             let what = word.to_uppercase();
@@ -274,4 +278,21 @@ fn trim(p: &mut Parser<'_>, span: Span) -> Parse<Expr> {
         };
         Ok(pg_catalog_call(name, span, args))
     })
+}
+
+/// A Unicode normal form as a string, if one is next.
+pub(crate) fn normal_form(p: &mut Parser<'_>) -> Option<Expr> {
+    let form = ["nfc", "nfd", "nfkc", "nfkd"]
+        .into_iter()
+        .find(|form| p.eat(&[form]))?;
+    Some(Expr::value(Value::SingleQuotedString(form.to_uppercase())))
+}
+
+/// The arguments of NORMALIZE.
+fn normalize(p: &mut Parser<'_>, span: Span) -> Parse<Expr> {
+    let mut args = vec![expr(p)?];
+    if p.eat_token(&Token::Comma) {
+        args.push(normal_form(p).map_or_else(|| p.unexpected(), Ok)?);
+    }
+    Ok(pg_catalog_call("normalize", span, args))
 }

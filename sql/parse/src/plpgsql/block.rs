@@ -5,7 +5,7 @@ use sqlparser::tokenizer::Token;
 
 use super::body::BodyParser;
 use super::raise::condition_states;
-use super::step::{NamedStep, no_cursors};
+use super::step::NamedStep;
 use super::tree::{Block, Handler, Step, StepKind, TypeOfVariable, VariableDef};
 use crate::cursor::Parse;
 use crate::ddl::function::written_type;
@@ -70,7 +70,10 @@ impl BodyParser<'_> {
             return Ok(None);
         }
         let is_constant = self.p.eat(&["constant"]);
-        let ty = Some(self.variable_type()?);
+        let ty = Some(match self.p.word() {
+            Some("cursor" | "scroll" | "no") => self.bound_cursor(&name)?,
+            _ => self.variable_type()?,
+        });
         let is_not_null = self.p.eat(&["not", "null"]);
         let has_default = self.eat_assignment() || self.p.eat(&["default"]);
         if is_not_null && !has_default {
@@ -93,13 +96,7 @@ impl BodyParser<'_> {
         }))
     }
 
-    fn variable_type(&mut self) -> Parse<TypeOfVariable> {
-        if matches!(
-            self.p.word(),
-            Some("cursor" | "refcursor" | "scroll" | "no")
-        ) {
-            return Err(no_cursors().at(self.p.position()).into());
-        }
+    pub(super) fn variable_type(&mut self) -> Parse<TypeOfVariable> {
         let ty = match self.next_variable() {
             Some((slot, tokens))
                 if *self.p.ahead(tokens) == Token::Mod

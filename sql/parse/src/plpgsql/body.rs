@@ -7,6 +7,7 @@ use sqlparser::tokenizer::Token;
 use super::tree::{Embedded, NameConflict, Program, ScopeDepth, Slot, Step, StepKind, VariableDef};
 use crate::cursor::{Parse, Parser};
 use crate::lexer::{Lexed, lex};
+use crate::plpgsql::tree::TRIGGER_VARIABLES;
 
 /// How deep blocks, conditions and loops may nest.
 const NESTING_MAX: usize = 500;
@@ -20,6 +21,8 @@ pub struct Heading<'a> {
     pub has_outputs: bool,
     pub returns_set: bool,
     pub returns_void: bool,
+    pub is_trigger: bool,
+    pub is_procedure: bool,
 }
 
 /// The function, a block or a loop.
@@ -65,6 +68,9 @@ pub fn parse_plpgsql(text: &str, heading: &Heading<'_>) -> Result<Program, SqlEr
     let (mut program, block) = parse(text, heading, |body| {
         body.declare("$0");
         body.declare("found");
+        for name in TRIGGER_VARIABLES.iter().filter(|_| heading.is_trigger) {
+            body.declare(name);
+        }
         body.directives()?;
         let (label, line) = (body.opening_label()?, body.line());
         let (name, kind) = body.block(label)?;

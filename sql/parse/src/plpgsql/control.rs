@@ -75,6 +75,8 @@ impl BodyParser<'_> {
             ("at FOREACH over array", self.elements()?)
         } else if !self.p.eat(&["for"]) {
             ("at LOOP", Iteration::While(None))
+        } else if let Some(iteration) = self.cursor_loop()? {
+            ("at FOR over cursor", iteration)
         } else if self.p.token_at(self.end_before(&["..", "loop"])).token == DOT_DOT {
             ("at FOR with integer loop variable", self.integers()?)
         } else {
@@ -137,7 +139,7 @@ impl BodyParser<'_> {
     }
 
     /// A query, or EXECUTE.
-    fn row_source(&mut self, ends: &[&str]) -> Parse<Command> {
+    pub(super) fn row_source(&mut self, ends: &[&str]) -> Parse<Command> {
         if !self.p.eat(&["execute"]) {
             return self.query_before(ends).map(Command::Static);
         }
@@ -207,6 +209,12 @@ impl BodyParser<'_> {
             ));
         }
         let is_next = heading.returns_set && self.p.eat(&["next"]);
+        if heading.is_procedure && *self.p.ahead(0) != Token::SemiColon {
+            return self.reject(
+                SqlState::SYNTAX_ERROR,
+                "RETURN cannot have a parameter in a procedure",
+            );
+        }
         let kinds_without_value = [
             (heading.returns_set && !is_next, "returning set"),
             (heading.returns_void && !is_next, "returning void"),

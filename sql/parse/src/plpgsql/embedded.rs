@@ -46,6 +46,7 @@ impl BodyParser<'_> {
                 Token::Comma => ",",
                 Token::Colon => ":",
                 Token::RBracket => "]",
+                Token::RParen => ")",
                 token if *token == DOT_DOT => "..",
                 _ if self.p.token_at(index.wrapping_sub(1)).token == Token::Period => "",
                 _ => text_of(next).unwrap_or_default(),

@@ -7,6 +7,7 @@
 mod block;
 mod body;
 mod control;
+mod cursor;
 mod embedded;
 mod raise;
 mod step;

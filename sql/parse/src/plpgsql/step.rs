@@ -14,11 +14,6 @@ const PATH_MAX: usize = 100;
 /// A step with its name in the context of an error.
 pub(super) type NamedStep = (&'static str, StepKind);
 
-pub(super) fn no_cursors() -> SqlError {
-    SqlError::unsupported("a cursor in PL/pgSQL")
-        .with_hint("Use FOR ... IN query LOOP, or RETURN QUERY.")
-}
-
 impl BodyParser<'_> {
     pub(super) fn at_assignment(&self) -> bool {
         name_in(self.p.ahead(0)).is_some()
@@ -48,7 +43,7 @@ impl BodyParser<'_> {
     }
 
     fn keyword_step(&mut self) -> Parse<NamedStep> {
-        let (position, first) = (self.p.position(), self.p.next_token());
+        let first = self.p.next_token();
         Ok(match text_of(&first).unwrap_or_default() {
             "if" => ("at IF", self.conditional()?),
             "case" => ("at CASE", self.case()?),
@@ -77,12 +72,26 @@ impl BodyParser<'_> {
                     StepKind::Assert((condition, message.transpose()?).into()),
                 )
             }
-            "open" | "fetch" | "move" | "close" => return Err(no_cursors().at(position).into()),
+            "open" => ("at OPEN", StepKind::Open(self.open()?.into())),
+            "fetch" => ("at FETCH", self.fetch(false)?),
+            "move" => ("at MOVE", self.fetch(true)?),
+            "close" => ("at CLOSE", StepKind::Close(self.cursor_variable()?)),
+            "commit" => ("at COMMIT", self.end_of_transaction(true)),
+            "rollback" => ("at ROLLBACK", self.end_of_transaction(false)),
+            "call" => {
+                self.p.back();
+                ("at CALL", self.sql_step()?)
+            }
             _ => {
                 self.p.back();
                 ("at SQL statement", self.sql_step()?)
             }
         })
+    }
+
+    fn end_of_transaction(&mut self, commits: bool) -> StepKind {
+        let chain = !self.p.eat(&["and", "no", "chain"]) && self.p.eat(&["and", "chain"]);
+        StepKind::EndTransaction { commits, chain }
     }
 
     /// An SQL statement. Blanks replace its INTO, which may stand anywhere.

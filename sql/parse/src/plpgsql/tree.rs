@@ -6,12 +6,29 @@ use pontoon_base::error::{Severity, SqlState};
 
 use crate::Parsed;
 use crate::ddl::function::WrittenType;
+use crate::statement::FetchDirection;
 
-/// The index of a variable. The parameters come first, then `$0` and FOUND.
+/// The index of a variable. The parameters come first, then `$0`, FOUND and the [`TRIGGER_VARIABLES`].
 pub type Slot = usize;
 
 /// Identifies a block or a loop among those that enclose a step.
 pub type ScopeDepth = usize;
+
+/// The variables of a trigger function.
+pub const TRIGGER_VARIABLES: [&str; 12] = [
+    "old",
+    "new",
+    "tg_name",
+    "tg_when",
+    "tg_level",
+    "tg_op",
+    "tg_relid",
+    "tg_relname",
+    "tg_table_name",
+    "tg_table_schema",
+    "tg_nargs",
+    "tg_argv",
+];
 
 /// A parsed body.
 pub struct Program {
@@ -33,7 +50,7 @@ pub enum NameConflict {
 #[derive(Default)]
 pub struct VariableDef {
     pub name: String,
-    pub(crate) is_constant: bool,
+    pub is_constant: bool,
     pub is_not_null: bool,
     /// `None` for a parameter, and for a variable that a step declares.
     pub ty: Option<TypeOfVariable>,
@@ -43,6 +60,8 @@ pub enum TypeOfVariable {
     Written(WrittenType),
     /// `variable%TYPE`.
     SameAs(Slot),
+    /// A bound cursor.
+    Cursor(Box<CursorQuery>),
 }
 
 /// An SQL statement within a body. An expression is a SELECT.
@@ -98,6 +117,14 @@ pub enum StepKind {
     /// GET DIAGNOSTICS; `None` is ROW_COUNT.
     Diagnostics(Vec<(Target, Option<ErrorField>)>),
     Null,
+    Open(Box<OpenCursor>),
+    Fetch(Box<FetchCursor>),
+    Close(Slot),
+    /// COMMIT or ROLLBACK.
+    EndTransaction {
+        commits: bool,
+        chain: bool,
+    },
 }
 
 /// Where the execution continues after a step.
@@ -146,6 +173,8 @@ pub enum Iteration {
         slice: usize,
         array: Embedded,
     },
+    /// The record variable and a bound cursor.
+    Cursor(Slot, OpenCursor),
 }
 
 /// An SQL statement to run.
@@ -153,6 +182,30 @@ pub enum Command {
     Static(Embedded),
     /// EXECUTE: the text and the values of USING.
     Dynamic(Embedded, Vec<Embedded>),
+}
+
+pub struct CursorQuery {
+    pub parameters: Vec<Slot>,
+    pub scroll: bool,
+    pub command: Command,
+}
+
+pub struct OpenCursor {
+    pub slot: Slot,
+    /// For a bound cursor, the value of each parameter.
+    pub arguments: Vec<(Slot, Embedded)>,
+    /// `None` for a bound cursor.
+    pub query: Option<CursorQuery>,
+}
+
+/// FETCH or MOVE.
+pub struct FetchCursor {
+    pub slot: Slot,
+    pub direction: FetchDirection,
+    /// The factor of the number in `direction`.
+    pub count: Option<Embedded>,
+    /// Empty for MOVE.
+    pub targets: Vec<Target>,
 }
 
 pub struct IntoClause {

@@ -177,8 +177,8 @@ impl Ddl {
                 self.alter_constraint(&table, &name.value, *deferral)
             }
             AlterAction::RowSecurity(action) => self.set_row_security(&table, *action),
-            AlterAction::EnableTriggers(triggers, enabled) => {
-                self.enable_triggers(&table, triggers, *enabled)
+            AlterAction::EnableTriggers(triggers, mode) => {
+                self.enable_triggers(&table, triggers, *mode)
             }
             AlterAction::SetDefault(name, expr) => self.set_default(&table, name, Some(expr)),
             AlterAction::DropDefault(name) => self.set_default(&table, name, None),

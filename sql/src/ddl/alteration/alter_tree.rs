@@ -14,7 +14,7 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_catalog::access::securable::Securable;
 use pontoon_catalog::desc::{ColumnDesc, Relation, TableDesc};
 use pontoon_parse::ddl::tuning::{Tune, TuneColumn};
-use pontoon_parse::statement::{AlterAction, ConstraintKind};
+use pontoon_parse::statement::{AlterAction, ConstraintKind, Triggers};
 use pontoon_types::Oid;
 use sqlparser::ast::Ident;
 
@@ -48,6 +48,13 @@ fn is_repeated(action: &AlterAction, table: &TableDesc) -> bool {
             name,
             TuneColumn::Statistics(_) | TuneColumn::Storage(_),
         )) => name,
+        AlterAction::EnableTriggers(Triggers::Named(name), _) => {
+            return table.is_partitioned()
+                && table
+                    .triggers
+                    .iter()
+                    .any(|own| own.name == name.value && own.clauses.is_for_row);
+        }
         AlterAction::EnableTriggers(..) => return table.is_partitioned(),
         _ => return false,
     };

@@ -120,6 +120,13 @@ impl Ddl {
         for check in new.checks.iter_mut().filter(|c| c.name == from.value) {
             check.name.clone_from(&to.value);
         }
+        let of_triggers = new
+            .triggers
+            .iter_mut()
+            .filter_map(|own| Arc::make_mut(own).constraint.as_mut());
+        for (_, name) in of_triggers.filter(|(_, name)| *name == from.value) {
+            name.clone_from(&to.value);
+        }
         for key in new.foreign_keys.iter_mut().filter(|k| k.name == from.value) {
             key.name.clone_from(&to.value);
         }

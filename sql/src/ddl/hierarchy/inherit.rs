@@ -14,6 +14,7 @@ use pontoon_types::defined::domain::CheckDesc;
 use pontoon_types::{Oid, format_type};
 
 use crate::ddl::execute::Ddl;
+use crate::ddl::objects::trigger::check_may_inherit;
 use crate::ddl::tables::create_table::{WantedSequence, check_column_count};
 
 /// Maximum number of levels of an inheritance tree.
@@ -397,6 +398,7 @@ impl Ddl {
 
     /// Writes `child` and `parent` with a link between them.
     pub(crate) fn link(&mut self, mut child: TableDesc, parent: Oid) -> Result<(), SqlError> {
+        check_may_inherit(&child)?;
         let mut parent = Arc::unwrap_or_clone(self.table_now(parent)?);
         let catalog = self.catalog();
         if parent.oid == child.oid

@@ -270,6 +270,9 @@ impl Ddl {
         for key in &parent.foreign_keys {
             self.inherit_foreign_key(oid, &parent, key).await?;
         }
+        for trigger in &parent.triggers {
+            self.inherit_trigger(oid, &parent, trigger, false).await?;
+        }
         Box::pin(self.propagate(before, Reach::default())).await
     }
 
@@ -332,7 +335,10 @@ impl Ddl {
         for table in self.with_descendants(old.oid)? {
             self.check_nothing_deferred(&table, "ALTER TABLE")?;
         }
-        let mut child = TableDesc::clone(&old);
+        for trigger in old.triggers.iter().filter(|own| own.parent.is_some()) {
+            self.remove_trigger(old.oid, trigger.oid)?;
+        }
+        let mut child = Arc::unwrap_or_clone(self.table_now(old.oid)?);
         (child.inheritance.bound, child.inheritance.attached) = (None, Vec::new());
         self.unlink(child, parent.oid)?;
         let references = self.catalog().references_to_rows(parent);

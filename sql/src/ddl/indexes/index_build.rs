@@ -28,6 +28,7 @@ use serde::{Deserialize, Serialize};
 use crate::ddl::change::CatalogChange;
 use crate::ddl::execute::Ddl;
 use crate::engine::Engine;
+use crate::engine::context::FunctionRunner;
 use crate::engine::dependencies::Dependencies;
 use crate::engine::run::Runner;
 use crate::engine::table_lock::Queueing;
@@ -153,8 +154,14 @@ impl IndexBuild {
 
     /// Continues a job whose session is gone. An error that the rows cause drops the index; after any other the
     /// job stays.
-    async fn resume(mut self, engine: Arc<Engine>) -> Result<(), SqlError> {
-        let runner = engine.internal_runner(self.job.database, engine.begin_reading().await?)?;
+    async fn resume(
+        mut self,
+        engine: Arc<Engine>,
+        functions: NewFunctionRunner,
+    ) -> Result<(), SqlError> {
+        let mut runner =
+            engine.internal_runner(self.job.database, engine.begin_reading().await?)?;
+        runner.functions = Some(functions());
         runner.txn.rollback();
         let built = self.build(&runner).await;
         if built.as_ref().is_err_and(is_caused_by_rows) {
@@ -332,14 +339,19 @@ fn is_caused_by_rows(error: &SqlError) -> bool {
         .any(|class| error.state.0.starts_with(*class))
 }
 
+type NewFunctionRunner = fn() -> Arc<dyn FunctionRunner>;
+
 impl Engine {
-    /// Starts the background task that continues the index builds of sessions and nodes that are gone.
-    pub fn start_resuming_index_builds(self: &Arc<Self>) {
-        tokio::spawn(resume_builds(Arc::downgrade(self)));
+    /// Starts the task that continues abandoned builds. `functions` runs the user-defined functions of one build.
+    pub(crate) fn spawn_index_builder(self: &Arc<Self>, functions: NewFunctionRunner) {
+        tokio::spawn(resume_builds(Arc::downgrade(self), functions));
     }
 
     /// Continues the jobs that have no claim. Returns whether any job exists.
-    async fn resume_unclaimed(self: &Arc<Self>) -> Result<bool, SqlError> {
+    async fn resume_unclaimed(
+        self: &Arc<Self>,
+        functions: NewFunctionRunner,
+    ) -> Result<bool, SqlError> {
         let txn = self.begin_reading().await?;
         let (mut scan, mut is_any) = (
             txn.scan(rows::index_job_span(), ScanOptions::default()),
@@ -354,7 +366,7 @@ impl Engine {
                 let (engine, index) = (Arc::clone(self), build.job.index.0);
                 tracing::info!(index, "continuing an interrupted index build");
                 self.long_threads().spawn(async move {
-                    match build.resume(Arc::clone(&engine)).await {
+                    match build.resume(Arc::clone(&engine), functions).await {
                         Ok(()) => {}
                         Err(error) => tracing::warn!(index, "could not build an index: {error}"),
                     }
@@ -368,11 +380,11 @@ impl Engine {
 
 /// Reads the job rows at startup, while jobs exist, and after a schema change has told this node that a table's
 /// writers must take its lock. Every build begins by telling all nodes that, so an idle cluster is not polled.
-async fn resume_builds(engine: Weak<Engine>) {
+async fn resume_builds(engine: Weak<Engine>, functions: NewFunctionRunner) {
     let mut may_have_jobs = true;
     while let Some(engine) = engine.upgrade() {
         if engine.node_resources.contended_tables.expire() || may_have_jobs {
-            may_have_jobs = engine.resume_unclaimed().await.unwrap_or(true);
+            may_have_jobs = engine.resume_unclaimed(functions).await.unwrap_or(true);
         }
         drop(engine);
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -14,7 +14,16 @@ use crate::ddl::execute::Ddl;
 
 impl Ddl {
     pub(crate) async fn reindex(&mut self, reindex: &Reindex) -> Result<(), SqlError> {
-        for oid in self.indexes_in_scope(reindex)? {
+        self.rebuild_indexes(self.indexes_in_scope(reindex)?, reindex.is_verbose)
+            .await
+    }
+
+    pub(crate) async fn rebuild_indexes(
+        &mut self,
+        indexes: Vec<Oid>,
+        is_verbose: bool,
+    ) -> Result<(), SqlError> {
+        for oid in indexes {
             let Some(Relation::Index(table, old)) = self.catalog().relation(oid) else {
                 continue;
             };
@@ -31,7 +40,7 @@ impl Ddl {
                 self.change.put_table(new)?;
                 self.change.drop_index_storage(table.storage, old.id)?;
             }
-            if reindex.is_verbose {
+            if is_verbose {
                 self.notice(
                     SqlState::SUCCESSFUL_COMPLETION,
                     format!("index \"{}\" was reindexed", old.name),

@@ -87,8 +87,18 @@ pub(crate) fn set_variable(
         settings.retain(|(name, _)| variables::check_settable(name, is_superuser).is_err());
         return Ok(());
     };
-    variables::check_settable(name, is_superuser)?;
     let value = values.map_or(Ok(None), |values| join_set_values(name, values))?;
+    store_variable(settings, name, value, is_superuser)
+}
+
+/// [`set_variable`] for a value as SHOW prints it.
+pub(crate) fn store_variable(
+    settings: &mut Vec<(String, String)>,
+    name: &str,
+    value: Option<String>,
+    is_superuser: bool,
+) -> Result<(), SqlError> {
+    variables::check_settable(name, is_superuser)?;
     // Validates the name and the value on settings that are then discarded.
     Settings::new(&[])?.assign(name, value.as_deref(), false, false)?;
     let name = variables::find(name).map_or(name, |variable| variable.name);

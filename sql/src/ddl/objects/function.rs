@@ -1,4 +1,4 @@
-//! CREATE, ALTER and DROP FUNCTION. These statements check their own privileges.
+//! CREATE, ALTER and DROP of functions and procedures. These statements check their own privileges.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,9 +10,10 @@ use pontoon_catalog::access::rights::denied;
 use pontoon_catalog::access::securable::Securable;
 use pontoon_catalog::names;
 use pontoon_catalog::relations::temporary::TEMPORARY;
+use pontoon_catalog::settings::variables;
 use pontoon_catalog::types::domain::TypeDependencies;
 use pontoon_parse::ddl::function::{
-    CreateFunction, FunctionChange, FunctionOption, FunctionSignature, no_language,
+    CreateFunction, FunctionChange, FunctionOption, FunctionSignature, RoutineKeyword, no_language,
 };
 use pontoon_parse::ddl::user_type::AlterType;
 use pontoon_types::defined::user_function::{DEFAULT_COST, DEFAULT_ROWS, Language};
@@ -23,6 +24,7 @@ use super::database::set_variable;
 use super::function_heading::invalid;
 use crate::ddl::change::{check_user_schema, creation_target};
 use crate::ddl::execute::Ddl;
+use crate::ddl::objects::database::store_variable;
 use crate::plpgsql::{Environment, Routine};
 
 /// The OIDs that every session reuses for its temporary functions. Sequelize creates one for each row that
@@ -115,23 +117,47 @@ impl Ddl {
         let mut found =
             self.catalog()
                 .functions_named(self.search_path(), schema.as_deref(), &name);
-        found.retain(|own| fits(&own.parameter_types));
+        let (keyword, all) = (signature.keyword, found.clone());
+        let is_of_kind = |own: &FunctionDesc| {
+            keyword == RoutineKeyword::Routine
+                || own.is_procedure == (keyword == RoutineKeyword::Procedure)
+        };
+        found.retain(|own| {
+            fits(&own.parameter_types) && (signature.parameters.is_some() || is_of_kind(own))
+        });
+        // The types of all parameters name a procedure too.
+        if found.is_empty() && keyword != RoutineKeyword::Function {
+            found.extend(all.into_iter().filter(|own| {
+                own.is_procedure && fits(&own.with_outputs_as_inputs().parameter_types)
+            }));
+        }
+        let kind = if keyword == RoutineKeyword::Procedure {
+            "procedure"
+        } else {
+            "function"
+        };
         let shown = names::parts(&signature.name).join(".");
         let missing = |message: String| Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message));
         match found.as_slice() {
-            [one] => Ok(Arc::clone(one)),
+            [one] if is_of_kind(one) => Ok(Arc::clone(one)),
+            [_] => Err(SqlError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("{shown}({}) is not a {kind}", type_list(&types, self)),
+            )),
             [] if signature.parameters.is_none() => {
-                missing(format!("could not find a function named \"{shown}\""))
+                missing(format!("could not find a {kind} named \"{shown}\""))
             }
             [] => missing(format!(
-                "function {shown}({}) does not exist",
+                "{kind} {shown}({}) does not exist",
                 type_list(&types, self)
             )),
             _ => Err(SqlError::new(
                 SqlState::AMBIGUOUS_FUNCTION,
-                format!("function name \"{shown}\" is not unique"),
+                format!("{kind} name \"{shown}\" is not unique"),
             )
-            .with_hint("Specify the argument list to select the function unambiguously.")),
+            .with_hint(format!(
+                "Specify the argument list to select the {kind} unambiguously."
+            ))),
         }
     }
 
@@ -204,6 +230,29 @@ impl Ddl {
     ) -> Result<(), SqlError> {
         for option in options {
             match option {
+                FunctionOption::Volatility(_)
+                | FunctionOption::Strict(_)
+                | FunctionOption::Leakproof(_)
+                | FunctionOption::Cost(_)
+                | FunctionOption::Rows(_)
+                | FunctionOption::Parallel(_)
+                    if function.is_procedure =>
+                {
+                    return Err(invalid("invalid attribute in procedure definition"));
+                }
+                FunctionOption::SetFromCurrent(name) => {
+                    let value = self
+                        .runner
+                        .shared
+                        .show(name)
+                        .ok_or_else(|| variables::unrecognized(name))?;
+                    store_variable(
+                        &mut function.settings,
+                        name,
+                        Some(value),
+                        self.rights().is_superuser(),
+                    )?;
+                }
                 FunctionOption::Body(body) => function.body.clone_from(body),
                 FunctionOption::Volatility(letter) => function.volatility = *letter,
                 FunctionOption::Strict(is_strict) => function.is_strict = *is_strict,
@@ -256,6 +305,7 @@ impl Ddl {
             grants: self.grants_of_new(schema, AclClass::Function),
             language: language_of(&create.options)?,
             returns_set: create.returns_set,
+            is_procedure: create.signature.keyword == RoutineKeyword::Procedure,
             rows: if create.returns_set {
                 DEFAULT_ROWS
             } else {
@@ -267,6 +317,13 @@ impl Ddl {
             ..FunctionDesc::default()
         };
         self.set_heading(&mut function, create)?;
+        if function.is_procedure
+            || function
+                .types()
+                .any(|ty| matches!(ty, Oid::TRIGGER | Oid::REFCURSOR))
+        {
+            self.require_server_code()?;
+        }
         self.set_function_options(&mut function, &create.options)?;
         Ok(function)
     }
@@ -281,6 +338,9 @@ impl Ddl {
 
     async fn create_function(&mut self, create: &CreateFunction) -> Result<(), SqlError> {
         let new = self.defined_function(create)?;
+        let has_new_body = self
+            .namesake(&new)
+            .is_some_and(|old| (&old.body, old.is_strict) != (&new.body, new.is_strict));
         let function = match self.namesake(&new) {
             None => FunctionDesc {
                 oid: self.function_oid(new.schema).await?,
@@ -296,7 +356,15 @@ impl Ddl {
             }
         };
         let function = self.put_function(function)?;
-        self.check_body(&function)
+        self.check_body(&function)?;
+        // A write finds the entries of a row by computing them again.
+        let indexes = self
+            .catalog()
+            .users_of(function.oid)
+            .flat_map(|table| &table.indexes)
+            .filter(|own| has_new_body && own.required_types().any(|oid| oid == function.oid));
+        self.rebuild_indexes(indexes.map(|own| own.oid).collect(), false)
+            .await
     }
 
     fn check_body(&mut self, function: &Arc<FunctionDesc>) -> Result<(), SqlError> {
@@ -316,7 +384,7 @@ impl Ddl {
         {
             Arc::make_mut(&mut runner.values).set_search_path(path);
         }
-        routine?.check(&Environment::new(runner, catalog))
+        routine?.check(&Environment::new(runner, catalog, Arc::default()))
     }
 
     /// The result of OR REPLACE.
@@ -327,7 +395,17 @@ impl Ddl {
     ) -> Result<FunctionDesc, SqlError> {
         self.rights()
             .check_owner(&Securable::Function(Arc::clone(old)))?;
-        let hint = format!("Use DROP FUNCTION {} first.", old.signature(self));
+        if old.is_procedure != new.is_procedure {
+            return Err(
+                SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot change routine kind")
+                    .with_detail(format!("\"{}\" is a {}.", old.name, old.kind_name())),
+            );
+        }
+        let hint = format!(
+            "Use DROP {} {} first.",
+            old.kind_name().to_uppercase(),
+            old.signature(self)
+        );
         if (old.result, old.returns_set) != (new.result, new.returns_set) {
             return Err(invalid("cannot change return type of existing function").with_hint(hint));
         }

@@ -70,6 +70,12 @@ fn check_order(
         (true, None) if !function.defaults.is_empty() => {
             invalid("input parameters after one with a default value must also have defaults")
         }
+        (false, None) if function.is_procedure && function.is_variadic() => {
+            invalid("VARIADIC parameter must be the last parameter")
+        }
+        (false, None) if function.is_procedure && !function.defaults.is_empty() => {
+            invalid("procedure OUT parameters cannot appear after one with a default value")
+        }
         (false, Some(_)) => invalid("only input parameters can have default values"),
         _ => return Ok(()),
     })
@@ -97,6 +103,14 @@ impl Ddl {
             )));
         }
         self.check_uses_type(ty).map(|()| ty)
+    }
+
+    fn result_type(&self, function: &FunctionDesc, written: &WrittenType) -> Result<Oid, SqlError> {
+        match self.written_type(written)? {
+  Oid::TRIGGER if function.language == Language::Sql => Err(invalid("SQL functions cannot return type trigger")),
+  Oid::TRIGGER if function.parameters().next().is_some() => Err(invalid("trigger functions cannot have declared arguments").with_hint("The arguments of the trigger can be accessed through TG_NARGS and TG_ARGV instead.")),
+  Oid::TRIGGER if !function.returns_set => Ok(Oid::TRIGGER),
+  _ => self.function_type(written) }
     }
 
     fn add_parameter(
@@ -160,10 +174,11 @@ impl Ddl {
         let written = create
             .result
             .as_ref()
-            .map(|ty| self.function_type(ty))
+            .map(|ty| self.result_type(function, ty))
             .transpose()?;
         function.result = of_outputs
             .or(written)
+            .or(function.is_procedure.then_some(Oid::VOID))
             .ok_or_else(|| invalid("function result type must be specified"))?;
         if written.is_some_and(|written| written != function.result) {
             let name = without_typmod(function.result, self);

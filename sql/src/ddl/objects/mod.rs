@@ -7,5 +7,7 @@ mod function;
 mod function_heading;
 mod schema;
 mod sequence;
+pub(super) mod trigger;
+mod trigger_definition;
 mod view;
 mod view_use;

@@ -82,6 +82,7 @@ impl Ddl {
             view: Some(sql),
             view_names: Some(names),
             depends,
+            triggers: replaced.iter().flat_map(|v| v.triggers.clone()).collect(),
             comment: replaced.as_ref().and_then(|v| v.comment.clone()),
             ..TableDesc::default()
         };

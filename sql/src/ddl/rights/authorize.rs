@@ -18,6 +18,7 @@ use pontoon_parse::ddl::domain::AlterDomain;
 use pontoon_parse::ddl::index::{Reindex, ReindexScope};
 use pontoon_parse::ddl::inheritance::Relink;
 use pontoon_parse::ddl::policy::PolicyAction;
+use pontoon_parse::ddl::trigger::TriggerAction;
 use pontoon_parse::ddl::user_type::AlterType;
 use pontoon_parse::statement::{
     AlterAction, AlterTable, CommentTarget, Constraint, ConstraintKind, CreateTable,
@@ -123,6 +124,12 @@ impl Ddl {
                 .iter()
                 .try_for_each(|name| self.check_owns(ObjectKind::Table, name)),
             SchemaChange::Refresh(refresh) => self.check_owns(ObjectKind::Table, &refresh.name),
+            SchemaChange::Trigger(change) => match change.action {
+                TriggerAction::Create(_) => self.check_may_add_trigger(&change.table),
+                TriggerAction::Rename(_) | TriggerAction::Drop { .. } => {
+                    self.check_owns_relation(&change.table)
+                }
+            },
             SchemaChange::Policy(change) => match change.action {
                 PolicyAction::Drop { .. } => self.check_owns_relation(&change.table),
                 PolicyAction::Create { .. } | PolicyAction::Alter(_) | PolicyAction::Rename(_) => {
@@ -328,7 +335,9 @@ impl Ddl {
                     .rights()
                     .check_owner(&Securable::Database(self.catalog().databases.named(name)?));
             }
-            CommentTarget::Constraint(_, table) | CommentTarget::Policy(_, table) => table.clone(),
+            CommentTarget::Constraint(_, table)
+            | CommentTarget::Policy(_, table)
+            | CommentTarget::Trigger(_, table) => table.clone(),
             CommentTarget::Column(name) => {
                 let mut table = name.clone();
                 table.0.pop();

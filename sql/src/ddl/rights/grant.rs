@@ -13,6 +13,7 @@ use pontoon_catalog::access::securable::{DefaultAclDesc, Securable};
 use pontoon_catalog::desc::{PG_CATALOG, Relation};
 use pontoon_catalog::names;
 use pontoon_parse::ddl::access::{GrantMode, GrantTarget, PrivilegeName, RoleName};
+use pontoon_parse::ddl::function::RoutineKeyword;
 use pontoon_parse::statement::Name;
 use pontoon_types::Oid;
 use pontoon_types::acl::{Acl, AclItem, HeldPrivileges, PUBLIC_ROLE};
@@ -128,17 +129,22 @@ impl Ddl {
                     .map(|own| self.function(own).map(Securable::Function))
                     .collect(),
             ),
-            // No schema has procedures.
-            GrantTarget::ProceduresInSchemas(schemas) => (
-                AclClass::Function,
-                schemas
-                    .iter()
-                    .try_for_each(|name| self.schema(&name.value).map(drop))
-                    .map(|()| Vec::new()),
-            ),
-            GrantTarget::InSchemas(class, schemas) => {
-                (*class, self.all_in_schemas(*class, schemas, mode))
+            GrantTarget::RoutinesInSchemas(keyword, schemas) => {
+                let is_of_kind = |own: &Securable| matches!(own, Securable::Function(own) if own.is_procedure == (*keyword == RoutineKeyword::Procedure));
+                let all = self.all_in_schemas(
+                    (AclClass::Function, *keyword == RoutineKeyword::Function),
+                    schemas,
+                    mode,
+                );
+                (
+                    AclClass::Function,
+                    all.map(|all| all.into_iter().filter(is_of_kind).collect()),
+                )
             }
+            GrantTarget::InSchemas(class, schemas) => (
+                *class,
+                self.all_in_schemas((*class, *class == AclClass::Function), schemas, mode),
+            ),
             GrantTarget::Future(class, roles, schemas) => {
                 return self
                     .alter_default_privileges(privileges, (*class, roles, schemas), mode)
@@ -219,7 +225,7 @@ impl Ddl {
 
     fn all_in_schemas(
         &self,
-        class: AclClass,
+        (class, includes_built_in): (AclClass, bool),
         schemas: &[Ident],
         mode: &GrantMode,
     ) -> Result<Vec<Securable>, SqlError> {
@@ -235,7 +241,7 @@ impl Ddl {
                     .values()
                     .any(|x| x.schema == schema);
             let takes_from_public = !mode.is_grant && mode.grantees.contains(&RoleName::Public);
-            if class == AclClass::Function && has_functions && takes_from_public {
+            if includes_built_in && has_functions && takes_from_public {
                 return Err(SqlError::unsupported("privileges on a built-in object"));
             }
             let is_listed = |object: &Securable| {

@@ -6,6 +6,7 @@ use pontoon_catalog::access::rights::denied;
 use pontoon_catalog::access::role::{DATABASE_OWNER, LoginDesc, Membership, RoleDesc};
 use pontoon_catalog::access::verifier::Verifier;
 use pontoon_catalog::desc::FIRST_USER_OID;
+use pontoon_catalog::settings::modes::is_mode_variable;
 use pontoon_parse::ddl::access::{
     AccessChange, GrantMode, RoleChange, RoleFlag, RoleName, RoleOption,
 };
@@ -16,6 +17,7 @@ use pontoon_types::datetime::parse_timestamptz;
 
 use crate::ddl::execute::Ddl;
 use crate::ddl::objects::database::set_variable;
+use crate::engine::identity::is_role_variable;
 
 /// The attributes that only a superuser gives or takes, and what messages call their holders.
 const SUPERUSER_FLAGS: [(RoleFlag, &str); 3] = [
@@ -72,6 +74,11 @@ impl Ddl {
             AccessChange::ReassignOwned(from, to) => self.reassign_owned(from, to),
             AccessChange::DropOwned(roles, cascade) => self.drop_owned(roles, *cascade).await,
             AccessChange::HostRules(text) => self.set_host_rules(text.clone()),
+            AccessChange::SystemSetting(variable) => self.set_system_variable(
+                variable
+                    .as_ref()
+                    .map(|(name, values)| (&**name, values.as_deref())),
+            ),
         }
     }
 
@@ -478,5 +485,26 @@ impl Ddl {
             host_rules: text,
             ..self.catalog().roles.login.clone()
         })
+    }
+
+    fn set_system_variable(
+        &mut self,
+        variable: Option<(&str, Option<&[SetValue]>)>,
+    ) -> Result<(), SqlError> {
+        match variable {
+            _ if !self.rights().is_superuser() => {
+                return Err(denied("permission denied to perform ALTER SYSTEM"));
+            }
+            Some((name, _)) if is_role_variable(name) || is_mode_variable(name) => {
+                return Err(SqlError::new(
+                    SqlState::CANT_CHANGE_RUNTIME_PARAM,
+                    format!("parameter \"{name}\" cannot be changed"),
+                ));
+            }
+            _ => self.require_server_code()?,
+        }
+        let mut login = self.catalog().roles.login.clone();
+        set_variable(&mut login.settings, variable, true)?;
+        self.change.put_login(login)
     }
 }

@@ -18,6 +18,7 @@ use super::options;
 use crate::ddl::change::choose_relation_name;
 use crate::ddl::execute::Ddl;
 use crate::ddl::indexes::index::ConstraintIndex;
+use crate::ddl::objects::trigger::required_by;
 
 /// Id of the primary index, which holds the rows. Its key, the *storage key*, is the non-deferrable primary
 /// key given in CREATE TABLE, or else a hidden row id; any other primary key is a secondary index.
@@ -562,6 +563,16 @@ impl Ddl {
             new.checks.remove(position);
             self.change.put_table(new)?;
             return Ok(());
+        }
+        if let Some(trigger) = table.triggers.iter().find(|own| {
+            own.constraint
+                .as_ref()
+                .is_some_and(|(_, own)| *own == name.value)
+        }) {
+            return Err(required_by(
+                &self.constraint_text(table, &name.value),
+                &self.trigger_text(table, trigger),
+            ));
         }
         let of_constraint = |i: &Arc<IndexDesc>| i.constraint.is_some() && i.name == name.value;
         let Some(index) = table

@@ -12,6 +12,7 @@ use pontoon_catalog::desc::{IndexDesc, Relation, TableDesc};
 use pontoon_catalog::names;
 use pontoon_catalog::relations::foreign_key::{ForeignKeyDesc, compared_types};
 use pontoon_exec::integrity::validate_rows;
+use pontoon_parse::ddl::trigger::TriggerMode;
 use pontoon_parse::statement::{Constraint, Deferral, ForeignKeyDef, ReferentialAction, Triggers};
 use pontoon_types::{Oid, PgType, UserTypes, format_type};
 use sqlparser::ast::Ident;
@@ -19,6 +20,7 @@ use sqlparser::ast::Ident;
 use super::constraint::{duplicate_constraint, no_constraint};
 use super::temporary::check_parent_lifetime;
 use crate::ddl::execute::Ddl;
+use crate::ddl::objects::trigger::trigger_named;
 
 /// Maximum number of columns in a foreign key, as in PostgreSQL.
 const COLUMNS_MAX: usize = 32;
@@ -281,35 +283,41 @@ impl Ddl {
         self.change.put_table(new).map(drop)
     }
 
-    /// ENABLE and DISABLE TRIGGER. The only triggers are the checks and actions of constraints. Rows
+    /// ENABLE and DISABLE TRIGGER. ALL includes the checks and actions of constraints. Rows
     /// that were written while triggers were disabled stay unchecked, as in PostgreSQL.
     pub(crate) fn enable_triggers(
         &mut self,
         table: &TableDesc,
         triggers: &Triggers,
-        enabled: bool,
+        mode: TriggerMode,
     ) -> Result<(), SqlError> {
         let mut new = table.clone();
+        let named = match triggers {
+            Triggers::Named(name) => Some(trigger_named(table, &name.value)?.oid),
+            Triggers::User | Triggers::All => None,
+        };
+        for trigger in new
+            .triggers
+            .iter_mut()
+            .filter(|own| named.is_none_or(|oid| own.oid == oid))
+        {
+            Arc::make_mut(trigger).mode = mode;
+        }
         new.disabled_constraints = match triggers {
-            Triggers::User => return Ok(()),
-            Triggers::Named(Ident { value: name, .. }) => {
-                let table = &table.name;
-                let message = format!("trigger \"{name}\" for table \"{table}\" does not exist");
-                return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
-            }
+            Triggers::User | Triggers::Named(_) => new.disabled_constraints,
             Triggers::All if !self.rights().is_superuser() && table.has_checks_after_write() => {
                 return Err(denied(
                     "permission denied: the triggers of constraints are system triggers",
                 ));
             }
-            Triggers::All if enabled => Vec::new(),
+            Triggers::All if mode != TriggerMode::Disabled => Vec::new(),
             Triggers::All => {
                 let referring = self.catalog().references_to(table).map(|(_, key)| key.oid);
                 let own = table.constraints().map(|(oid, ..)| oid);
                 own.chain(referring).collect()
             }
         };
-        if new.disabled_constraints != table.disabled_constraints {
+        if new != *table {
             self.change.put_table(new)?;
         }
         Ok(())

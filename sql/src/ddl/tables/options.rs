@@ -326,10 +326,9 @@ impl Ddl {
             return Ok(());
         }
         let catalog = self.change.snapshot_so_far();
-        let hint = match self
-            .runner
-            .with_bind_context(&catalog, |cx| pontoon_bind::updatable_columns(cx, &view))
-        {
+        let hint = match self.runner.with_bind_context(&catalog, |cx| {
+            pontoon_bind::updatable_columns(cx, &view, true)
+        }) {
             Ok(columns) if columns.contains(&true) => return Ok(()),
             Ok(_) => {
                 "Views that have no updatable columns are not automatically updatable.".to_owned()

@@ -57,6 +57,7 @@ pub(crate) fn changes_only_temporary(
         SchemaChange::CreateIndex(s) => is_temporary(&s.table),
         SchemaChange::AlterTable(s) => is_temporary(&s.name),
         SchemaChange::Policy(s) => is_temporary(&s.table),
+        SchemaChange::Trigger(s) => is_temporary(&s.table),
         SchemaChange::AlterSequence(s) => is_temporary(&s.name),
         SchemaChange::Truncate(s) => s.tables.iter().all(|(name, _)| is_temporary(name)),
         SchemaChange::Drop(s) => {

@@ -8,6 +8,8 @@ use pontoon_base::privileges::Privileges;
 use pontoon_catalog::access::securable::Securable;
 use pontoon_catalog::desc::{Relation, SequenceDesc, TableDesc};
 use pontoon_catalog::relations::temporary::storage_id;
+use pontoon_exec::write::fire_truncate_triggers;
+use pontoon_parse::ddl::trigger::{TriggerEvent, TriggerTiming};
 use pontoon_parse::statement::Truncate;
 
 use crate::ddl::alteration::alter::not_a_table;
@@ -16,7 +18,11 @@ use crate::ddl::hierarchy::inherit::wrong_type;
 use crate::engine::sequences::Position;
 
 impl Ddl {
-    pub(crate) async fn truncate(&mut self, truncate: &Truncate) -> Result<&'static str, SqlError> {
+    /// Returns the tables that have TRUNCATE triggers.
+    pub(crate) async fn truncate(
+        &mut self,
+        truncate: &Truncate,
+    ) -> Result<Vec<Arc<TableDesc>>, SqlError> {
         let mut tables = Vec::with_capacity(truncate.tables.len());
         for (name, only) in &truncate.tables {
             let found = self.find(name)?;
@@ -51,6 +57,21 @@ impl Ddl {
                 Privileges::TRUNCATE,
             )?;
         }
+        let triggered = Vec::from_iter(
+            tables
+                .iter()
+                .filter(|own| own.triggers_on(TriggerEvent::Truncate).next().is_some())
+                .cloned(),
+        );
+        if !triggered.is_empty() {
+            self.runner
+                .shared
+                .notice_all(&std::mem::take(&mut self.notices));
+            let cx = self
+                .runner
+                .context(&Arc::new(self.catalog().clone()), Arc::default());
+            fire_truncate_triggers(&triggered, TriggerTiming::Before, &cx)?;
+        }
         for table in tables {
             self.check_nothing_deferred(&table, "TRUNCATE")?;
             let mut new = TableDesc::clone(&table);
@@ -74,7 +95,7 @@ impl Ddl {
                 }
             }
         }
-        Ok("TRUNCATE TABLE")
+        Ok(triggered)
     }
 
     /// Adds the tables whose foreign keys reference `tables`, transitively. Without `cascade`, fails if there

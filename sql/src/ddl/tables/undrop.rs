@@ -67,6 +67,7 @@ impl Ddl {
         table.foreign_keys.clear();
         table.of_type = self.surviving_type(&table);
         // The restored table has no inheritance parents, children or partitions.
+        table.triggers.retain(|own| own.parent.is_none());
         table.inheritance = Inheritance {
             key: table.inheritance.key,
             no_inherit_checks: table.inheritance.no_inherit_checks,

@@ -1,5 +1,5 @@
 //! Drops user-defined types, collations, functions and extensions with the parts of relations that use them:
-//! columns, defaults, checks, indexes, policies and views. A parameter `types` holds the OIDs of all four kinds,
+//! columns, defaults, checks, indexes, policies, triggers and views. A parameter `types` holds the OIDs of all four kinds,
 //! and of relations in `regclass` constants.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,6 +8,7 @@ use std::sync::Arc;
 use pontoon_base::error::SqlError;
 use pontoon_catalog::access::policy::PolicyDesc;
 use pontoon_catalog::desc::{IndexDesc, Relation, TableDesc};
+use pontoon_catalog::relations::trigger::TriggerDesc;
 use pontoon_catalog::types::collation::user_defined;
 use pontoon_catalog::types::domain::TypeDependencies;
 use pontoon_catalog::types::type_scope::types_in;
@@ -27,15 +28,28 @@ enum TypeUse<'a> {
     Check(&'a str),
     Index(&'a IndexDesc),
     Policy(&'a PolicyDesc),
+    Trigger(&'a TriggerDesc),
 }
 
 /// The parts of `table` that use one of the `types` being dropped, each with that type. Generated columns
 /// come first, so that they are dropped before the columns that they are computed from.
 fn uses<'a>(table: &'a TableDesc, types: &BTreeSet<Oid>) -> Vec<(TypeUse<'a>, Oid)> {
     let is_dropped = |ty: &Oid| types.contains(ty);
-    if table.view.is_some() {
-        let used = table.used_types().into_iter().find(is_dropped);
-        return used.map(|ty| (TypeUse::Whole, ty)).into_iter().collect();
+    let triggers = table.triggers.iter().filter_map(|own| {
+        Some((
+            TypeUse::Trigger(own),
+            own.required_types().find(is_dropped)?,
+        ))
+    });
+    if let Some(query) = &table.view {
+        let mut used = types_in(query).chain(
+            table
+                .live_columns()
+                .flat_map(|(_, column)| column.required_types()),
+        );
+        if let Some(ty) = used.find(is_dropped) {
+            return vec![(TypeUse::Whole, ty)];
+        }
     }
     let of_key = table.partition_sql().flat_map(|sql| types_in(&sql.text));
     if let Some(ty) = of_key.chain(table.of_type).find(is_dropped) {
@@ -73,7 +87,8 @@ fn uses<'a>(table: &'a TableDesc, types: &BTreeSet<Oid>) -> Vec<(TypeUse<'a>, Oi
         let mut used = policy.conditions().flat_map(|own| types_in(&own.sql));
         Some((TypeUse::Policy(policy), used.find(is_dropped)?))
     });
-    policies
+    triggers
+        .chain(policies)
         .chain(indexes)
         .chain(columns)
         .chain(checks)
@@ -173,6 +188,8 @@ impl Ddl {
                     }
                     TypeUse::Check(name) => self.constraint_text(table, name),
                     TypeUse::Index(index) => format!("index {}", index.name),
+                    TypeUse::Trigger(trigger) if trigger.parent.is_some() => continue,
+                    TypeUse::Trigger(trigger) => self.trigger_text(table, trigger),
                     TypeUse::Policy(policy) => self.policy_text(table, policy),
                 };
                 lines.push((what, self.type_text(ty)));
@@ -259,6 +276,7 @@ impl Ddl {
             }
             TypeUse::Index(index) => return self.remove_index(&table, index, true).await,
             TypeUse::Policy(policy) => return self.remove_policy(table.oid, policy.oid),
+            TypeUse::Trigger(trigger) => new.triggers.retain(|own| own.oid != trigger.oid),
             TypeUse::Check(name) => new.checks.retain(|check| check.name != name),
         }
         self.change.put_table(new).map(drop)

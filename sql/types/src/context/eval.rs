@@ -43,6 +43,10 @@ pub trait SettingSource: Send + Sync {
     fn interval_style(&self) -> IntervalStyle;
     /// This context with the defaults of these two; `None` if it has them.
     fn with_default_styles(&self) -> Option<Box<dyn EvalContext>>;
+    /// Whether `bytea_output` is `escape`.
+    fn escapes_bytea(&self) -> bool {
+        false
+    }
     /// `client_encoding`, unless that needs no conversion.
     fn client_encoding(&self) -> Option<Encoding>;
     /// How long to wait for a row lock, in milliseconds (`lock_timeout`); 0 means no timeout.

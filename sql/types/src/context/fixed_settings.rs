@@ -14,7 +14,7 @@ use crate::io::ExtraDigits;
 use crate::oid::Oid;
 
 /// The context behind the pointer `C`, without its settings and its [`Services`]: the zone is UTC, values print in
-/// the default styles, and no variable is defined.
+/// the default styles, and no variable is defined. User-defined functions still run in the session.
 pub struct FixedSettings<C>(pub C);
 
 impl<C: Send + Sync> SettingSource for FixedSettings<C> {
@@ -64,6 +64,9 @@ impl<C: Deref<Target: EvalContext> + Send + Sync> EvalContext for FixedSettings<
         self.0.clock()
     }
     fn services(&self) -> Services<'_> {
-        Services::NONE
+        Services {
+            user_code: self.0.services().user_code,
+            ..Services::NONE
+        }
     }
 }

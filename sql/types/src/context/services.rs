@@ -15,6 +15,7 @@ use crate::context::eval::EvalContext;
 use crate::context::statistics::{StatementFilter, StatementStatistics};
 use crate::context::stored::StoredObject;
 use crate::datum::Datum;
+use crate::defined::user_function::TriggerCall;
 use crate::oid::Oid;
 
 /// The optional concerns of a context.
@@ -188,6 +189,10 @@ pub trait ClusterAccess: Send + Sync {
 pub trait UserCode: Send + Sync {
     /// Runs a user-defined function for the arguments of an internal call. Returns its value, or one for each row.
     fn call_function(&self, args: &[Datum]) -> Result<Vec<Datum>, SqlError>;
+    /// Runs a trigger function. Returns its row, or NULL.
+    fn call_trigger(&self, call: &TriggerCall<'_>) -> Result<Datum, SqlError>;
+    /// How many trigger functions enclose the statement.
+    fn trigger_depth(&self) -> i32;
     /// Tests values against the domains within their type.
     fn check_domains(&self, values: &[Datum], ty: Oid) -> Result<(), SqlError>;
 }
@@ -196,8 +201,11 @@ pub trait UserCode: Send + Sync {
 pub trait WriteSupport: Send + Sync {
     /// This context with another current role; `None` if it has that one.
     fn acting_as(&self, role: Oid) -> Option<Arc<dyn EvalContext>>;
-    /// Whether a statement that has called the running function holds old rows of a table.
-    fn is_changed_by_caller(&self, table: Oid) -> bool;
+    /// This context within the action of a foreign key, which PostgreSQL counts as a trigger.
+    fn within_action(&self) -> Option<Arc<dyn EvalContext>> {
+        None
+    }
+
     /// Publishes the progress of the statement; `None` ends it.
     fn report_progress(&self, progress: Option<Progress>);
 }

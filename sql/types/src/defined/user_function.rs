@@ -70,6 +70,19 @@ impl CallSignature {
     }
 }
 
+/// One call of a trigger function.
+pub struct TriggerCall<'a> {
+    pub trigger: Oid,
+    pub function: Oid,
+    pub row_type: Oid,
+    /// OLD and NEW.
+    pub rows: &'a [Datum; 2],
+    /// The types and values of `TG_NAME` to `TG_ARGV`.
+    pub variables: &'a [(Oid, Datum)],
+    /// The name of each transition table, and the array of its rows.
+    pub tables: Vec<(&'a str, Datum)>,
+}
+
 /// A function in SQL or PL/pgSQL.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -106,6 +119,8 @@ pub struct FunctionDesc {
     pub is_security_definer: bool,
     /// The variables and values of its SET clauses.
     pub settings: Vec<(String, String)>,
+    /// Only CALL runs it. Its `result` is that of a function with its output parameters.
+    pub is_procedure: bool,
 }
 
 impl FunctionDesc {
@@ -128,6 +143,36 @@ impl FunctionDesc {
 
     pub fn is_variadic(&self) -> bool {
         self.modes.contains(&ParameterMode::Variadic)
+    }
+
+    /// Its kind in messages.
+    pub fn kind_name(&self) -> &'static str {
+        if self.is_procedure {
+            "procedure"
+        } else {
+            "function"
+        }
+    }
+
+    /// The form that the arguments of CALL match, which has one for each OUT parameter too.
+    pub fn with_outputs_as_inputs(&self) -> Self {
+        let (parameter_names, parameter_types) = self
+            .parameters()
+            .map(|own| (own.name.to_owned(), own.ty))
+            .unzip();
+        let as_input = |mode: &ParameterMode| {
+            if mode.is_input() {
+                *mode
+            } else {
+                ParameterMode::InOut
+            }
+        };
+        Self {
+            parameter_names,
+            parameter_types,
+            modes: self.modes.iter().map(as_input).collect(),
+            ..self.clone()
+        }
     }
 
     /// The default of the input parameter with this index.

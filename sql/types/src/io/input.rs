@@ -23,6 +23,7 @@ pub fn input(text: &str, ty: PgType, cx: &dyn EvalContext) -> Result<Datum, SqlE
         | Oid::CSTRING
         | Oid::XML
         | Oid::PG_NODE_TREE
+        | Oid::REFCURSOR
         | Oid::ACLITEM => Datum::text(text),
         Oid::BPCHAR if ty.typmod == KEEPS_BLANKS_TYPMOD => Datum::text(text),
         Oid::BPCHAR => Datum::text(text.trim_end_matches(' ')),

@@ -62,7 +62,7 @@ pub(crate) fn output_with(
             }
         }
         Datum::Json(v) => out.push_str(v),
-        Datum::Bytea(v) => write_bytea(v, out),
+        Datum::Bytea(v) => write_bytea(v, cx.escapes_bytea(), out),
         Datum::Date(v) => cx.date_style().write_date(*v, out),
         Datum::Time(v) => datetime::write_time(*v, out),
         Datum::TimeTz(v, offset) => datetime::write_timetz(*v, *offset, out),

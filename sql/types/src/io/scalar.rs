@@ -167,8 +167,29 @@ pub fn parse_bytea(text: &str) -> Result<Vec<u8>, SqlError> {
     Ok(out)
 }
 
-/// Output of `bytea`, hex form.
-pub fn write_bytea(value: &[u8], out: &mut String) {
+fn write_escaped(value: &[u8], out: &mut String) {
+    for byte in value {
+        match byte {
+            b'\\' => out.push_str("\\\\"),
+            b' '..=b'~' => out.push(char::from(*byte)),
+            _ => out.extend(
+                [
+                    b'\\',
+                    b'0' + (byte >> 6),
+                    b'0' + (byte >> 3 & 7),
+                    b'0' + (byte & 7),
+                ]
+                .map(char::from),
+            ),
+        }
+    }
+}
+
+/// Output of `bytea`, in the hex form unless it `escapes`.
+pub fn write_bytea(value: &[u8], escapes: bool, out: &mut String) {
+    if escapes {
+        return write_escaped(value, out);
+    }
     out.reserve(2 + value.len() * 2);
     out.push_str("\\x");
     for byte in value {

@@ -1,0 +1,68 @@
+//! Expands `t.*`, `variable.*` and `(value).*` in a row constructor or in VALUES to one item for each field.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use pontoon_base::error::SqlError;
+use sqlparser::ast::{AccessExpr, Expr as Ast, Ident};
+
+use crate::context::Binder;
+use crate::position_of;
+use crate::scope::names::Level;
+use crate::syntax::position::strip_parens;
+
+pub(crate) fn is_expansion(item: &Ast) -> bool {
+    match item {
+        Ast::CompoundFieldAccess { root, access_chain } => {
+            matches!(
+                strip_parens(root),
+                Ast::Identifier(_) | Ast::CompoundIdentifier(_) | Ast::Value(_)
+            ) && matches!(access_chain.as_slice(), [AccessExpr::Dot(Ast::Wildcard(_))])
+        }
+        _ => matches!(item, Ast::QualifiedWildcard(..)),
+    }
+}
+
+impl Binder<'_> {
+    pub(crate) fn expanded<'q>(
+        &mut self,
+        items: &'q [Ast],
+        level: &Level<'_>,
+    ) -> Result<Cow<'q, [Ast]>, SqlError> {
+        let Some(first) = items.iter().find(|item| is_expansion(item)) else {
+            return Ok(items.into());
+        };
+        let refusal =
+            || SqlError::unsupported("a row expansion in this place").at(position_of(first));
+        // A stored query would have to keep the fields of its definition.
+        if self.recording.edits().is_some() {
+            return Err(refusal());
+        }
+        let (mut all, ident) = (Vec::new(), |name: &Arc<str>| {
+            Ident::with_quote('"', &**name)
+        });
+        for item in items {
+            match item {
+                Ast::QualifiedWildcard(name, _) => {
+                    for column in self.star_columns(name, level)? {
+                        let parts = name.0.iter().filter_map(|part| part.as_ident().cloned());
+                        all.push(Ast::CompoundIdentifier(
+                            parts.chain([ident(&column.name)]).collect(),
+                        ));
+                    }
+                }
+                Ast::CompoundFieldAccess { root, .. } if is_expansion(item) => {
+                    let value = self.expr(root, level)?;
+                    for (name, _) in self.record_fields(&value).ok_or_else(refusal)?.iter() {
+                        all.push(Ast::CompoundFieldAccess {
+                            root: root.clone(),
+                            access_chain: vec![AccessExpr::Dot(Ast::Identifier(ident(name)))],
+                        });
+                    }
+                }
+                _ => all.push(item.clone()),
+            }
+        }
+        Ok(all.into())
+    }
+}
