@@ -450,3 +450,35 @@ fn another_machine_needs_tls_and_the_first_password() {
     }
     assert_eq!(start(&["--insecure"]).log_in("sslmode=disable"), "postgres");
 }
+
+#[test]
+fn the_default_isolation_of_the_flag_is_kept_until_alter_system_resets_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut node =
+        PontoonNode::start_with(directory.path(), &["--default-isolation", "read-committed"])
+            .unwrap();
+    let run = |node: &PontoonNode, sql| {
+        Client::connect(&node.address())
+            .unwrap()
+            .scalar(sql)
+            .unwrap()
+    };
+    node.kill9().unwrap();
+    node.set_flags(&[]);
+    node.start_again().unwrap();
+    for (change, level) in [
+        ("SELECT 1", "read committed"),
+        (
+            "ALTER DATABASE postgres SET default_transaction_isolation = 'repeatable read'",
+            "repeatable read",
+        ),
+        ("ALTER DATABASE postgres RESET ALL", "read committed"),
+        (
+            "ALTER SYSTEM RESET default_transaction_isolation",
+            "serializable",
+        ),
+    ] {
+        run(&node, change);
+        assert_eq!(run(&node, "SHOW transaction_isolation").unwrap(), level);
+    }
+}

@@ -9,7 +9,7 @@ use pontoon_kv::cluster::Topic;
 use super::range_args::RangeCommand;
 use super::units::{bytes, duration};
 use super::verify::VerifyCommand;
-use crate::node::LogFormat;
+use crate::node::{DefaultIsolation, LogFormat};
 
 /// The text of `--version`. `build.rs` finds the commit.
 const VERSION_AND_COMMIT: &str = concat!(
@@ -247,6 +247,10 @@ pub(crate) struct NodeArguments {
     /// the disk [default: 512 MiB].
     #[arg(long, value_name = "SIZE", value_parser = bytes::<usize>)]
     pub(crate) query_memory_bytes: Option<usize>,
+    /// Sets default_transaction_isolation for the whole cluster, as ALTER SYSTEM does. Applications that
+    /// never retry a transaction need read-committed.
+    #[arg(long, value_name = "LEVEL", ignore_case = true)]
+    pub(crate) default_isolation: Option<DefaultIsolation>,
     /// Memory use of the node above which statements cannot create large values [default: the
     /// column cache, the query memory and 2 GiB; the 2 GiB shrink, down to 256 MiB, to keep the sum
     /// within three quarters of the machine's memory].

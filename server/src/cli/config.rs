@@ -102,6 +102,7 @@ impl NodeConfig {
             disk_reserve_bytes: args.disk_reserve_bytes.or(file.disk_reserve_bytes),
             column_cache_bytes: args.column_cache_bytes.or(file.column_cache_bytes),
             query_memory_bytes: args.query_memory_bytes.or(file.query_memory_bytes),
+            default_isolation: args.default_isolation.or(file.default_isolation),
             memory_bytes: args.memory_bytes.or(file.memory_bytes),
             query_disk_bytes: args.query_disk_bytes.or(file.query_disk_bytes),
             forget_dead_after: forget_dead_after.unwrap_or(FORGET_DEAD_AFTER_DEFAULT),

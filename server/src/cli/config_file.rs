@@ -9,7 +9,7 @@ use toml::Value;
 
 use super::args::Role;
 use super::units;
-use crate::node::LogFormat;
+use crate::node::{DefaultIsolation, LogFormat};
 
 /// The file's settings. Unknown keys are an error, to catch typos.
 #[derive(Deserialize, Debug, Default)]
@@ -41,6 +41,7 @@ pub(super) struct File {
     #[serde(deserialize_with = "size")]
     /// For all queries of the node together.
     pub(super) query_memory_bytes: Option<usize>,
+    pub(super) default_isolation: Option<DefaultIsolation>,
     #[serde(deserialize_with = "size")]
     pub(super) memory_bytes: Option<usize>,
     #[serde(deserialize_with = "size")]

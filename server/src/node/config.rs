@@ -63,6 +63,8 @@ pub(crate) struct NodeConfig {
     pub(crate) column_cache_bytes: Option<usize>,
     /// Memory for queries; `None`: the default.
     pub(crate) query_memory_bytes: Option<usize>,
+    /// Becomes the default of the cluster at the start.
+    pub(crate) default_isolation: Option<DefaultIsolation>,
     /// The node's memory limit, above which large allocations are refused; `None`: the default.
     pub(crate) memory_bytes: Option<usize>,
     /// Disk space for the spill files of queries; `None`: the default.
@@ -91,4 +93,27 @@ pub(crate) enum LogFormat {
     Text,
     /// One JSON object per line.
     Json,
+}
+
+/// An isolation level as an option.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum, serde::Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum DefaultIsolation {
+    Serializable,
+    #[value(alias = "repeatable read")]
+    #[serde(alias = "repeatable read")]
+    RepeatableRead,
+    #[value(alias = "read committed")]
+    #[serde(alias = "read committed")]
+    ReadCommitted,
+}
+
+impl DefaultIsolation {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Serializable => "serializable",
+            Self::RepeatableRead => "repeatable read",
+            Self::ReadCommitted => "read committed",
+        }
+    }
 }

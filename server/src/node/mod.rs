@@ -22,7 +22,7 @@ mod peers;
 mod start;
 
 pub(crate) use bound::BoundNode;
-pub(crate) use config::{LogFormat, NodeConfig, PeerMode, SessionLimit};
+pub(crate) use config::{DefaultIsolation, LogFormat, NodeConfig, PeerMode, SessionLimit};
 pub(crate) use failure::Failure;
 pub(crate) use first_password::Password;
 pub(crate) use limits::{FileShares, share_open_files};

@@ -104,6 +104,10 @@ impl Node {
             let set = first_password::set_once(&engine, password).await;
             set.map_err(|e| Failure::Message(format!("cannot set the first password: {e}")))?;
         }
+        if let Some(level) = config.default_isolation {
+            let set = engine.set_default_isolation(level.name()).await;
+            set.map_err(|e| Failure::Message(format!("cannot set the default isolation: {e}")))?;
+        }
         let metrics = Arc::new(Metrics::new());
         let serve = |sql| Clients::serve(sql, tls, config, &engine, &metrics, shutdown_rx.clone());
         let clients = sql.map(serve).transpose()?;
