@@ -113,6 +113,12 @@ SQL
 cat >"$work/scan.sql" <<'SQL'
 SELECT count(*), sum(x) FROM big;
 SQL
+cat >"$work/audit.sql" <<'SQL'
+INSERT INTO audited SELECT g, 'row ' || g FROM generate_series(1, 100000) g;
+SQL
+cat >"$work/loop.sql" <<'SQL'
+SELECT sum_up(1000000);
+SQL
 . scripts/bench-orders.sh
 
 load() {
@@ -206,6 +212,18 @@ geometric_mean() {
   local name
   while read -r name _; do stat_of "$work/results/$name.$1" "$2" median; done <<<"$workloads" |
     awk '{sum += log($1)} END{printf "%.2f", exp(sum / NR)}'
+}
+
+# load_code WHO: creates the tables and functions of the workloads `code-*`.
+load_code() {
+  on "$1"
+  sql "CREATE TABLE audited (id int, v text);
+    CREATE TABLE audit (id bigserial PRIMARY KEY, op text, at timestamptz DEFAULT now(), row_id int, v text);
+    CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql
+      AS 'BEGIN INSERT INTO audit (op, row_id, v) VALUES (TG_OP, NEW.id, NEW.v); RETURN NULL; END';
+    CREATE TRIGGER audit AFTER INSERT ON audited FOR EACH ROW EXECUTE FUNCTION audit();
+    CREATE FUNCTION sum_up(n int) RETURNS bigint LANGUAGE plpgsql
+      AS 'DECLARE s bigint := 0; BEGIN FOR i IN 1..n LOOP s := s + i; END LOOP; RETURN s; END'"
 }
 
 # load_all: loads the same tables on each server.

@@ -52,6 +52,8 @@ mod sequences;
 mod sessions;
 #[path = "cluster/statistics.rs"]
 mod statistics;
+#[path = "cluster/triggers.rs"]
+mod triggers;
 #[path = "cluster/verify.rs"]
 mod verify;
 

@@ -69,3 +69,16 @@ COMMENT ON COLUMN "Back Office".address.zip IS 'postal code';
 CREATE TABLE depot (place "Back Office".address, last_parcel parcel, former "Back Office".address[]);
 INSERT INTO depot VALUES (('Quay, "north"', 1, '{new}'), ('packed', NULL), '{"(Dock,2,)"}');
 CREATE INDEX ON depot (((place).zip));
+
+CREATE FUNCTION folded(text) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT lower($1)';
+CREATE FUNCTION stamp() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.version := NEW.version + 1; RETURN NEW; END';
+CREATE TABLE page (id int, title text CHECK (folded(title) <> ''), version int) PARTITION BY LIST (id);
+CREATE TABLE first_page PARTITION OF page FOR VALUES IN (1);
+CREATE INDEX ON first_page (folded(title));
+CREATE TRIGGER stamp BEFORE INSERT OR UPDATE OF title ON page FOR EACH ROW WHEN (NEW.title <> 'x') EXECUTE FUNCTION stamp('a');
+CREATE TRIGGER bulk AFTER UPDATE ON page REFERENCING OLD TABLE o NEW TABLE n EXECUTE FUNCTION stamp();
+CREATE CONSTRAINT TRIGGER late AFTER DELETE ON first_page INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION stamp();
+COMMENT ON TRIGGER stamp ON page IS 'counts versions';
+CREATE PROCEDURE add_page(title text, OUT added int) LANGUAGE sql AS 'INSERT INTO page VALUES (1, title, 0) RETURNING id';
+REVOKE ALL ON PROCEDURE add_page FROM PUBLIC;
+CALL add_page('Home', NULL);
