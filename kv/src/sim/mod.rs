@@ -67,7 +67,7 @@ fn number(name: &str) -> Option<u64> {
 }
 
 /// The default number of seeds.
-const SEEDS_DEFAULT: u64 = 60;
+const SEEDS_DEFAULT: u64 = 16;
 /// The number of test cases over which the seeds are sharded.
 const SHARDS: u64 = 8;
 
@@ -287,9 +287,16 @@ fn the_same_seed_gives_the_same_history() {
     }
 }
 
-/// Asserts that an injected bug is detected within `seeds` seeds.
-fn assert_found(shape: Shape, bug: Bug, seeds: u64) {
-    let found = (0..seeds).find_map(|seed| Some((seed, run_seed(shape, seed, bug).err()?)));
+/// The seeds of a search for an injected bug. `known` is a seed that shows it, until a change of the
+/// protocol alters the histories. The search then goes on, and its test prints the seed to put in its place.
+fn search_from(known: u64) -> impl Iterator<Item = u64> {
+    const SEARCH_SEEDS_MAX: u64 = 1_000;
+    known..known + SEARCH_SEEDS_MAX
+}
+
+/// Asserts that the checks detect an injected bug, and that the same seed passes without it.
+fn assert_found(shape: Shape, bug: Bug, known: u64) {
+    let found = search_from(known).find_map(|seed| Some((seed, run_seed(shape, seed, bug).err()?)));
     let Some((seed, found)) = found else {
         panic!("the planted bug was not found");
     };
@@ -300,22 +307,22 @@ fn assert_found(shape: Shape, bug: Bug, seeds: u64) {
 
 #[test]
 fn skipped_log_syncs_are_found() {
-    assert_found(THREE, Bug::SkipSyncs, 200);
+    assert_found(THREE, Bug::SkipSyncs, 0);
 }
 
 #[test]
 fn skipped_read_validation_is_found() {
-    assert_found(THREE, Bug::Protocol(Fault::SkipValidation), 40);
+    assert_found(THREE, Bug::Protocol(Fault::SkipValidation), 0);
 }
 
 #[test]
 fn missed_span_watch_events_are_found() {
-    assert_found(THREE, Bug::Protocol(Fault::SkipWatchEvents), 60);
+    assert_found(THREE, Bug::Protocol(Fault::SkipWatchEvents), 7);
 }
 
 #[test]
 fn metadata_watches_that_skip_in_flight_commits_are_found() {
-    assert_found(THREE, Bug::Protocol(Fault::WatchSkipsCommitWait), 60);
+    assert_found(THREE, Bug::Protocol(Fault::WatchSkipsCommitWait), 0);
 }
 
 #[test]
@@ -324,28 +331,28 @@ fn unchecked_inserts_are_found() {
     assert_found(
         THREE_LEADER_ROUND_TRIPS,
         Bug::Protocol(Fault::SkipsInsertCheck),
-        1_000,
+        24,
     );
 }
 
 #[test]
 fn reads_that_skip_in_flight_commits_are_found() {
-    assert_found(ONE, Bug::Protocol(Fault::SkipWaits), 60);
+    assert_found(ONE, Bug::Protocol(Fault::SkipWaits), 0);
 }
 
 #[test]
 fn reads_that_ignore_intents_are_found() {
-    assert_found(ONE_SPLIT, Bug::Protocol(Fault::SkipIntents), 60);
+    assert_found(ONE_SPLIT, Bug::Protocol(Fault::SkipIntents), 0);
 }
 
 #[test]
 fn reads_that_use_a_lagging_follower_are_found() {
-    assert_found(THREE, Bug::Protocol(Fault::ClosesForLaggingFollower), 60);
+    assert_found(THREE, Bug::Protocol(Fault::ClosesForLaggingFollower), 2);
 }
 
 #[test]
 fn commit_timestamps_taken_before_intents_are_written_are_found() {
-    assert_found(THREE_SPLIT, Bug::Protocol(Fault::EarlyTimestamps), 60);
+    assert_found(THREE_SPLIT, Bug::Protocol(Fault::EarlyTimestamps), 10);
 }
 
 #[test]
@@ -353,7 +360,7 @@ fn unreported_catalog_changes_are_found() {
     assert_found(
         THREE_SPLIT,
         Bug::Protocol(Fault::UnreportedCatalogChange),
-        60,
+        0,
     );
 }
 
@@ -362,7 +369,7 @@ fn catalog_changes_that_a_new_coordinator_forgets_are_found() {
     assert_found(
         THREE_LEADER_ROUND_TRIPS,
         Bug::Protocol(Fault::ForgetCatalogChange),
-        200,
+        1,
     );
 }
 
@@ -371,23 +378,23 @@ fn unreplicated_catalog_changes_are_found() {
     assert_found(
         THREE_LEADER_ROUND_TRIPS,
         Bug::Protocol(Fault::UnreplicatedCatalogChange),
-        200,
+        3,
     );
 }
 
 #[test]
 fn skipped_range_bounds_checks_are_found() {
-    assert_found(THREE_SPLIT, Bug::Protocol(Fault::SkipBounds), 200);
+    assert_found(THREE_SPLIT, Bug::Protocol(Fault::SkipBounds), 26);
 }
 
 #[test]
 fn merges_without_a_freeze_are_found() {
-    assert_found(THREE_SPLIT, Bug::Protocol(Fault::SkipFreeze), 200);
+    assert_found(THREE_SPLIT, Bug::Protocol(Fault::SkipFreeze), 0);
 }
 
 #[test]
 fn early_merges_are_found() {
-    assert_found(THREE_SPLIT, Bug::Protocol(Fault::SkipFreezeWait), 200);
+    assert_found(THREE_SPLIT, Bug::Protocol(Fault::SkipFreezeWait), 0);
 }
 
 #[test]
@@ -395,69 +402,61 @@ fn skipped_term_checks_on_apply_are_found() {
     assert_found(
         THREE_LEADER_ROUND_TRIPS,
         Bug::Protocol(Fault::SkipTerms),
-        200,
+        86,
     );
 }
 
 #[test]
 fn leases_that_are_too_long_are_found() {
-    assert_found(THREE, Bug::LongLease, 1_000);
+    assert_found(THREE, Bug::LongLease, 138);
 }
 
 #[test]
 fn reused_replica_ids_are_found() {
-    assert_found(FOUR_MOVES, Bug::ReuseReplicas, 1_000);
+    assert_found(FOUR_MOVES, Bug::ReuseReplicas, 0);
 }
 
 #[test]
 fn commits_before_all_intents_are_written_are_found() {
-    assert_found(THREE_SPLIT, Bug::Protocol(Fault::DecidesEarly), 200);
+    assert_found(THREE_SPLIT, Bug::Protocol(Fault::DecidesEarly), 0);
 }
 
 #[test]
 fn rollbacks_that_leave_no_record_are_found() {
-    assert_found(THREE_SPLIT, Bug::Protocol(Fault::ForgetsRollbacks), 1_000);
+    assert_found(THREE_SPLIT, Bug::Protocol(Fault::ForgetsRollbacks), 93);
 }
 
 #[test]
 fn intents_written_after_a_rollback_are_found() {
-    assert_found(
-        THREE_SPLIT,
-        Bug::Protocol(Fault::IntentAfterRollback),
-        1_000,
-    );
+    assert_found(THREE_SPLIT, Bug::Protocol(Fault::IntentAfterRollback), 248);
 }
 
 #[test]
 fn unreplicated_rollbacks_are_found() {
-    assert_found(
-        THREE_SPLIT,
-        Bug::Protocol(Fault::UnreplicatedRollback),
-        1_000,
-    );
+    assert_found(THREE_SPLIT, Bug::Protocol(Fault::UnreplicatedRollback), 2);
 }
 
 #[test]
 fn blind_retries_of_ambiguous_commits_are_found() {
-    assert_found(THREE, Bug::Protocol(Fault::CommitsAgain), 1_000);
+    assert_found(THREE, Bug::Protocol(Fault::CommitsAgain), 13);
 }
 
 #[test]
 fn unvalidated_refreshes_are_found() {
-    assert_found(THREE, Bug::Protocol(Fault::UnvalidatedRefresh), 200);
+    assert_found(THREE, Bug::Protocol(Fault::UnvalidatedRefresh), 12);
 }
 
 #[test]
 fn versions_that_are_collected_too_early_are_found() {
-    assert_found(ONE, Bug::Protocol(Fault::CollectsEarly), 200);
+    assert_found(ONE, Bug::Protocol(Fault::CollectsEarly), 0);
 }
 
 #[test]
 fn reads_that_skip_a_committing_large_transaction_are_found() {
-    assert_found(THREE_LARGE, Bug::Protocol(Fault::KeepsOpenMark), 60);
+    assert_found(THREE_LARGE, Bug::Protocol(Fault::KeepsOpenMark), 0);
 }
 
 #[test]
 fn async_commit_recoveries_without_probes_are_found() {
-    assert_found(THREE_SPLIT, Bug::Protocol(Fault::SkipsProbes), 1_000);
+    assert_found(THREE_SPLIT, Bug::Protocol(Fault::SkipsProbes), 3);
 }

@@ -230,10 +230,10 @@ fn foreign_keys_leave_no_orphan_rows() {
 
 #[test]
 fn skipped_foreign_key_validation_is_found() {
-    for fault in [Fault::IgnoresRemovals, Fault::IgnoresChildren] {
+    for (fault, known) in [(Fault::IgnoresRemovals, 80), (Fault::IgnoresChildren, 29)] {
         let failure =
             |seed| simulate(run(seed, Bug::Protocol(fault), &mut Counts::default())).err();
-        let found = (0..500).find_map(|seed| Some((seed, failure(seed)?)));
+        let found = super::search_from(known).find_map(|seed| Some((seed, failure(seed)?)));
         println!("{fault:?}: {found:?}");
         assert!(found.is_some_and(|(_, what)| what.starts_with("an orphan")));
     }
