@@ -85,7 +85,7 @@ pub enum Feature {
     BatchedReads,
     /// The statistics of tables are stored, and removed with their tables.
     Statistics,
-    /// The catalog holds triggers, procedures and aggregates, and definitions call user-defined functions.
+    /// The catalog holds triggers, procedures and cluster-wide defaults, and definitions call user-defined functions.
     ServerCode,
 }
 

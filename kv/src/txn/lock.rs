@@ -228,13 +228,20 @@ impl Txn {
                 continue;
             }
             let prefetched = self.prefetched_lock(first, strength);
-            if let Some(newest) = prefetched.or_else(|| self.try_lock_local(first, strength)) {
-                held.push((first.clone(), newest));
-                left = rest;
-                continue;
-            }
-            let done = self.lock_some(left, policy, &mut held).await?;
-            left = left.get(done..).unwrap_or_default();
+            left = match prefetched
+                .map(Ok)
+                .or_else(|| self.try_lock_local(first, strength))
+            {
+                Some(Ok(newest)) => {
+                    held.push((first.clone(), newest));
+                    rest
+                }
+                Some(Err(Error::LockNotAvailable)) if wait == LockWait::SkipLocked => rest,
+                _ => {
+                    let done = self.lock_some(left, policy, &mut held).await?;
+                    left.get(done..).unwrap_or_default()
+                }
+            };
         }
         held.extend(
             private
@@ -256,7 +263,7 @@ impl Txn {
         read: Timestamp,
         held: Vec<LockedRow>,
     ) -> Result<Vec<Key>, Error> {
-        if self.inner.options.locks_only {
+        if held.is_empty() || self.inner.options.locks_only {
             return Ok(held.into_iter().map(|(key, _)| key).collect());
         }
         let unknown = held
@@ -291,17 +298,24 @@ impl Txn {
         Ok(keys)
     }
 
-    /// Locks a row if that needs neither waiting nor a remote request. `None` if the row was not locked.
-    fn try_lock_local(&self, key: &Key, strength: LockStrength) -> Option<NewestVersion> {
+    /// Locks a row without waiting. `None` if this node does not lead its range.
+    fn try_lock_local(
+        &self,
+        key: &Key,
+        strength: LockStrength,
+    ) -> Option<Result<NewestVersion, Error>> {
         let inner = &self.inner;
         let replica = inner.txn_context.router.ranges.at(key)?;
         match replica.request_lock(inner.owner(), key, strength, false)? {
             Ok(LockOutcome::Granted) => inner.state.lock().locks.push(key.clone()),
             Ok(LockOutcome::Held) => {}
-            _ => return None,
+            Ok(LockOutcome::Queued(_)) => return None,
+            Err(error) => return Some(Err(error)),
         }
         let written = replica.try_last_written(key).and_then(Result::ok);
-        Some(written.map_or(NewestVersion::Unknown, NewestVersion::found))
+        Some(Ok(
+            written.map_or(NewestVersion::Unknown, NewestVersion::found)
+        ))
     }
 
     /// Takes compressed locks on an uncontended prefix of `keys` at a local leader; returns its length.
