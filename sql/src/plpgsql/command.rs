@@ -7,7 +7,7 @@ use pontoon_bind::routines::variable::DeclaredType;
 use pontoon_bind::tree::OutputColumn;
 use pontoon_parse::Statement;
 use pontoon_parse::plpgsql::dynamic_statements;
-use pontoon_parse::plpgsql::tree::{Command, Embedded, IntoClause, VariableDef};
+use pontoon_parse::plpgsql::tree::{Command, Embedded, IntoClause, Slot, VariableDef};
 use pontoon_parse::statement::StatementClass;
 use pontoon_types::defined::user_function::Language;
 use pontoon_types::{Datum, Oid, io};
@@ -30,6 +30,21 @@ fn values(sql: &Embedded, all: &[Variable]) -> Vec<Datum> {
 }
 
 impl Frame<'_> {
+    /// Fails for a constant. The parser checks the assignments that it can see.
+    pub(super) fn check_assignable(&self, slot: Slot) -> Result<(), SqlError> {
+        match self.definition(slot)? {
+            VariableDef {
+                name,
+                is_constant: true,
+                ..
+            } => Err(SqlError::new(
+                SqlState::ERROR_IN_ASSIGNMENT,
+                format!("variable \"{name}\" is declared CONSTANT"),
+            )),
+            _ => Ok(()),
+        }
+    }
+
     fn binding(&self, sql: &Embedded) -> Result<Arc<EmbeddedBinding>, SqlError> {
         self.routine
             .binding(sql, parameters(sql, &self.variables).map(|own| &own.actual))
@@ -203,17 +218,7 @@ impl Frame<'_> {
                     ),
                 ));
             };
-            if let VariableDef {
-                name,
-                is_constant: true,
-                ..
-            } = self.definition(slot)?
-            {
-                return Err(SqlError::new(
-                    SqlState::ERROR_IN_ASSIGNMENT,
-                    format!("variable \"{name}\" is declared CONSTANT"),
-                ));
-            }
+            self.check_assignable(slot)?;
             slots.push(slot);
         }
         let values = self

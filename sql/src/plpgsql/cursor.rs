@@ -50,9 +50,13 @@ impl Frame<'_> {
     /// Returns the name of the cursor.
     pub(super) fn open(&mut self, open: &OpenCursor, is_pinned: bool) -> Result<String, SqlError> {
         let shared = Arc::clone(&self.env.runner.shared);
-        let name = self
-            .cursor_name(open.slot)?
-            .unwrap_or_else(|| shared.state().cursors.new_name());
+        let name = match self.cursor_name(open.slot)? {
+            Some(name) => name,
+            None => {
+                self.check_assignable(open.slot)?;
+                shared.state().cursors.new_name()
+            }
+        };
         if shared.cursor_keys.contains(&name) || shared.state().cursors.find(&name).is_some() {
             return Err(SqlError::new(
                 SqlState::DUPLICATE_CURSOR,

@@ -76,3 +76,10 @@ CREATE TABLE nick (name text CHECK (name IS NORMALIZED)); CREATE UNIQUE INDEX ON
 INSERT INTO nick VALUES (U&'\FB01'); TABLE nicks; INSERT INTO nick VALUES ('fi')
 SET bytea_output = escape; SELECT b, ARRAY[b], to_json(b), b::text FROM (VALUES ('\x61005c7fff'::bytea)) v (b)
 SELECT to_json('1 2'::int2vector), to_jsonb('1 2'::oidvector), row_to_json(ROW('1 2'::int2vector))
+SELECT name(nick), name(nick.*), name(ROW('a')::nick) FROM nick
+CREATE TYPE span AS (low int, high int); CREATE TABLE spans (s span); INSERT INTO spans VALUES ('(1,2)'); CREATE VIEW highs AS SELECT high(s) FROM spans
+ALTER TYPE span RENAME ATTRIBUTE high TO top; TABLE highs
+CREATE PROCEDURE twin(OUT a int, b int) LANGUAGE sql AS 'SELECT b'; CREATE PROCEDURE twin(a int, b int) LANGUAGE sql AS 'SELECT b'
+DROP PROCEDURE twin(int, int)
+DROP PROCEDURE twin(IN int, IN int); CALL twin(NULL, 2); DROP PROCEDURE twin(int, int)
+DO $$ DECLARE c CONSTANT refcursor; BEGIN OPEN c FOR SELECT 1; END $$

@@ -274,6 +274,9 @@ impl Binder<'_> {
                 self,
             ));
         }
+        if let Some(field) = self.field_as_call((written, &parts), &args, level)? {
+            return Ok(field);
+        }
         let name = super::json_row::json_variant(&parts.name, &args);
         self.plain_call(
             name,
@@ -283,6 +286,37 @@ impl Binder<'_> {
             parts.position,
             level,
         )
+    }
+
+    /// `field(row)`, which means `(row).field` if no function of that name takes the row.
+    fn field_as_call(
+        &mut self,
+        (written, parts): (&ObjectName, &CallParts<'_>),
+        args: &[Expr],
+        level: &Level<'_>,
+    ) -> Result<Option<Expr>, SqlError> {
+        let ([name], [argument], [row]) = (written.0.as_slice(), parts.args.as_slice(), args)
+        else {
+            return Ok(None);
+        };
+        let ty = row.ty().oid;
+        let Some(name) = name
+            .as_ident()
+            .filter(|_| ty == Oid::RECORD || self.attributes_of(ty).is_some())
+        else {
+            return Ok(None);
+        };
+        if let Ok(ResolvedCall::Function(_)) =
+            self.function(&parts.name, &[ty], parts.variadic, parts.position)
+        {
+            return Ok(None);
+        }
+        let row = self.with_row_type(argument, row.clone(), level)?;
+        if self.attribute_named(row.ty().oid, &name.value).is_none() {
+            return Ok(None);
+        }
+        refuse_aggregate_clauses(parts)?;
+        self.attribute(row, name, parts.position).map(Some)
     }
 
     /// A scalar or set-returning function on bound arguments.

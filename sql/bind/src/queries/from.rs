@@ -357,6 +357,12 @@ impl Binder<'_> {
                 alias,
                 sample: None,
             } => {
+                if alias.is_none() && self.recording.has_edits() {
+                    return Err(SqlError::unsupported(
+                        "a subquery without an alias in a view or policy",
+                    )
+                    .with_hint("For example, FROM (SELECT ...) [AS] foo."));
+                }
                 let parent = if *lateral {
                     Some(outer)
                 } else {

@@ -24,6 +24,7 @@ pub enum WrittenType {
 #[derive(Debug, Clone)]
 pub struct WrittenParameter {
     pub mode: ParameterMode,
+    pub is_mode_written: bool,
     /// Empty if it has none.
     pub name: String,
     pub ty: WrittenType,
@@ -199,11 +200,12 @@ fn parameter(p: &mut Parser<'_>) -> Parse<WrittenParameter> {
     } else {
         p.label()?.value
     };
-    let mode = first_mode.or_else(|| mode(p)).unwrap_or(ParameterMode::In);
+    let mode = first_mode.or_else(|| mode(p));
     let ty = written_type(p)?;
     let has_default = p.eat(&["default"]) || p.eat_token(&Token::Eq);
     Ok(WrittenParameter {
-        mode,
+        mode: mode.unwrap_or(ParameterMode::In),
+        is_mode_written: mode.is_some(),
         name,
         ty,
         default: has_default
@@ -215,6 +217,7 @@ fn parameter(p: &mut Parser<'_>) -> Parse<WrittenParameter> {
 fn table_column(p: &mut Parser<'_>) -> Parse<WrittenParameter> {
     Ok(WrittenParameter {
         mode: ParameterMode::Table,
+        is_mode_written: false,
         name: p.label()?.value,
         ty: written_type(p)?,
         default: None,

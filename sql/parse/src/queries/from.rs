@@ -154,14 +154,7 @@ fn factor(p: &mut Parser<'_>) -> Parse<TableFactor> {
         if paren_is_query(p) {
             let subquery = p.parens(query)?;
             let alias = table_alias(p, false)?;
-            if alias.is_none() {
-                let e = SqlError::new(
-                    SqlState::SYNTAX_ERROR,
-                    "subquery in FROM must have an alias",
-                )
-                .with_hint("For example, FROM (SELECT ...) [AS] foo.");
-                return Err(e.at(char_position(p.previous().span.start)).into());
-            }
+
             return Ok(TableFactor::Derived {
                 lateral,
                 subquery,

@@ -31,11 +31,6 @@ fn syntax_errors_are_worded_as_postgresql_words_them() {
         ("select 1; selec", "syntax error at or near \"selec\"", 11),
         ("select * from t where", "syntax error at end of input", 22),
         (
-            "select 1 from (select 1)",
-            "subquery in FROM must have an alias",
-            24,
-        ),
-        (
             "create table t (a int,)",
             "syntax error at or near \")\"",
             23,
@@ -167,8 +162,8 @@ fn statements_are_recognised() {
         let _ = one(sql);
     }
     assert!(matches!(
-        one("create procedure f() as $$ select 1 $$ language sql"),
-        Statement::Unsupported("CREATE PROCEDURE")
+        one("create rule r as on insert to t do nothing"),
+        Statement::Unsupported("CREATE RULE")
     ));
     assert!(matches!(
         one("select 1 into t"),

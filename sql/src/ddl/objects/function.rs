@@ -125,10 +125,16 @@ impl Ddl {
         found.retain(|own| {
             fits(&own.parameter_types) && (signature.parameters.is_some() || is_of_kind(own))
         });
-        // The types of all parameters name a procedure too.
-        if found.is_empty() && keyword != RoutineKeyword::Function {
+        // Without modes, the types of all parameters name a procedure too.
+        let has_only_types = signature
+            .parameters
+            .as_ref()
+            .is_some_and(|all| all.iter().all(|own| !own.is_mode_written));
+        if has_only_types && keyword != RoutineKeyword::Function {
             found.extend(all.into_iter().filter(|own| {
-                own.is_procedure && fits(&own.with_outputs_as_inputs().parameter_types)
+                own.is_procedure
+                    && !fits(&own.parameter_types)
+                    && fits(&own.with_outputs_as_inputs().parameter_types)
             }));
         }
         let kind = if keyword == RoutineKeyword::Procedure {
