@@ -471,3 +471,82 @@ fn contended_rows_starve_no_client() {
     let total = (clients * EACH).to_string();
     assert_eq!(value(&mut setup, "SELECT sum(n) FROM hot"), total);
 }
+
+#[test]
+fn a_statement_outside_a_block_never_fails_with_a_conflict() {
+    let server = start();
+    let mut client = server.session().unwrap();
+    run(&mut client, "CREATE TABLE ticket (number int)");
+    thread::scope(|scope| {
+        for _ in 0..8 {
+            let mut own = server.session().unwrap();
+            scope.spawn(move || {
+                for _ in 0..25 {
+                    run(&mut own, "INSERT INTO ticket SELECT count(*) FROM ticket");
+                }
+            });
+        }
+    });
+    assert_eq!(
+        value(&mut client, "SELECT count(DISTINCT number) FROM ticket"),
+        "200"
+    );
+}
+
+#[test]
+fn a_conflict_names_its_table_and_the_level_that_avoids_it() {
+    let server = start();
+    let [mut ann, mut bob] = [(); 2].map(|()| server.session().unwrap());
+    run(&mut ann, "CREATE TABLE seat (taken int)");
+    for client in [&mut ann, &mut bob] {
+        run(
+            client,
+            "BEGIN; SELECT count(*) FROM seat; INSERT INTO seat VALUES (1)",
+        );
+    }
+    run(&mut ann, "COMMIT");
+    let Err(WireError::Server(error)) = bob.query("COMMIT") else {
+        panic!("both transactions commit");
+    };
+    assert_eq!(error.code, "40001");
+    assert!(error.detail.as_ref().unwrap().contains("seat"), "{error:?}");
+    assert!(
+        error
+            .hint
+            .as_ref()
+            .unwrap()
+            .contains("default_transaction_isolation"),
+        "{error:?}"
+    );
+}
+
+#[test]
+fn a_database_orders_text_by_its_locale() {
+    let server = start();
+    run(
+        &mut server.session().unwrap(),
+        "CREATE DATABASE shop LOCALE 'en_US.UTF-8' TEMPLATE template0",
+    );
+    let mut address = server.address();
+    address.database = "shop".to_owned();
+    let mut client = Client::connect(&address).unwrap();
+    run(
+        &mut client,
+        "CREATE TABLE word (own text PRIMARY KEY); INSERT INTO word VALUES ('b'), ('A'), ('C'), ('ä')",
+    );
+    for (sql, expected) in [
+        (
+            "SELECT array_agg(own) FROM (SELECT own FROM word ORDER BY own) sorted",
+            "{A,ä,b,C}",
+        ),
+        (
+            "SELECT array_agg(own ORDER BY own COLLATE \"C\") FROM word",
+            "{A,C,b,ä}",
+        ),
+        ("SELECT max(own) FROM word", "C"),
+        ("SELECT count(*) FROM word WHERE own < 'b'", "2"),
+        ("SHOW lc_collate", "en_US.UTF-8"),
+    ] {
+        assert_eq!(value(&mut client, sql), expected, "{sql}");
+    }
+}

@@ -5,7 +5,7 @@ use std::ops::{BitAnd, BitOr, Sub};
 use serde::{Deserialize, Serialize};
 
 /// Letter and name of each privilege, in the order of their bits.
-const SPELLINGS: [(char, &str); 14] = [
+const SPELLINGS: [(char, &str); 15] = [
     ('a', "INSERT"),
     ('r', "SELECT"),
     ('w', "UPDATE"),
@@ -20,6 +20,7 @@ const SPELLINGS: [(char, &str); 14] = [
     ('c', "CONNECT"),
     ('s', "SET"),
     ('A', "ALTER SYSTEM"),
+    ('m', "MAINTAIN"),
 ];
 
 /// A set of privileges.
@@ -42,6 +43,8 @@ impl Privileges {
     pub const CONNECT: Self = Self(1 << 11);
     /// SET and ALTER SYSTEM.
     pub const OF_PARAMETER: Self = Self(3 << 12);
+    /// Of PostgreSQL 17. Only its name grants it, so that other lists are as in PostgreSQL 15.
+    pub const MAINTAIN: Self = Self(1 << 14);
     pub const ALL: Self = Self(u16::MAX);
 
     /// The privilege of that name, in any case.
@@ -112,6 +115,24 @@ impl AclClass {
             Self::Schema => P::USAGE | P::CREATE,
             Self::Database => P::CREATE | P::TEMPORARY | P::CONNECT,
         }
+    }
+
+    /// The privileges that a statement can name for the class.
+    pub fn nameable(self) -> Privileges {
+        match self {
+            Self::Relation => self.privileges() | Privileges::MAINTAIN,
+            _ => self.privileges(),
+        }
+    }
+
+    /// The privileges of the class that a GRANT or a REVOKE of `listed` changes.
+    pub fn changed_by(self, listed: Privileges, is_grant: bool) -> Privileges {
+        listed
+            & if is_grant && listed == Privileges::ALL {
+                self.privileges()
+            } else {
+                self.nameable()
+            }
     }
 
     /// What PUBLIC and the owner may do with an object on which nothing was granted or revoked.

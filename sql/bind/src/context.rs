@@ -66,6 +66,8 @@ pub struct Binder<'a> {
     pub(crate) ctes: CteScope,
     pub(crate) carried: CarriedColumns,
     pub(crate) recording: Recording,
+    /// Within the RETURNING of MERGE, the value of `merge_action()`.
+    pub(crate) merge_action: Option<Expr>,
 
     // What accumulates over the statement.
     /// The clauses of the statement, and of the stored SQL that it has expanded.
@@ -121,6 +123,7 @@ impl<'a> Binder<'a> {
             ctes: CteScope::default(),
             carried: CarriedColumns::default(),
             recording: Recording::default(),
+            merge_action: None,
             clauses: Clauses::default(),
             ids: IdAllocator::default(),
             columns: ColumnFacts::default(),

@@ -45,7 +45,7 @@ pub use definitions::view_text::{ViewText, stored_view_text, view_text};
 pub use entry::GuardedStatement;
 pub use expressions::coerce::{Assignee, element_of, is_polymorphic};
 pub use expressions::fold::constant_error;
-pub use expressions::resolve::type_list;
+pub use expressions::resolve::{operator_text, type_list};
 pub use expressions::type_name::{resolve_type, resolve_with_domain, type_named};
 pub use queries::split_points::KeyColumn;
 pub use state::uses::StatementUses;

@@ -19,8 +19,41 @@ pub const TEMPLATE1: Oid = Oid(1);
 pub const TEMPLATE0: Oid = Oid(4);
 /// The initial database `postgres`.
 pub const POSTGRES_DATABASE: Oid = Oid(5);
-/// The locale of every database: code point collation and Unicode character classes.
+/// The default locale: code point collation and Unicode character classes.
 pub const LOCALE: &str = "C.UTF-8";
+
+/// The locale of a database. It decides the order of texts with the default collation.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DatabaseLocale {
+    /// LC_COLLATE.
+    pub collate: String,
+    /// LC_CTYPE.
+    pub ctype: String,
+    /// ICU_LOCALE, which takes the place of `collate`.
+    pub icu: Option<String>,
+}
+
+impl Default for DatabaseLocale {
+    fn default() -> Self {
+        Self {
+            collate: LOCALE.to_owned(),
+            ctype: LOCALE.to_owned(),
+            icu: None,
+        }
+    }
+}
+
+impl DatabaseLocale {
+    /// The locale of ICU that orders texts; `None` for byte order.
+    pub fn order(&self) -> Option<&str> {
+        let language = self.collate.split('.').next();
+        self.icu.as_deref().or(language.filter(|own| {
+            !["C", "POSIX"]
+                .iter()
+                .any(|bytes| own.eq_ignore_ascii_case(bytes))
+        }))
+    }
+}
 
 /// A database.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -44,6 +77,9 @@ pub struct DatabaseDesc {
     /// The privileges that were granted on it.
     #[serde(default)]
     pub grants: Grants,
+    /// Its locale.
+    #[serde(default)]
+    pub locale: DatabaseLocale,
 }
 
 impl DatabaseDesc {
@@ -59,6 +95,7 @@ impl DatabaseDesc {
             settings: Vec::new(),
             comment: None,
             grants: Grants::default(),
+            locale: DatabaseLocale::default(),
         }
     }
 }

@@ -501,8 +501,10 @@ pub struct CatalogSnapshot {
     pub extensions: SharedMap<Oid, Arc<ExtensionDesc>>,
     /// User-defined collations by OID.
     pub collations: SharedMap<Oid, Arc<CollationDesc>>,
-    /// User-defined functions by OID.
+    /// User-defined functions, aggregates, operators and casts by OID.
     pub functions: SharedMap<Oid, Arc<FunctionDesc>>,
+    /// The operators, casts and objects of text search among them. The binder consults them for every operation.
+    pub non_routines: SharedMap<Oid, Arc<FunctionDesc>>,
     /// OID of a relation (table, view, sequence, index) by schema and name.
     pub names: SharedMap<(Oid, String), Oid>,
     /// OID of the table of each index, constraint and trigger.
@@ -597,6 +599,7 @@ impl CatalogSnapshot {
             extensions: SharedMap::default(),
             collations: SharedMap::default(),
             functions: SharedMap::default(),
+            non_routines: SharedMap::default(),
             names: SharedMap::default(),
             owning_tables: SharedMap::default(),
             constraint_names: SharedMap::default(),

@@ -170,6 +170,11 @@ impl CatalogSnapshot {
                 .functions
                 .get(&oid)
                 .filter(|now| computes_the_same(then, now))?;
+            // No word of a body names an operator or a cast.
+            let unnamed = self.non_routines.keys().copied().chain(then.components());
+            pending.extend(
+                unnamed.filter(|own| self.functions.contains_key(own) && seen.insert(*own)),
+            );
             let words = Vec::from_iter(words_of(&then.body));
             let keywords = words
                 .iter()

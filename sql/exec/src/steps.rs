@@ -18,7 +18,7 @@ use pontoon_base::{memory_limit, scheduling};
 use pontoon_bind::MERGE;
 use pontoon_bind::analysis::walk::every_rel_mut;
 use pontoon_bind::tree::{BoundStatement, Expr, Rel};
-use pontoon_bind::writes::steps::BoundSteps;
+use pontoon_bind::writes::steps::{BoundSteps, Step};
 use pontoon_catalog::desc::TableDesc;
 use pontoon_catalog::table::key;
 use pontoon_kv::Key;
@@ -158,6 +158,11 @@ pub(crate) async fn run(steps: &BoundSteps, cx: &ExecContext) -> Result<Returned
     Ok(returned)
 }
 
+/// Whether a step of MERGE is one of its actions.
+fn is_action(step: &Step) -> bool {
+    step.cte.is_none() && step.statement.target_table().is_some()
+}
+
 /// Leaves the row changes of each step in `changes`, in the order in which they are to be checked.
 async fn run_each(
     steps: &BoundSteps,
@@ -170,7 +175,7 @@ async fn run_each(
     let mut is_merged = false;
     for step in &steps.steps {
         scheduling::yield_if_long().await;
-        let is_merge_action = steps.command == MERGE && step.cte.is_none();
+        let is_merge_action = steps.command == MERGE && is_action(step);
         let mut cx = ExecContext {
             reader: Some(reader.clone()),
             step: Some(CurrentStep {
@@ -220,13 +225,14 @@ async fn run_each(
     Ok(for_client)
 }
 
-/// Runs the actions of MERGE for one joined row after the other, as triggers must see them. Returns the row count.
+/// Runs the actions of MERGE for one joined row after the other, as triggers must see them. The rows that they
+/// return take the place of the joined ones, each after its joined row. Returns the number of the other rows.
 async fn merge_row_by_row(
     steps: &BoundSteps,
     (state, cte): (&StepState, u32),
     cx: &ExecContext,
 ) -> Result<usize, SqlError> {
-    let actions = steps.steps.iter().filter(|step| step.cte.is_none());
+    let actions = steps.steps.iter().filter(|step| is_action(step));
     let actions = Vec::from_iter(actions.map(|step| Executable::of_step(step.statement.clone())));
     let (mut writes, mut assigned) = (Vec::new(), Vec::new());
     for action in &actions {
@@ -239,15 +245,23 @@ async fn merge_row_by_row(
     for (table, event) in writes.iter().rev() {
         triggers.begin(table, *event, &assigned, cx)?;
     }
+    let mut returned_rows = Vec::new();
     for row in state.result(cte).unwrap_or_default().iter() {
         state
             .results
             .lock()
             .insert(cte, Arc::new(vec![row.clone()]));
         for action in &actions {
-            count += crate::run_to_end(action, cx).await?.count;
+            let returned = crate::run_to_end(action, cx).await?;
+            count += returned.count.saturating_sub(returned.rows.len());
+            for own in returned.rows {
+                let whole = [row.as_slice(), &own].concat();
+                let bytes = size_of_val(whole.as_slice());
+                memory_limit::push(&mut returned_rows, whole, bytes)?;
+            }
         }
     }
+    state.results.lock().insert(cte, Arc::new(returned_rows));
     for (table, event) in writes {
         triggers.end(table, event, &assigned, cx)?;
     }

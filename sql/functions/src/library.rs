@@ -107,6 +107,9 @@ impl Bodies {
 /// The scalar bodies on numbers, times, arrays and the session.
 fn scalars() -> Vec<Scalar> {
     [
+        aggregate::transition::SCALARS,
+        crate::later_versions::SCALARS,
+        crate::xml::SCALARS,
         server::access::SCALARS,
         server::advisory::SCALARS,
         arrays::array::SCALARS,

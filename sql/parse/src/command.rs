@@ -232,8 +232,8 @@ pub(crate) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
         return object::create_materialized(p);
     }
     let replace = p.eat(&["or", "replace"]);
-    if p.at(&["function"]) || p.at(&["procedure"]) {
-        return crate::ddl::function::create(p, replace);
+    if let Some(keyword) = RoutineKeyword::eat_any(p) {
+        return crate::ddl::function::create(p, keyword, replace);
     }
     if p.at(&["trigger"]) || p.at(&["constraint"]) {
         return trigger::create(p, replace);
@@ -249,18 +249,17 @@ pub(crate) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
     let unsupported = match word.as_str() {
         "event" => Some("CREATE EVENT TRIGGER"),
         "user" => Some("USER MAPPING"),
-        "aggregate" => Some("CREATE AGGREGATE"),
-        "operator" => Some("CREATE OPERATOR"),
+        "operator" => Some("CREATE OPERATOR CLASS or FAMILY"),
         "rule" => Some("CREATE RULE"),
         "statistics" => Some("CREATE STATISTICS"),
-        "cast" => Some("CREATE CAST"),
+
         "conversion" | "default" => Some("CREATE CONVERSION"),
         "foreign" => Some("CREATE FOREIGN TABLE"),
         "server" => Some("CREATE SERVER"),
         "publication" => Some("CREATE PUBLICATION"),
         "subscription" => Some("CREATE SUBSCRIPTION"),
         "tablespace" => Some("CREATE TABLESPACE"),
-        "text" => Some("CREATE TEXT SEARCH"),
+        "text" => Some("CREATE TEXT SEARCH PARSER or TEMPLATE"),
         "access" => Some("CREATE ACCESS METHOD"),
         "language" | "trusted" | "procedural" => Some("CREATE LANGUAGE"),
         "transform" => Some("CREATE TRANSFORM"),
@@ -304,7 +303,7 @@ fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.eat(&["policy"]) {
         return policy::drop(p);
     }
-    if let Some(keyword) = RoutineKeyword::eat(p) {
+    if let Some(keyword) = RoutineKeyword::eat_any(p) {
         return crate::ddl::function::drop(p, keyword);
     }
     if p.eat(&["trigger"]) {
@@ -318,18 +317,17 @@ fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
     }
     let what = match p.word().unwrap_or("") {
         "user" => "USER MAPPING",
-        "aggregate" => "DROP AGGREGATE",
-        "operator" => "DROP OPERATOR",
+
         "rule" => "DROP RULE",
         "statistics" => "DROP STATISTICS",
-        "cast" => "DROP CAST",
+
         "publication" => "DROP PUBLICATION",
         "subscription" => "DROP SUBSCRIPTION",
         "foreign" => "DROP FOREIGN TABLE",
         "server" => "DROP SERVER",
         "tablespace" => "DROP TABLESPACE",
         "event" => "DROP EVENT TRIGGER",
-        "language" | "conversion" | "access" | "text" | "transform" => {
+        "language" | "operator" | "conversion" | "access" | "text" | "transform" => {
             "DROP of this kind of object"
         }
         _ => return p.unexpected(),
@@ -363,7 +361,7 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.eat(&["policy"]) {
         return policy::alter(p);
     }
-    if let Some(keyword) = RoutineKeyword::eat(p) {
+    if let Some(keyword) = RoutineKeyword::eat_any(p) {
         return crate::ddl::function::alter(p, keyword);
     }
     if p.eat(&["trigger"]) {
@@ -403,9 +401,13 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
             p.expect_words(&["materialized", "view"])?;
             return table::alter_table(p, ObjectKind::MaterializedView);
         }
-        "aggregate" | "operator" | "conversion" | "foreign" | "language" | "large"
-        | "publication" | "rule" | "server" | "statistics" | "subscription" | "tablespace"
-        | "text" => "ALTER of this kind of object",
+        "language" | "procedural" => {
+            p.eat(&["procedural"]);
+            p.expect_words(&["language"])?;
+            return extension::alter_language(p);
+        }
+        "operator" | "conversion" | "foreign" | "large" | "publication" | "rule" | "server"
+        | "statistics" | "subscription" | "tablespace" | "text" => "ALTER of this kind of object",
         _ => return p.unexpected(),
     };
     Ok(skip_unsupported(p, what))

@@ -80,16 +80,34 @@ pub fn lex(text: &str) -> Result<Vec<Lexed>, SqlError> {
     Ok(out)
 }
 
+/// A text that was written under `standard_conforming_strings = off`, with `E` before each plain string that has a
+/// backslash.
+pub fn with_escape_strings(text: &str) -> String {
+    let mut lexer = Lexer::of_short(text);
+    let (mut out, mut copied) = (String::new(), 0);
+    while lexer.skip().is_ok() {
+        let start = lexer.at;
+        if lexer.peek(0) != Some('\'') {
+            match lexer.next() {
+                Ok(Some(_)) => continue,
+                _ => break,
+            }
+        }
+        let is_whole = lexer.quoted(start, true).is_ok();
+        if !is_whole || lexer.slice(start, lexer.at).contains('\\') {
+            out.extend([lexer.slice(copied, start), " E"]);
+            copied = start;
+        }
+        if !is_whole {
+            break;
+        }
+    }
+    out + lexer.slice(copied, usize::MAX)
+}
+
 /// The tokens of a short text up to the first that is malformed or cut off.
 pub fn lex_beginning(text: &str) -> Vec<Lexed> {
-    let narrow = |(at, c)| (u32::try_from(at).unwrap_or(u32::MAX), c);
-    let chars = text.char_indices().map(narrow).collect();
-    let mut lexer = Lexer {
-        text_number: next_text_number(),
-        text,
-        chars,
-        at: 0,
-    };
+    let mut lexer = Lexer::of_short(text);
     std::iter::from_fn(|| lexer.next().ok().flatten()).collect()
 }
 
@@ -149,7 +167,18 @@ fn truncate(mut name: String) -> String {
     name
 }
 
-impl Lexer<'_> {
+impl<'a> Lexer<'a> {
+    /// A lexer whose memory is not reserved.
+    fn of_short(text: &'a str) -> Self {
+        let narrow = |(at, c)| (u32::try_from(at).unwrap_or(u32::MAX), c);
+        Self {
+            text_number: next_text_number(),
+            text,
+            chars: text.char_indices().map(narrow).collect(),
+            at: 0,
+        }
+    }
+
     fn peek(&self, ahead: usize) -> Option<char> {
         self.chars.get(self.at + ahead).map(|(_, c)| *c)
     }

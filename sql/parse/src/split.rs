@@ -26,6 +26,40 @@ use crate::{depth, normal};
 /// Maximum number of statements in one query string.
 const STATEMENTS_MAX: usize = 1_000_000;
 
+/// Tells the semicolons that end a statement from those within `BEGIN ATOMIC ... END`.
+#[derive(Default)]
+struct StatementEnds<'t> {
+    /// The first word of the statement.
+    command: Option<&'t str>,
+    previous: Option<&'t Lexed>,
+    is_in_body: bool,
+}
+
+impl<'t> StatementEnds<'t> {
+    fn is_end(&mut self, next: &'t Lexed) -> bool {
+        let word = |lexed: &'t Lexed| crate::cursor::text_of(&lexed.token);
+        let is_semicolon = |lexed: &Lexed| lexed.token.token == Token::SemiColon;
+        let previous = self.previous.replace(next);
+        match (self.is_in_body, word(next)) {
+            (false, _) if is_semicolon(next) => {
+                self.command = None;
+                return true;
+            }
+            (false, Some("atomic")) => {
+                self.is_in_body =
+                    self.command == Some("create") && previous.and_then(word) == Some("begin")
+            }
+            // The END of a CASE follows a value.
+            (true, Some("end")) => {
+                self.is_in_body =
+                    !previous.is_some_and(|own| is_semicolon(own) || word(own) == Some("atomic"))
+            }
+            (_, own) => self.command = self.command.or(own),
+        }
+        false
+    }
+}
+
 /// Parses a query string. Empty statements are dropped, so an empty string yields none.
 pub fn split(sql: &str) -> Result<Vec<Parsed>, SqlError> {
     if sql.contains('\0') {
@@ -36,7 +70,14 @@ pub fn split(sql: &str) -> Result<Vec<Parsed>, SqlError> {
     }
     let tokens = lex(sql)?;
     let mut out = Vec::new();
-    for part in tokens.split(|l| matches!(l.token.token, Token::SemiColon)) {
+    let (mut ends, mut rest) = (StatementEnds::default(), tokens.as_slice());
+    while !rest.is_empty() {
+        let length = rest
+            .iter()
+            .position(|lexed| ends.is_end(lexed))
+            .unwrap_or(rest.len());
+        let (part, after) = rest.split_at(length);
+        rest = after.get(1..).unwrap_or_default();
         let (Some(first), Some(last)) = (part.first(), part.last()) else {
             continue;
         };

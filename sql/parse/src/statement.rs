@@ -350,6 +350,7 @@ impl SchemaChange {
             Self::CreateDomain(..) => "CREATE DOMAIN",
             Self::AlterDomain(..) => "ALTER DOMAIN",
             Self::CreateExtension(_) => "CREATE EXTENSION",
+            Self::AlterExtension(_, AlterExtension::LanguageOwner(_)) => "ALTER LANGUAGE",
             Self::AlterExtension(..) => "ALTER EXTENSION",
             Self::CreateCollation(_) => "CREATE COLLATION",
             Self::AlterCollation(..) => "ALTER COLLATION",

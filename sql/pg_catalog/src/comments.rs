@@ -3,10 +3,10 @@
 use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_types::Oid;
 
+use crate::compositions::class_of_function;
 use crate::constraints::{PG_CONSTRAINT, PG_NAMESPACE};
 use crate::describe::index;
 use crate::extension::PG_EXTENSION;
-use crate::functions::PG_PROC;
 use crate::relations::PG_CLASS;
 use crate::rights::policies::{PG_POLICY, policy};
 use crate::system::built_in::COMMENTS;
@@ -59,7 +59,7 @@ pub(crate) fn of_object(s: &CatalogSnapshot, oid: Oid, catalog: Option<&str>) ->
         .or_else(|| {
             s.functions
                 .get(&oid)
-                .filter(|_| of(PG_PROC))?
+                .filter(|own| of(class_of_function(own)))?
                 .comment
                 .clone()
         })

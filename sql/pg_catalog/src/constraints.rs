@@ -18,9 +18,9 @@ use pontoon_types::registry::{EvalContext, registry};
 use pontoon_types::{Datum, Oid, TypeDesc};
 
 use crate::collations::PG_COLLATION;
+use crate::compositions::class_of_function;
 use crate::definitions::{default_text, referenced_columns, with_bind_context};
 use crate::extension::{self, PG_EXTENSION};
-use crate::functions::PG_PROC;
 use crate::relations::{PG_ATTRDEF, PG_CLASS, PG_REWRITE, derived_oid};
 use crate::row::*;
 use crate::system::registered::PG_TYPE;
@@ -357,7 +357,7 @@ fn class_of(s: &CatalogSnapshot, used: Oid) -> u32 {
     match used.extension() {
         Some(_) => PG_EXTENSION,
         None if s.collations.contains_key(&used) => PG_COLLATION,
-        None if s.functions.contains_key(&used) => PG_PROC,
+        None if let Some(function) = s.functions.get(&used) => class_of_function(function),
         None if s.relation(used).is_some() => PG_CLASS,
         None => PG_TYPE,
     }
@@ -387,17 +387,20 @@ fn collation_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
 
 fn function_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
     for function in s.functions.values() {
-        edges.push((
-            PG_PROC,
-            function.oid,
-            0,
-            PG_NAMESPACE,
-            function.schema,
-            0,
-            "n",
-        ));
+        let class = class_of_function(function);
+        if function.as_cast().is_none() {
+            edges.push((
+                class,
+                function.oid,
+                0,
+                PG_NAMESPACE,
+                function.schema,
+                0,
+                "n",
+            ));
+        }
         for ty in BTreeSet::from_iter(function.required_types()) {
-            edges.push((PG_PROC, function.oid, 0, class_of(s, ty), ty, 0, "n"));
+            edges.push((class, function.oid, 0, class_of(s, ty), ty, 0, "n"));
         }
     }
 }

@@ -35,6 +35,7 @@ type Rows = Result<Vec<Row>, SqlError>;
 /// The OID and the name of a function's language.
 fn language(f: &FunctionDesc) -> (u32, &'static str) {
     match f.language {
+        _ if f.composition.is_some() => (12, "internal"),
         Language::Sql => SQL,
         Language::Plpgsql => PLPGSQL,
     }
@@ -51,6 +52,27 @@ fn mode_names(mode: ParameterMode) -> (&'static str, &'static str, &'static str)
     }
 }
 
+/// prosrc.
+fn source(f: &FunctionDesc) -> &str {
+    match (&f.composition, &f.bound_body) {
+        (Some(_), _) => "aggregate_dummy",
+        (_, Some(_)) => "",
+        _ => &f.body,
+    }
+}
+
+/// `pg_get_function_sqlbody`.
+fn unquoted_body(f: &FunctionDesc, cx: &dyn EvalContext) -> Option<String> {
+    let (form, text) = (f.bound_body.as_ref()?, shown_sql(&f.body, cx));
+    Some(
+        match text.strip_prefix("SELECT ").filter(|_| form.is_expression) {
+            Some(value) => format!("RETURN {value}"),
+            None if text.is_empty() => "BEGIN ATOMIC\nEND".to_owned(),
+            None => format!("BEGIN ATOMIC\n {text};\nEND"),
+        },
+    )
+}
+
 pub(crate) fn pg_proc_row(s: &CatalogSnapshot, f: &FunctionDesc) -> Row {
     let variadic = f.parameter_types.last().filter(|_| f.is_variadic());
     let variadic = variadic
@@ -62,7 +84,11 @@ pub(crate) fn pg_proc_row(s: &CatalogSnapshot, f: &FunctionDesc) -> Row {
     row.extend([
         Datum::Oid(variadic),
         INVALID_OID,
-        Datum::text(if f.is_procedure { "p" } else { "f" }),
+        Datum::text(match f.as_aggregate() {
+            Some(_) => "a",
+            None if f.is_procedure => "p",
+            None => "f",
+        }),
     ]);
     row.extend(
         [
@@ -109,9 +135,9 @@ pub(crate) fn pg_proc_row(s: &CatalogSnapshot, f: &FunctionDesc) -> Row {
     };
     row.extend([
         NULL,
-        Datum::text(&*f.body),
+        Datum::text(source(f)),
         NULL,
-        NULL,
+        text_or_null(f.bound_body.as_ref().map(|_| &*f.body)),
         settings,
         acl_array(s, f.grants.acl.as_ref()),
     ]);
@@ -134,8 +160,9 @@ fn accessible<'a>(
 ) -> impl Iterator<Item = &'a Arc<FunctionDesc>> {
     let rights = s.rights(cx.current_role());
     s.functions.values().filter(move |f| {
-        rights.has_privileges_of(f.owner)
-            || rights.has(&Securable::Function(Arc::clone(f)), Privileges::EXECUTE)
+        f.is_routine()
+            && (rights.has_privileges_of(f.owner)
+                || rights.has(&Securable::Function(Arc::clone(f)), Privileges::EXECUTE))
     })
 }
 
@@ -144,7 +171,7 @@ pub(crate) fn routines(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let rights = s.rights(cx.current_role());
     let row = |f: &Arc<FunctionDesc>| {
         let (schema, text) = (schema_name(s, f), Datum::text);
-        let body = text_or_null(rights.has_privileges_of(f.owner).then_some(&*f.body));
+        let body = text_or_null(rights.has_privileges_of(f.owner).then_some(source(f)));
         let kind = if f.language == Language::Sql {
             "SQL"
         } else {
@@ -300,16 +327,23 @@ pub(crate) fn describe(
             .get(&oid)
             .is_none_or(|f| !f.is_procedure)
             .then_some(result),
-        FunctionPart::Whole => s.functions.get(&oid).map(|f| {
-            let (name, rest) = (qualified(schema_name(s, f), &f.name), options_and_body(f));
-            match f.is_procedure {
-                true => format!("CREATE OR REPLACE PROCEDURE {name}({arguments})\n{rest}"),
-                false => format!(
-                    "CREATE OR REPLACE FUNCTION {name}({arguments})\n RETURNS {result}\n{rest}"
-                ),
-            }
-        }),
-        FunctionPart::SqlBody => None,
+        FunctionPart::Whole => s
+            .functions
+            .get(&oid)
+            .filter(|f| f.composition.is_none())
+            .map(|f| {
+                let (name, rest) = (
+                    qualified(schema_name(s, f), &f.name),
+                    options_and_body(f, cx),
+                );
+                match f.is_procedure {
+                    true => format!("CREATE OR REPLACE PROCEDURE {name}({arguments})\n{rest}"),
+                    false => format!(
+                        "CREATE OR REPLACE FUNCTION {name}({arguments})\n RETURNS {result}\n{rest}"
+                    ),
+                }
+            }),
+        FunctionPart::SqlBody => unquoted_body(s.functions.get(&oid)?, cx),
     }
 }
 
@@ -327,7 +361,7 @@ pub(crate) fn default_text(
     ))
 }
 
-fn options_and_body(f: &FunctionDesc) -> String {
+fn options_and_body(f: &FunctionDesc, cx: &dyn EvalContext) -> String {
     let options = [
         (f.volatility == 'i', " IMMUTABLE"),
         (f.volatility == 's', " STABLE"),
@@ -355,6 +389,9 @@ fn options_and_body(f: &FunctionDesc) -> String {
             .unwrap_or_else(|| vec![value.clone()]);
         let values = Vec::from_iter(values.iter().map(|value| literal(value))).join(", ");
         options.push_str(&format!(" SET {} TO {values}\n", quoted(name)));
+    }
+    if let Some(body) = unquoted_body(f, cx) {
+        return format!(" LANGUAGE sql\n{options}{body}\n");
     }
     let mut quote = format!("${}", f.kind_name());
     while f.body.contains(&quote) {

@@ -27,6 +27,7 @@
 
 mod collations;
 mod comments;
+mod compositions;
 mod constraints;
 mod definitions;
 pub mod describe;

@@ -3,7 +3,7 @@
 
 use pontoon_base::error::SqlError;
 use pontoon_base::privileges::{AclClass, Privileges};
-use pontoon_catalog::database::LOCALE;
+
 use pontoon_catalog::desc::{CatalogSnapshot, PG_CATALOG, PONTOON_INTERNAL, SchemaDesc};
 use pontoon_catalog::listing::Listing;
 use pontoon_types::acl::{Acl, POSTGRES_ROLE, PUBLIC_ROLE};
@@ -11,9 +11,9 @@ use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, Oid};
 
 use crate::collations::PG_COLLATION;
+use crate::compositions::class_of_function;
 use crate::constraints::{PG_CONSTRAINT, PG_NAMESPACE};
 use crate::extension::PG_EXTENSION;
-use crate::functions::PG_PROC;
 use crate::relations::PG_CLASS;
 use crate::rights::grants::acl_array;
 use crate::rights::policies::PG_POLICY;
@@ -92,16 +92,16 @@ pub(crate) fn pg_database(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             Datum::text(d.name.as_str()),
             Datum::Oid(d.owner),
             Datum::Int4(6),
-            Datum::text("c"),
+            Datum::text(if d.locale.icu.is_some() { "i" } else { "c" }),
             Datum::Bool(d.is_template),
             Datum::Bool(d.allows_connections),
             Datum::Int4(d.connection_limit),
             INVALID_OID,
             INVALID_OID,
             fixed_oid(1663),
-            Datum::text(LOCALE),
-            Datum::text(LOCALE),
-            NULL,
+            Datum::text(&*d.locale.collate),
+            Datum::text(&*d.locale.ctype),
+            text_or_null(d.locale.icu.as_deref()),
             NULL,
             acl_array(s, d.grants.acl.as_ref()),
         ]
@@ -136,7 +136,11 @@ pub(crate) fn pg_description(s: &CatalogSnapshot, listing: &Listing, _: &dyn Eva
         );
     }
     for f in s.functions.values() {
-        rows.extend(f.comment.iter().map(|text| row(f.oid, PG_PROC, 0, text)));
+        rows.extend(
+            f.comment
+                .iter()
+                .map(|text| row(f.oid, class_of_function(f), 0, text)),
+        );
     }
     for ty in s.types.values() {
         rows.extend(ty.comment.iter().map(|text| row(ty.oid, PG_TYPE, 0, text)));

@@ -236,6 +236,7 @@ pub(crate) fn pg_class(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalCont
             kind: if v.kind == 'r' { "r" } else { "v" },
             columns: v.columns.len(),
             has_rules: v.kind == 'v',
+            row_type: crate::tables::row_type_of(v),
             has_index: system_table(v.oid).is_some(),
             tuning: system_table(v.oid)
                 .map(|table| table.tuning)

@@ -38,6 +38,24 @@ pub static TABLES: LazyLock<Vec<VirtualTable>> = LazyLock::new(|| {
 static BY_NAME: LazyLock<HashMap<(&'static str, &'static str), &'static VirtualTable>> =
     LazyLock::new(|| TABLES.iter().map(|t| ((t.schema, t.name), t)).collect());
 
+/// The OID of the row type of a virtual table. PostgreSQL fixes only a few.
+pub(crate) fn row_type_of(table: &VirtualTable) -> Oid {
+    const FIRST_OWN: u32 = 16_000;
+    Oid(match table.name {
+        "pg_type" => 71,
+        "pg_attribute" => 75,
+        "pg_proc" => 81,
+        "pg_class" => 83,
+        "pg_database" => 1_248,
+        "pg_authid" => 2_842,
+        "pg_auth_members" => 2_843,
+        _ => (FIRST_OWN..)
+            .zip(&*TABLES)
+            .find(|(_, own)| own.oid == table.oid)
+            .map_or(0, |(oid, _)| oid),
+    })
+}
+
 /// Looks up a virtual table by schema and name.
 pub fn find(schema: &str, name: &str) -> Option<&'static VirtualTable> {
     BY_NAME.get(&(schema, name)).copied()
@@ -211,7 +229,7 @@ fn rows(schema: &str, name: &str) -> CatalogRowsFn {
         "pg_stat_database" => counters::pg_stat_database,
         "pg_stat_database_conflicts" => counters::of_databases::<7>,
         "pg_stat_archiver" => counters::of_server::<7>,
-        "pg_stat_bgwriter" => counters::of_server::<11>,
+        "pg_stat_bgwriter" => counters::pg_stat_bgwriter,
         "pg_stat_wal" => counters::of_server::<9>,
         "pg_stat_gssapi" => activity::pg_stat_gssapi,
         "pg_stat_ssl" => activity::pg_stat_ssl,

@@ -254,6 +254,7 @@ fn fits(value: &Datum, ty: Oid) -> bool {
         }
         Datum::Timestamptz(_) => ty == Oid::TIMESTAMPTZ,
         Datum::Interval(_) => ty == Oid::INTERVAL,
+        Datum::Float8(_) => ty == Oid::FLOAT8,
         Datum::Array(a) => match ty {
             Oid::INT2VECTOR => a.element == Oid::INT2,
             Oid::OIDVECTOR => a.element == Oid::OID,

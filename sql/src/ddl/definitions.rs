@@ -325,6 +325,8 @@ impl Ddl {
             Box::pin(self.follow_row_types()).await?;
             written.append(&mut self.change.take_written());
         }
+        self.check_casts_change_no_definition()?;
+        self.check_bodies_kept(&written)?;
         self.convert(written, self.stored_form())
     }
 

@@ -193,8 +193,13 @@ impl Ddl {
                             let shown = self.display_name(&Relation::Table(Arc::clone(table)));
                             lines.push((
                                 format!(
-                                    "default value for column {} of table {shown}",
-                                    column.name
+                                    "default value for column {} of {} {shown}",
+                                    column.name,
+                                    if table.view.is_some() {
+                                        "view"
+                                    } else {
+                                        "table"
+                                    }
                                 ),
                                 on.clone(),
                             ));
@@ -269,6 +274,17 @@ impl Ddl {
         roots: &[Relation],
         cascade: bool,
     ) -> Result<(), SqlError> {
+        self.drop_relations_before(roots, &BTreeSet::new(), cascade)
+    }
+
+    /// [`Self::drop_relations`] in a statement that drops the types and functions `later` too, so that they may depend
+    /// on the relations.
+    pub(crate) fn drop_relations_before(
+        &mut self,
+        roots: &[Relation],
+        later: &BTreeSet<Oid>,
+        cascade: bool,
+    ) -> Result<(), SqlError> {
         for root in roots {
             if let Relation::Sequence(sequence) = root
                 && let Some((table, position)) = sequence.owned_by
@@ -290,7 +306,9 @@ impl Ddl {
                 )));
             }
         }
-        let (lines, views) = self.dependents(roots);
+        let (mut lines, views) = self.dependents(roots);
+        let later = BTreeSet::from_iter(later.iter().map(|oid| self.type_text(*oid)));
+        lines.retain(|(what, _)| !later.contains(what));
         if !lines.is_empty() && !cascade {
             let dropped: Vec<_> = roots
                 .iter()

@@ -23,6 +23,7 @@ mod migration;
 mod objects;
 pub(crate) mod publish;
 mod rights;
+mod routines;
 mod tables;
 mod types;
 

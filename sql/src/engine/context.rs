@@ -133,7 +133,25 @@ impl SharedSession {
     /// A variable of the node or of the session, as SHOW prints it.
     pub(crate) fn show(&self, name: &str) -> Option<String> {
         let of_node = self.engine.listener.get().and_then(|own| own.show(name));
-        of_node.or_else(|| self.settings().show(name))
+        of_node
+            .or_else(|| self.locale_setting(name))
+            .or_else(|| self.settings().show(name))
+    }
+
+    /// `lc_collate` or `lc_ctype`, which are those of the database.
+    fn locale_setting(&self, name: &str) -> Option<String> {
+        let is_collate = name.eq_ignore_ascii_case("lc_collate");
+        let catalog =
+            (is_collate || name.eq_ignore_ascii_case("lc_ctype")).then(|| self.catalog.latest())?;
+        let locale = &catalog.databases.0.get(&catalog.database)?.locale;
+        Some(
+            if is_collate {
+                &locale.collate
+            } else {
+                &locale.ctype
+            }
+            .clone(),
+        )
     }
 
     /// SET, or SET LOCAL if `local`; a `value` of `None` is RESET. `catalog` decides whether the session

@@ -1,19 +1,26 @@
 //! Measures tables, indexes and databases in the store.
 
+use futures::StreamExt;
 use pontoon_base::error::SqlError;
 use pontoon_catalog::desc::RelationKind;
-use pontoon_catalog::table::key::PRIMARY;
 use pontoon_kv::{Span, StoredBytes, keys};
 use pontoon_types::context::stored::StoredObject;
 
 use crate::engine::node::Engine;
 
+/// The spans whose sizes are requested together.
+const MEASURED_AT_ONCE: usize = 16;
+
 impl Engine {
     /// The current storage size of an object, regardless of the caller's snapshot.
     pub(crate) async fn stored_bytes(&self, object: StoredObject) -> Result<StoredBytes, SqlError> {
         let mut sum = StoredBytes::default();
-        for span in self.spans_of(object).await? {
-            sum += self.db.node().router.stored_bytes(span).await?;
+        let spans = futures::stream::iter(self.spans_of(object).await?);
+        let mut sizes = spans
+            .map(|span| self.db.node().router.stored_bytes(span))
+            .buffer_unordered(MEASURED_AT_ONCE);
+        while let Some(size) = sizes.next().await {
+            sum += size?;
         }
         Ok(sum)
     }
@@ -29,16 +36,9 @@ impl Engine {
                     .tables
                     .values()
                     .filter(|object| object.kind == RelationKind::Table);
-                let spans = tables.flat_map(|table| {
-                    let ids = table
-                        .indexes
-                        .iter()
-                        .map(|index| index.id)
-                        .filter(|id| *id != PRIMARY);
-                    ids.chain([PRIMARY])
-                        .map(|id| keys::index_span(table.storage, id))
-                });
-                spans.collect()
+                tables
+                    .map(|table| keys::table_span(table.storage))
+                    .collect()
             }
             StoredObject::Dropped => self.dropped_spans().await?,
             StoredObject::Tables => vec![tables],

@@ -6,7 +6,7 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::routines::variable::{DeclaredType, VariableType};
 use pontoon_bind::tree::{Expr, OutputColumn};
 use pontoon_catalog::desc::FIRST_USER_OID;
-use pontoon_parse::plpgsql::tree::{Slot, Target};
+use pontoon_parse::plpgsql::tree::{Embedded, Slot, Target};
 use pontoon_plan::eval::{NoRow, eval};
 use pontoon_types::defined::composite::attributes;
 use pontoon_types::record::field;
@@ -14,6 +14,7 @@ use pontoon_types::{Datum, KEEPS_BLANKS_TYPMOD, Oid, PgType, RecordValue};
 
 use super::frame::Frame;
 use super::host::Environment;
+use super::integer::overwrite;
 use super::part::PathPart;
 
 /// The most rows that a record variable may hold within one another.
@@ -210,6 +211,19 @@ impl Frame<'_> {
             return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
         }
         self.reset(slot, declared, value)
+    }
+
+    /// Assigns in place, if both the expression and the target are plain integers. Returns whether it did.
+    pub(super) fn assign_integer(&mut self, target: &Target, sql: &Embedded) -> bool {
+        let word = self
+            .integer_form(sql)
+            .and_then(|own| own.integer(&self.variables));
+        match (word, self.variables.get_mut(target.slot)) {
+            (Some(word), Some(own)) if target.path.is_empty() && own.declared.domain.is_none() => {
+                overwrite(&mut own.value, word)
+            }
+            _ => false,
+        }
     }
 
     pub(super) fn assign(

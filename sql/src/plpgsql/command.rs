@@ -103,7 +103,7 @@ impl Frame<'_> {
 
     pub(super) fn value(&mut self, sql: &Embedded) -> Result<TypedValue, SqlError> {
         match self.known_simple(sql) {
-            Some(simple) => self.simple_value(&simple),
+            Some(simple) => self.simple_value(sql, &simple),
             None => self.bound_value(sql),
         }
     }
@@ -121,7 +121,7 @@ impl Frame<'_> {
     fn bound_value(&mut self, sql: &Embedded) -> Result<TypedValue, SqlError> {
         let binding = self.binding(sql)?;
         if let Some(simple) = self.new_simple(sql, &binding, &self.bound(sql, &binding)?) {
-            return self.simple_value(&simple);
+            return self.simple_value(sql, &simple);
         }
         let StatementResult {
             columns,
@@ -151,9 +151,16 @@ impl Frame<'_> {
 
     /// Whether a condition is true, or absent.
     pub(super) fn holds(&mut self, condition: Option<&Embedded>) -> Result<bool, SqlError> {
-        condition.map_or(Ok(true), |sql| {
-            Ok(self.value_as(sql, Oid::BOOL)?.as_bool() == Some(true))
-        })
+        let Some(sql) = condition else {
+            return Ok(true);
+        };
+        match self
+            .integer_form(sql)
+            .and_then(|own| own.truth(&self.variables))
+        {
+            Some(truth) => Ok(truth),
+            None => Ok(self.value_as(sql, Oid::BOOL)?.as_bool() == Some(true)),
+        }
     }
 
     /// The value of an expression as a client sees it; `None` for NULL.

@@ -1,4 +1,4 @@
-//! Runs steps in order, and the steps that choose and repeat. Every round of a loop checks for an interrupt.
+//! Runs steps in order, and the steps that choose and repeat. A loop checks for interrupts.
 
 use std::sync::Arc;
 
@@ -13,6 +13,10 @@ use pontoon_types::{ArrayValue, Datum, Oid, PgType, format_type};
 
 use super::assign::row_value;
 use super::frame::Frame;
+use super::integer::overwrite;
+
+/// A check reads the clock, which takes longer than a round of arithmetic.
+const ROUNDS_PER_CHECK: u8 = 16;
 
 /// A loop's depth and steps.
 pub(super) type LoopBody<'p> = (ScopeDepth, &'p [Step]);
@@ -29,6 +33,10 @@ impl Frame<'_> {
         let (outer, mut flow) = (self.place, Flow::Next);
         for step in steps {
             self.place = (step.line, step.name);
+            if matches!(&step.kind, StepKind::Assign(target, sql) if self.assign_integer(target, sql))
+            {
+                continue;
+            }
             flow = with_stack(|| self.step(&step.kind))?;
             if flow != Flow::Next {
                 break;
@@ -102,8 +110,13 @@ impl Frame<'_> {
         (depth, steps): LoopBody<'_>,
         mut begin_round: impl FnMut(&mut Self) -> Result<bool, SqlError>,
     ) -> Result<Flow, SqlError> {
+        let mut round = 0;
+        self.is_looping = true;
         while begin_round(self)? {
-            self.env.eval.check_cancelled()?;
+            if round == 0 {
+                self.env.eval.check_cancelled()?;
+            }
+            round = (round + 1) % ROUNDS_PER_CHECK;
             match self.steps(steps)? {
                 Flow::Next => {}
                 Flow::Continue(own) if own == depth => {}
@@ -147,8 +160,13 @@ impl Frame<'_> {
                 });
                 let numbers =
                     numbers.take_while(|n| if *is_reverse { *n >= last } else { *n <= last });
+                let ty = DeclaredType::plain(Oid::INT4);
+                self.reset(*counter, ty, Datum::Int4(first))?;
                 self.for_each(body, numbers, |frame, n| {
-                    frame.reset(*counter, DeclaredType::plain(Oid::INT4), Datum::Int4(n))
+                    match overwrite(&mut frame.variable_mut(*counter)?.value, n.into()) {
+                        true => Ok(()),
+                        false => frame.reset(*counter, ty, Datum::Int4(n)),
+                    }
                 })
             }
             Iteration::Rows(targets, command) => {

@@ -11,6 +11,7 @@ use pontoon_types::{Datum, Oid, UserTypes};
 
 use super::assign::{TypedValue, Variable};
 use super::host::{Environment, Host};
+use super::integer::IntegerExpression;
 use super::result::ResultType;
 use super::routine::Routine;
 
@@ -36,6 +37,10 @@ pub(super) struct Frame<'a> {
     pub(super) handled: Option<(SqlError, StepPlace)>,
     /// The arrays of the transition tables.
     pub(super) tables: Vec<Datum>,
+    /// Whether a loop has begun, so that expressions may be evaluated again.
+    pub(super) is_looping: bool,
+    /// By the id of the expression. Renewing the environment empties it.
+    pub(super) integers: Vec<Option<Arc<IntegerExpression>>>,
 }
 
 fn no_slot() -> SqlError {
@@ -106,6 +111,8 @@ impl<'a> Frame<'a> {
             place: (0, ""),
             handled: None,
             tables: Vec::new(),
+            is_looping: false,
+            integers: Vec::new(),
         })
     }
 
@@ -157,6 +164,7 @@ impl<'a> Frame<'a> {
             }
         }
         self.env = new;
+        self.integers.clear();
         Ok(())
     }
 

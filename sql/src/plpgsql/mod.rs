@@ -16,6 +16,7 @@ mod cursor;
 mod exception;
 mod frame;
 mod host;
+mod integer;
 mod part;
 mod result;
 mod routine;

@@ -1,11 +1,12 @@
 //! [`Routine`]: a parsed body with its bound statements, and the check of a new function's body.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use pontoon_base::error::SqlError;
 use pontoon_base::stack::with_ample_stack;
+use pontoon_bind::definitions::meaning::stored_statement;
 use pontoon_bind::is_polymorphic;
 use pontoon_bind::routines::variable::{DeclaredType, VariableType, Variables};
 use pontoon_bind::tree::Expr;
@@ -30,7 +31,7 @@ type CastTypes = [(Oid, i32); 2];
 /// The functions that a session has called.
 #[derive(Default)]
 pub(crate) struct Routines {
-    /// By function and trigger, since the statements of each trigger are bound to its table.
+    /// By function, and by trigger or collation, since statements are bound to a trigger's table or for a collation.
     parsed: Mutex<BTreeMap<(Oid, Oid), Arc<Routine>>>,
     /// The assignment casts between built-in types, of the parameter `$1`.
     pub(super) casts: Mutex<BTreeMap<CastTypes, Arc<Expr>>>,
@@ -41,12 +42,16 @@ impl Routines {
         &self,
         function: &Arc<FunctionDesc>,
         trigger: Option<&TriggerCall<'_>>,
+        collation: Option<Oid>,
     ) -> Result<Arc<Routine>, SqlError> {
         let (mut all, id) = (
             self.parsed.lock(),
             (
                 function.oid,
-                trigger.map_or(Oid::INVALID, |own| own.trigger),
+                trigger
+                    .map(|own| own.trigger)
+                    .or(collation)
+                    .unwrap_or(Oid::INVALID),
             ),
         );
         let tables = Vec::from_iter(trigger.iter().flat_map(|own| {
@@ -64,6 +69,7 @@ impl Routines {
             all.clear();
         }
         let parsed = Arc::new(Routine {
+            collation,
             tables,
             ..Routine::parse(Arc::clone(function))?
         });
@@ -80,6 +86,8 @@ pub(crate) struct Routine {
     pub(super) simple: Mutex<Vec<Option<Arc<SimpleExpression>>>>,
     /// The name and the row type of each transition table.
     tables: Vec<(String, Oid)>,
+    /// That of the arguments; `None` for the default.
+    collation: Option<Oid>,
 }
 
 impl Routine {
@@ -101,6 +109,7 @@ impl Routine {
             bindings: Mutex::new(vec![None; program.embedded_count]),
             simple: Mutex::new(vec![None; program.embedded_count]),
             tables: Vec::new(),
+            collation: None,
             function,
             program,
         })
@@ -142,6 +151,7 @@ impl Routine {
             conflict: self.program.conflict,
             tables: self.tables.clone(),
             constants: None,
+            collation: self.collation,
         }
     }
 
@@ -186,6 +196,41 @@ impl Routine {
             .map_err(|error| error.called_from(format!("SQL function \"{}\"", function.name)))
     }
 
+    /// The variables of a statement of a body in SQL, with their declared types.
+    fn declared_variables(&self, sql: &Embedded, env: &Environment) -> Arc<Variables> {
+        let types = sql
+            .slots
+            .iter()
+            .filter_map(|slot| self.function.parameter_types.get(*slot));
+        let types = types.map(|ty| VariableType {
+            ty: DeclaredType::of(*ty, env.eval.types()).base,
+            fields: None,
+        });
+        Arc::new(self.variables(sql, types.collect()))
+    }
+
+    /// The text of a body in SQL with its names resolved, and the relations and columns that it uses.
+    pub(crate) fn stored_body(
+        &self,
+        env: &Environment,
+    ) -> Result<(String, BTreeMap<Oid, BTreeSet<i16>>), SqlError> {
+        let (mut texts, mut uses) = (Vec::new(), BTreeMap::new());
+        for step in &self.program.steps {
+            let (StepKind::Perform(sql) | StepKind::FinalStatement(sql)) = &step.kind else {
+                continue;
+            };
+            if sql.parsed.statement.class() != StatementClass::Bindable {
+                return Err(SqlError::unsupported(
+                    "a utility statement in a function body that is not a string",
+                ));
+            }
+            let statement = (&sql.parsed, self.declared_variables(sql, env));
+            let text = stored_statement(&env.bind_context(), statement, &mut uses);
+            texts.push(text.map_err(|error| error.within(&sql.parsed.text))?);
+        }
+        Ok((texts.join(";\n "), uses))
+    }
+
     fn check_statements(&self, env: &Environment) -> Result<(), SqlError> {
         let (function, mut columns) = (&self.function, None);
         for step in &self.program.steps {
@@ -193,15 +238,7 @@ impl Routine {
             if let StepKind::Perform(sql) | StepKind::FinalStatement(sql) = &step.kind
                 && sql.parsed.statement.class() == StatementClass::Bindable
             {
-                let types = sql
-                    .slots
-                    .iter()
-                    .filter_map(|slot| function.parameter_types.get(*slot));
-                let types = types.map(|ty| VariableType {
-                    ty: DeclaredType::of(*ty, env.eval.types()).base,
-                    fields: None,
-                });
-                let variables = Arc::new(self.variables(sql, types.collect()));
+                let variables = self.declared_variables(sql, env);
                 let output = env
                     .bind_context()
                     .output_of(&sql.parsed.statement, Some(variables));

@@ -14,6 +14,7 @@ use pontoon_types::{Datum, PgType};
 
 use super::assign::{TypedValue, Variable};
 use super::frame::Frame;
+use super::integer::IntegerExpression;
 use crate::engine::binding::EmbeddedBinding;
 use crate::engine::run::BoundExecutable;
 
@@ -40,6 +41,8 @@ pub(super) struct SimpleExpression {
     expr: Expr,
     ty: PgType,
     is_volatile: bool,
+    /// A faster form of `expr`.
+    integer: Option<Arc<IntegerExpression>>,
     /// Set if it needs privileges, or always fails.
     checked: Option<Arc<Executable>>,
     /// The types of the variables, the catalog and the search path for which it is bound.
@@ -89,12 +92,15 @@ impl Frame<'_> {
             }
         });
         let statement = &bound.statement;
+        let is_checked = !statement.requirements().is_empty() || statement.constant_error.is_some();
         let simple = Arc::new(SimpleExpression {
+            integer: IntegerExpression::of(&expr)
+                .filter(|_| !is_checked)
+                .map(Arc::new),
             ty: expr.ty(),
             is_volatile: is_volatile(&expr),
             expr,
-            checked: (!statement.requirements().is_empty() || statement.constant_error.is_some())
-                .then(|| Arc::clone(statement)),
+            checked: is_checked.then(|| Arc::clone(statement)),
             variables: Arc::clone(&binding.variables),
             versions: self.env.catalog.versions(),
             search_path: Arc::clone(&self.env.runner.values.search_path),
@@ -104,12 +110,25 @@ impl Frame<'_> {
         ))
     }
 
+    /// The integer form of an expression that this call has evaluated under its present catalog and settings.
+    pub(super) fn integer_form(&self, sql: &Embedded) -> Option<&IntegerExpression> {
+        self.integers.get(sql.id)?.as_deref()
+    }
+
     pub(super) fn simple_value(
         &mut self,
+        sql: &Embedded,
         simple: &SimpleExpression,
     ) -> Result<TypedValue, SqlError> {
         if let Some(statement) = &simple.checked {
             statement.check_runnable(&self.env.catalog, &*self.env.eval)?;
+        }
+        if self.is_looping && simple.integer.is_some() {
+            self.integers
+                .resize(self.routine.program.embedded_count, None);
+            if let Some(place) = self.integers.get_mut(sql.id) {
+                place.clone_from(&simple.integer);
+            }
         }
         let value = eval(&simple.expr, &BySlot(&self.variables), &*self.env.eval, &[])?;
         // It may have called `set_config`.

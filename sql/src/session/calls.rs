@@ -205,12 +205,16 @@ impl Caller {
 
     fn routine(
         &self,
-        function: Oid,
+        &CallSignature {
+            function,
+            collation,
+            ..
+        }: &CallSignature,
         name: &Datum,
         cx: &StatementContext,
     ) -> Result<Arc<Routine>, SqlError> {
         match (cx.catalog.functions.get(&function), name.as_str()) {
-            (Some(function), _) => self.nesting.routines.of(function, None),
+            (Some(function), _) => self.nesting.routines.of(function, None, collation),
             (None, Some(body)) if function == Oid::INVALID => {
                 Routine::parse(FunctionDesc::code_block(body).into()).map(Arc::new)
             }
@@ -279,13 +283,31 @@ impl Caller {
     }
 }
 
+/// Bodies are always read with `standard_conforming_strings = on`.
+fn check_backslashes(function: &FunctionDesc, cx: &StatementContext) -> Result<(), SqlError> {
+    match cx.values.escapes_plain_strings && function.body.contains('\\') {
+        true => Err(SqlError::unsupported(
+            "a backslash in a function body under standard_conforming_strings = off",
+        )),
+        false => Ok(()),
+    }
+}
+
 impl FunctionRunner for Caller {
     fn call(&self, cx: &StatementContext, args: &[Datum]) -> Result<Vec<Datum>, SqlError> {
         let malformed = || SqlError::internal("a malformed call of a function");
         let ([name, signature], arguments) = args.split_first_chunk().ok_or_else(malformed)?;
         let signature =
             CallSignature::from_datum(signature, arguments.len()).ok_or_else(malformed)?;
-        let routine = self.routine(signature.function, name, cx)?;
+        let function = cx.catalog.functions.get(&signature.function);
+        if let Some(operator) = function.and_then(|own| own.as_operator()) {
+            return operator
+                .apply(&signature, arguments, cx)
+                .map(|value| vec![value]);
+        }
+        let routine = self.routine(&signature, name, cx)?;
+        check_backslashes(&routine.function, cx)?;
+
         if routine.function.is_strict && arguments.iter().any(Datum::is_null) {
             return Ok(Vec::new());
         }
@@ -304,7 +326,8 @@ impl FunctionRunner for Caller {
             .functions
             .get(&call.function)
             .ok_or_else(|| SqlError::internal("the function of a trigger is missing"))?;
-        let routine = self.nesting.routines.of(function, Some(call))?;
+        let routine = self.nesting.routines.of(function, Some(call), None)?;
+        check_backslashes(function, cx)?;
         self.run(function, cx, |host| routine.call_trigger(call, host))
     }
 

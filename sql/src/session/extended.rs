@@ -73,7 +73,7 @@ impl Session {
         types: &'a [Oid],
     ) -> BoxFuture<'a, Result<(), SqlError>> {
         Box::pin(async move {
-            let mut parsed = self.recent.split(sql)?;
+            let mut parsed = self.parse(sql)?;
             if parsed.len() > 1 {
                 return Err(SqlError::new(
                     SqlState::SYNTAX_ERROR,

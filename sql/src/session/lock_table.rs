@@ -22,6 +22,7 @@ use pontoon_types::context::advisory::{AdvisoryCall, AdvisoryLock};
 use super::state::Session;
 use super::statement::done;
 use crate::engine::advisory;
+use crate::engine::dependencies::Dependencies;
 use crate::engine::run::Runner;
 use crate::engine::table_lock::Queueing;
 
@@ -32,7 +33,8 @@ fn not_available(table: &TableDesc) -> SqlError {
 
 /// The privileges of which a mode needs one.
 fn privileges_for(mode: LockMode) -> Privileges {
-    let changes = Privileges::UPDATE | Privileges::DELETE | Privileges::TRUNCATE;
+    let changes =
+        Privileges::UPDATE | Privileges::DELETE | Privileges::TRUNCATE | Privileges::MAINTAIN;
     match mode {
         LockMode::AccessShare => changes | Privileges::INSERT | Privileges::SELECT,
         LockMode::RowExclusive => changes | Privileges::INSERT,
@@ -122,6 +124,35 @@ impl Session {
             }
         }
         done("LOCK TABLE")
+    }
+
+    /// Makes the writers of a statement's tables wait until its transaction ends, so that it cannot lose a further
+    /// conflict over them. Returns whether it has taken a lock, after which the statement must start again.
+    pub(super) async fn exclude_writers(
+        &mut self,
+        runner: &Runner,
+        catalog: &CatalogSnapshot,
+        used: &Dependencies,
+    ) -> Result<bool, SqlError> {
+        let is_shared = |oid: &_| {
+            catalog
+                .tables
+                .get(oid)
+                .is_some_and(|own| own.kind == RelationKind::Table && own.schema != TEMPORARY)
+        };
+        let locks = LockSet::of_objects(
+            catalog.database,
+            used.tables().filter(is_shared),
+            LockMode::ShareRowExclusive,
+        );
+        let is_new = runner
+            .lock_objects(&locks, catalog, Queueing::Blocking(runner.lock_wait()))
+            .await?;
+        if is_new {
+            self.shared.refresh_catalog().await?;
+            self.move_snapshot(&runner.txn).await?;
+        }
+        Ok(is_new)
     }
 
     /// Has the transaction's queries keep the columns that a table has in its snapshot.

@@ -3,6 +3,9 @@
 use std::sync::Arc;
 
 use pontoon_base::error::{Severity, SqlError, SqlState};
+use pontoon_base::privileges::Privileges;
+use pontoon_catalog::access::rights::Rights;
+use pontoon_catalog::access::securable::Securable;
 use pontoon_catalog::desc::{RelationKind, TableDesc};
 use pontoon_catalog::settings::variables::option_flag;
 use pontoon_exec::analyze::sample;
@@ -22,6 +25,17 @@ const WORKERS_MAX: i32 = 1_024;
 struct MaintenanceOptions {
     analyze: bool,
     verbose: bool,
+}
+
+fn may_maintain(rights: &Rights<'_>, table: &Arc<TableDesc>) -> bool {
+    rights.has_privileges_of(table.owner)
+        || rights.has(
+            &Securable::Relation(Arc::clone(table)),
+            Privileges::MAINTAIN,
+        )
+        || rights
+            .database()
+            .is_some_and(|own| rights.check_owner(&own).is_ok())
 }
 
 impl Session {
@@ -92,12 +106,7 @@ impl Session {
             );
         }
         tables.retain(|(table, _)| {
-            let rights = runner.rights(&catalog);
-            let reason = match rights.has_privileges_of(table.owner)
-                || rights
-                    .database()
-                    .is_some_and(|own| rights.check_owner(&own).is_ok())
-            {
+            let reason = match may_maintain(&runner.rights(&catalog), table) {
                 false => "only table or database owner can analyze it",
                 true if table.kind != RelationKind::Table => {
                     "cannot analyze non-tables or special system tables"

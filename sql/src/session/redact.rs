@@ -1,5 +1,7 @@
-//! Removes from the error of a violated constraint the values that the current role may not read.
+//! Removes from the error of a violated constraint the values that the current role may not read, and names
+//! the tables in that of a conflict.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
@@ -9,6 +11,10 @@ use pontoon_catalog::access::securable::Securable;
 use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
 
 use super::state::Session;
+use crate::engine::dependencies::Dependencies;
+
+/// The statements of a transaction whose tables a conflict names.
+const NAMED_STATEMENTS_MAX: usize = 64;
 
 /// Whether a role may read all rows and columns of a table, directly or through a parent.
 fn may_read(rights: &Rights<'_>, table: &Arc<TableDesc>) -> bool {
@@ -42,8 +48,38 @@ fn shown_table<'a>(error: &SqlError, catalog: &'a CatalogSnapshot) -> Option<&'a
 }
 
 impl Session {
+    /// Remembers the tables of a statement.
+    pub(super) fn note_use(&mut self, used: &Arc<Dependencies>) {
+        if self.recent_uses.len() == NAMED_STATEMENTS_MAX {
+            self.recent_uses.remove(0);
+        }
+        self.recent_uses.push(Arc::clone(used));
+    }
+
+    fn conflict_detail(&self) -> Option<String> {
+        let catalog = self.shared.catalog.latest();
+        let tables = self
+            .recent_uses
+            .iter()
+            .flat_map(|used| used.tables())
+            .filter_map(|oid| catalog.tables.get(&oid));
+        let names = BTreeSet::from_iter(
+            tables
+                .filter(|own| own.view.is_none())
+                .map(|own| format!("\"{}\"", own.name)),
+        );
+        let names = Vec::from_iter(names).join(" or ");
+        (!names.is_empty()).then(|| format!("Another transaction has changed table {names}."))
+    }
+
     /// An error as the client may see it. The server calls this before it sends one.
     pub fn redacted(&self, mut error: SqlError) -> SqlError {
+        if error.state == SqlState::SERIALIZATION_FAILURE
+            && error.detail.is_none()
+            && !error.is_raised()
+        {
+            error.0.detail = self.conflict_detail();
+        }
         let shows_values = error.state.code().starts_with("23")
             || error.state == SqlState::WITH_CHECK_OPTION_VIOLATION;
         if shows_values && error.detail.is_some() && !error.is_raised() {

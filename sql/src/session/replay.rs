@@ -384,19 +384,25 @@ impl Session {
             return Ok(());
         }
         let message = "a forced replay differs from the first run";
-        self.replay(SqlError::new(SqlState::SERIALIZATION_FAILURE, message), 0)
-            .await
+        self.replay(
+            SqlError::new(SqlState::SERIALIZATION_FAILURE, message),
+            0,
+            false,
+        )
+        .await
     }
 
     /// Replays the open transaction in a new KV transaction after a conflict.
     ///
     /// # Errors
     /// The conflict, if a result differs or the attempts are exhausted; a cancel or timeout of the current
-    /// statement.
+    /// statement. If the transaction `is_ending`, also the violation of an exclusion constraint by a row that another
+    /// has committed meanwhile, which no retry would avoid.
     pub(super) fn replay(
         &mut self,
         conflict: SqlError,
         attempt: u32,
+        is_ending: bool,
     ) -> BoxFuture<'_, Result<(), SqlError>> {
         async move {
             let is_retryable = self.may_succeed_on_retry(&conflict) && self.may_replay();
@@ -417,6 +423,9 @@ impl Session {
                     }
                     Err(error) if is_conflict(&error) && !self.shared.is_replay_prevented() => {
                         last_conflict = Some(error)
+                    }
+                    Err(error) if is_ending && error.state == SqlState::EXCLUSION_VIOLATION => {
+                        return Err(error);
                     }
                     // The statement was cancelled or timed out.
                     Err(error) if self.interrupts().check().is_err() => return Err(error),

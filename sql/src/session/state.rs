@@ -45,6 +45,7 @@ use super::transaction::Transaction;
 use crate::engine::binding::EmbeddedBinding;
 use crate::engine::catalog_view::{is_ahead, valid_at};
 use crate::engine::context::{SharedSession, StatementContext, now_micros};
+use crate::engine::dependencies::Dependencies;
 use crate::engine::identity::with_usable_path;
 use crate::engine::lock_log::LockLog;
 use crate::engine::registry::Registration;
@@ -57,6 +58,12 @@ use crate::session::replay::is_conflict;
 
 /// Maximum restarts of a statement that has sent no results yet, and maximum runs within each restart.
 const ATTEMPTS_MAX: u32 = 64;
+
+/// Maximum attempts of a statement outside a transaction block.
+const SOLE_ATTEMPTS_MAX: u32 = 10_000;
+
+/// The attempt from which such a statement makes the writers of its tables wait.
+const EXCLUSIVE_ATTEMPT: u32 = 12;
 /// Maximum backoff before a retry.
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
@@ -127,6 +134,10 @@ pub struct Session {
     /// The role of the last statement and, unless that is a superuser, its catalog. They decide what its error
     /// shows, after the transaction has rolled back.
     pub(super) last_rights: (Oid, Option<Arc<CatalogSnapshot>>),
+    /// What the last statements of the open or the last transaction have used, for the detail of a conflict.
+    pub(super) recent_uses: Vec<Arc<Dependencies>>,
+    /// Set while a statement that has lost too many conflicts runs.
+    excludes_writers: bool,
     /// Start of the current statement, in microseconds since 1970.
     pub(super) statement_time: i64,
     /// The AS OF timestamp of a schema change's source query, if any.
@@ -171,6 +182,8 @@ impl Session {
             caller: Arc::new(Caller::within(nesting)),
             variables: None,
             last_rights: (shared.login_role, None),
+            recent_uses: Vec::new(),
+            excludes_writers: false,
             shared,
             transaction: None,
             statements: HashMap::new(),
@@ -193,11 +206,21 @@ impl Session {
     pub fn split(&mut self, sql: &str) -> Result<Vec<Arc<Parsed>>, SqlError> {
         self.reset_cancel_and_deadline();
         self.report_active(sql, now_micros());
-        let statements = self.interrupts().sync_scope(|| self.recent.split(sql))?;
+        let statements = self.interrupts().sync_scope(|| self.parse(sql))?;
         for statement in &statements {
             self.shared.notice_all(&statement.notices);
         }
         Ok(statements)
+    }
+
+    /// Parses a client's text by the session's rule for backslashes.
+    pub(super) fn parse(&mut self, sql: &str) -> Result<Vec<Arc<Parsed>>, SqlError> {
+        match self.shared.settings().current().escapes_plain_strings && sql.contains('\\') {
+            true => self
+                .recent
+                .split(&pontoon_parse::lexer::with_escape_strings(sql)),
+            false => self.recent.split(sql),
+        }
     }
 
     /// Runs one statement of a query string; `last` says that it is the only or last one.
@@ -440,8 +463,14 @@ impl Session {
 
     /// Whether a statement that failed with `error` may be retried in a new transaction.
     fn may_restart(&self, error: &SqlError, attempt: u32) -> bool {
+        let is_in_block = self.transaction.as_ref().is_some_and(|tx| tx.block);
         self.may_succeed_on_retry(error)
-            && attempt < ATTEMPTS_MAX
+            && attempt
+                < if is_in_block {
+                    ATTEMPTS_MAX
+                } else {
+                    SOLE_ATTEMPTS_MAX
+                }
             && self.interrupts().check().is_ok()
             && self.transaction.as_ref().is_none_or(|t| t.statements == 0)
     }
@@ -519,7 +548,7 @@ impl Session {
         attempt: u32,
     ) -> Result<(), SqlError> {
         if !self.may_restart(&error, attempt) {
-            return self.replay(error, attempt).await;
+            return self.replay(error, attempt, false).await;
         }
         self.prepare_retry(&error);
         self.back_off(attempt).await?;
@@ -538,10 +567,12 @@ impl Session {
         self.replay_if_forced().await?;
         let mut attempt = 0;
         loop {
-            match self
+            self.excludes_writers = is_whole_txn && attempt >= EXCLUSIVE_ATTEMPT;
+            let result = self
                 .run_with_retries(work, Arc::clone(&params), is_whole_txn)
-                .await
-            {
+                .await;
+            self.excludes_writers = false;
+            match result {
                 Ok(outcome) => return Ok(outcome),
                 Err(error) => self.restart_or_replay(error, attempt).boxed().await?,
             }
@@ -605,6 +636,17 @@ impl Session {
         self.caller.nesting.check(&bound.statement)?;
         if runner.read_only {
             check_read_only(&bound.statement)?;
+        }
+        self.note_use(&bound.dependencies);
+        if self.excludes_writers
+            && interrupts
+                .run(
+                    self.exclude_writers(&runner, &catalog, &bound.dependencies)
+                        .boxed(),
+                )
+                .await?
+        {
+            return Err(exec::rerun());
         }
         if !self
             .lock_tables_of(&runner, &bound.dependencies, known)

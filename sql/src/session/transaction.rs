@@ -183,6 +183,7 @@ impl Session {
     pub(crate) fn transaction(&mut self) -> &mut Transaction {
         let shared = &self.shared;
         self.transaction.get_or_insert_with(|| {
+            self.recent_uses.clear();
             let settings = shared.settings();
             let values = settings.current();
             Transaction {
@@ -347,7 +348,7 @@ impl Session {
                 if let Some(point) = before_triggers.filter(|_| self.may_retry_after(&error)) {
                     self.shared.rewind(&point);
                 }
-                if let Err(error) = self.replay(error, attempt).await {
+                if let Err(error) = self.replay(error, attempt, true).await {
                     self.rollback_work().await;
                     return Err(error);
                 }

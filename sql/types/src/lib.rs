@@ -68,6 +68,7 @@ pub mod search;
 pub mod terms;
 pub mod testing;
 pub mod typmod;
+pub mod xml;
 
 pub use array::{ArrayValue, check_dimensions};
 pub use call::call;

@@ -491,7 +491,7 @@ fn load_casts(by_oid: &HashMap<Oid, &'static Function>) -> Vec<&'static Cast> {
 fn is_long(name: &str, args: &[Oid]) -> bool {
     match name {
         "array_fill" | "factorial" | "format" | "lpad" | "repeat" | "replace" | "rpad" => true,
-        "crypt" => true,
+        "crypt" | "xmlexists" | "xpath" | "xpath_exists" => true,
         "exp" | "ln" | "log" | "pow" | "power" | "round" | "sqrt" => args.contains(&Oid::NUMERIC),
         _ => name.contains("regex") || name == "substring" && *args == [Oid::TEXT, Oid::TEXT],
     }

@@ -124,6 +124,7 @@ oids! {
     RECORD = 2249; CSTRING = 2275; ANY = 2276; ANYARRAY = 2277; VOID = 2278; TRIGGER = 2279;
     INTERNAL = 2281; ANYELEMENT = 2283; ANYNONARRAY = 2776; ANYENUM = 3500; ANYCOMPATIBLE = 5077;
     ANYCOMPATIBLEARRAY = 5078; ANYCOMPATIBLENONARRAY = 5079; ANYRANGE = 3831; ANYMULTIRANGE = 4537;
+    ANYCOMPATIBLERANGE = 5080; ANYCOMPATIBLEMULTIRANGE = 4538;
     UUID = 2950; JSONB = 3802; JSONPATH = 4072; PG_LSN = 3220; HSTORE = 0x3009_0002;
     BOOL_ARRAY = 1000; BYTEA_ARRAY = 1001; CHAR_ARRAY = 1002; NAME_ARRAY = 1003; INT2_ARRAY = 1005;
     INT4_ARRAY = 1007; TEXT_ARRAY = 1009; BPCHAR_ARRAY = 1014; VARCHAR_ARRAY = 1015;
@@ -132,4 +133,32 @@ oids! {
     TIMESTAMPTZ_ARRAY = 1185; INTERVAL_ARRAY = 1187; NUMERIC_ARRAY = 1231; JSON_ARRAY = 199;
     JSONB_ARRAY = 3807; UUID_ARRAY = 2951; RECORD_ARRAY = 2287; REGCLASS_ARRAY = 2210;
     REGTYPE_ARRAY = 2211; REGPROC_ARRAY = 1008;
+}
+
+impl Oid {
+    /// Whether it is `anycompatible` or another type of that family.
+    pub fn is_compatible_family(self) -> bool {
+        matches!(
+            self,
+            Self::ANYCOMPATIBLE
+                | Self::ANYCOMPATIBLEARRAY
+                | Self::ANYCOMPATIBLENONARRAY
+                | Self::ANYCOMPATIBLERANGE
+                | Self::ANYCOMPATIBLEMULTIRANGE
+        )
+    }
+
+    /// Whether it is a pseudo-type that stands for the type of an argument.
+    pub fn is_polymorphic(self) -> bool {
+        self.is_compatible_family()
+            || matches!(
+                self,
+                Self::ANYELEMENT
+                    | Self::ANYARRAY
+                    | Self::ANYNONARRAY
+                    | Self::ANYENUM
+                    | Self::ANYRANGE
+                    | Self::ANYMULTIRANGE
+            )
+    }
 }

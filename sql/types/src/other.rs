@@ -46,6 +46,7 @@ const TYPES: &[&TypeOps] = &[
     &geometry::POLYGON,
     &geometry::CIRCLE,
     &extension::citext::CITEXT,
+    &extension::cube::CUBE,
     &extension::hstore::HSTORE,
     &extension::intarray::QUERY_INT,
     &extension::lquery::LQUERY,
@@ -94,7 +95,9 @@ pub(crate) fn utf8(bytes: &[u8]) -> Option<String> {
 
 /// Whether the values of a type have a spelling, which comparisons ignore.
 pub(crate) fn has_spelling(ty: Oid) -> bool {
-    ty == extension::citext::CITEXT.oid || RangeType::of(ty).is_some()
+    ty == extension::citext::CITEXT.oid
+        || ty == extension::cube::CUBE.oid
+        || RangeType::of(ty).is_some()
 }
 
 /// The compared bytes and the spelling of a value that has one.

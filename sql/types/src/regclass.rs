@@ -6,12 +6,11 @@ use pontoon_base::keywords::quoted;
 use crate::array::ArrayValue;
 use crate::context::catalog::CatalogFunction;
 use crate::datum::Datum;
-use crate::extension::list::UNACCENT_DICTIONARY;
+use crate::defined::text_search::SearchObject;
 use crate::io::quote_identifier;
 use crate::load::{SUPPORT_FUNCTIONS, cataloged_function};
 use crate::oid::{Oid, PgType};
 use crate::registry::{EvalContext, Operator, registry};
-use crate::search::Configuration;
 
 /// Splits "schema.name" with quoted parts, folding what is not quoted.
 pub(crate) fn split_name(text: &str) -> Result<Vec<String>, SqlError> {
@@ -232,14 +231,15 @@ fn unchecked_input(text: &str, ty: Oid, cx: &dyn EvalContext) -> Result<Datum, S
 fn functions(text: &str, cx: &dyn EvalContext) -> Result<Vec<(Oid, Vec<Oid>)>, SqlError> {
     let mut parts = split_name(text)?;
     let (name, schema) = (parts.pop().unwrap_or_default(), parts.pop());
-    let own = cx.types().user_functions_named(schema.as_deref(), &name);
+    let mut own = cx.types().user_functions_named(schema.as_deref(), &name);
+    own.retain(|own| own.is_routine());
     let supporting = SUPPORT_FUNCTIONS.iter().filter(|f| f.name == name);
     let of_catalog = registry()
         .functions_named(&name)
         .iter()
         .copied()
         .chain(supporting)
-        .filter(|_| schema.is_none() || own.is_empty());
+        .filter(|f| own.is_empty() || schema.is_none() && !f.is_of_later_version());
     let members = registry().extension_functions_named(&name).iter().copied();
     let members = members.filter(|f| cx.types().finds_built_in(f.oid, schema.as_deref()));
     let built_in = of_catalog
@@ -278,11 +278,8 @@ fn find(text: &str, ty: Oid, cx: &dyn EvalContext) -> Result<Option<Oid>, SqlErr
     };
     Ok(match ty {
         Oid::REGCLASS => relation(text, cx)?,
-        Oid::REGCONFIG => Some(Configuration::named(&last(text)?)?.oid),
-        Oid::REGDICTIONARY => {
-            let name = last(text)?;
-            dictionaries(cx).find_map(|(oid, own)| (own == name).then_some(oid))
-        }
+        Oid::REGCONFIG => Some(SearchObject::Configuration.find(&split_name(text)?, cx.types())?),
+        Oid::REGDICTIONARY => Some(SearchObject::Dictionary.find(&split_name(text)?, cx.types())?),
         Oid::REGCOLLATION => by_catalog(CatalogFunction::CollationOid, text)?,
         Oid::REGTYPE => type_oid(text, cx),
         Oid::REGNAMESPACE => cx.catalog().schema_oid(&last(text)?),
@@ -302,22 +299,28 @@ fn find(text: &str, ty: Oid, cx: &dyn EvalContext) -> Result<Option<Oid>, SqlErr
         Oid::REGROLE => by_catalog(CatalogFunction::RoleOid, &last(text)?)?,
         Oid::REGOPERATOR => operator_with_types(text, cx)?,
         _ => match operators(text, cx).as_slice() {
-            [one] => Some(one.oid),
+            [(oid, _)] => Some(*oid),
             _ => None,
         },
     })
 }
 
-/// The operators that a possibly qualified name can mean.
-fn operators(text: &str, cx: &dyn EvalContext) -> Vec<&'static Operator> {
+/// The OID and the operands of each operator that a possibly qualified name can mean.
+fn operators(text: &str, cx: &dyn EvalContext) -> Vec<(Oid, [Oid; 2])> {
     let (schema, name) = match text.trim().rsplit_once('.') {
         Some((schema, name)) => (split_name(schema).unwrap_or_default().pop(), name),
         None => (None, text.trim()),
     };
     let all = registry().operators_named(name).iter();
     let all = all.chain(registry().extension_operators_named(name));
-    all.copied()
-        .filter(|own| cx.types().finds_built_in(own.oid, schema.as_deref()))
+    let defined = cx
+        .types()
+        .user_functions_named(schema.as_deref(), name)
+        .into_iter();
+    let defined = defined.filter(|own| own.as_operator().is_some());
+    all.filter(|own| cx.types().finds_built_in(own.oid, schema.as_deref()))
+        .map(|own| (own.oid, [own.left, own.right]))
+        .chain(defined.map(|own| (own.oid, own.operands())))
         .collect()
 }
 
@@ -361,9 +364,7 @@ fn operator_with_types(text: &str, cx: &dyn EvalContext) -> Result<Option<Oid>, 
     match *types {
         [left, right] => {
             let mut named = operators(name, cx).into_iter();
-            Ok(named
-                .find(|own| (own.left, own.right) == (left, right))
-                .map(|own| own.oid))
+            Ok(named.find_map(|(oid, own)| (own == [left, right]).then_some(oid)))
         }
         [_] => Err(
             SqlError::new(SqlState::UNDEFINED_PARAMETER, "missing argument")
@@ -398,12 +399,12 @@ pub(crate) fn output(oid: Oid, ty: Oid, cx: &dyn EvalContext, out: &mut String) 
             }
         }
         Oid::REGCONFIG => {
-            if let Ok(configuration) = Configuration::by_oid(oid) {
-                return out.push_str(configuration.name);
+            if let Some(name) = SearchObject::Configuration.visible_name(oid, cx.types()) {
+                return out.push_str(&name);
             }
         }
         Oid::REGDICTIONARY => {
-            if let Some((_, name)) = dictionaries(cx).find(|(own, _)| *own == oid) {
+            if let Some(name) = SearchObject::Dictionary.visible_name(oid, cx.types()) {
                 return out.push_str(&name);
             }
         }
@@ -428,22 +429,22 @@ pub(crate) fn output(oid: Oid, ty: Oid, cx: &dyn EvalContext, out: &mut String) 
             }
         }
         _ => {
+            if let Some(own) = cx
+                .types()
+                .user_function(oid)
+                .filter(|own| own.as_operator().is_some())
+            {
+                return out.push_str(&match ty {
+                    Oid::REGOPERATOR => own.signature(cx.types()),
+                    _ => own.visible_name(cx.types()),
+                });
+            }
             if let Some(operator) = registry().operator(oid) {
                 return out.push_str(&operator_text(operator, ty == Oid::REGOPERATOR, cx));
             }
         }
     }
     out.push_str(itoa::Buffer::new().format(oid.0));
-}
-
-fn dictionaries(cx: &dyn EvalContext) -> impl Iterator<Item = (Oid, String)> {
-    let is_installed = cx.types().finds_built_in(UNACCENT_DICTIONARY, None)
-        || cx.types().member_qualifier(UNACCENT_DICTIONARY).is_some();
-    let of_extension = is_installed.then(|| (UNACCENT_DICTIONARY, "unaccent".to_owned()));
-    Configuration::all()
-        .iter()
-        .map(Configuration::dictionary)
-        .chain(of_extension)
 }
 
 fn function_text(oid: Oid, with_types: bool, cx: &dyn EvalContext) -> Option<String> {

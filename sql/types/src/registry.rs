@@ -225,6 +225,12 @@ impl Function {
         !self.strict && (is_of_enum || self.name.contains("populate_record"))
     }
 
+    /// Whether only later versions of PostgreSQL have it. Applications for 15 define such functions themselves, so a
+    /// user-defined one of its name hides it.
+    pub fn is_of_later_version(&self) -> bool {
+        (9_200..9_300).contains(&self.oid.0)
+    }
+
     /// The arguments of a call without the one of [`Self::has_type_argument`].
     pub fn written_args<'a, T>(&self, args: &'a [T]) -> &'a [T] {
         match args {
@@ -320,7 +326,7 @@ impl Comparison {
 }
 
 /// The contexts in which a cast may be applied.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum CastContext {
     /// Anywhere.
     Implicit,
@@ -328,6 +334,17 @@ pub enum CastContext {
     Assignment,
     /// Only in an explicit cast.
     Explicit,
+}
+
+impl CastContext {
+    /// castcontext.
+    pub fn letter(self) -> &'static str {
+        match self {
+            Self::Implicit => "i",
+            Self::Assignment => "a",
+            Self::Explicit => "e",
+        }
+    }
 }
 
 /// How a cast works.

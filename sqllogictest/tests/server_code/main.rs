@@ -143,3 +143,23 @@ fn triggers() {
 fn routines() {
     compare_script(include_str!("routines.sql"));
 }
+
+#[test]
+fn aggregates_operators_and_casts() {
+    compare_script(include_str!("compositions.sql"));
+}
+
+#[test]
+fn bodies_that_are_bound_when_created() {
+    compare_script(include_str!("bound_bodies.sql"));
+}
+
+#[test]
+fn xml_cubes_and_whole_rows() {
+    compare_script(include_str!("values.sql"));
+}
+
+#[test]
+fn text_search_configurations() {
+    compare_script(include_str!("text_search.sql"));
+}

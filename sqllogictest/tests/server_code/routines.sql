@@ -83,3 +83,13 @@ CREATE PROCEDURE twin(OUT a int, b int) LANGUAGE sql AS 'SELECT b'; CREATE PROCE
 DROP PROCEDURE twin(int, int)
 DROP PROCEDURE twin(IN int, IN int); CALL twin(NULL, 2); DROP PROCEDURE twin(int, int)
 DO $$ DECLARE c CONSTANT refcursor; BEGIN OPEN c FOR SELECT 1; END $$
+-- Arithmetic in loops, whose later rounds take a shorter way
+CREATE DOMAIN small AS int CHECK (VALUE < 5)
+DO $$ DECLARE n int := 27; steps smallint := 0; BEGIN WHILE n <> 1 AND steps < 999 OR false LOOP IF n % 2 = 0 THEN n := n / 2; ELSE n := 3 * n + 1; END IF; steps := steps + 1; END LOOP; RAISE NOTICE '%', steps; END $$
+DO $$ DECLARE n int := 1; wide bigint := 0; BEGIN LOOP wide := n * 3; n := wide; END LOOP; END $$
+DO $$ DECLARE n smallint := 1; wide bigint := 7; BEGIN LOOP n := n * wide; END LOOP; END $$
+DO $$ DECLARE n bigint := 1; BEGIN LOOP n := n * -7; END LOOP; END $$
+DO $$ DECLARE n int := 0; BEGIN FOR i IN REVERSE 3..0 LOOP n := n + -7 / i + -7 % i; RAISE NOTICE '%', n; END LOOP; END $$
+DO $$ DECLARE n int := 0; other int := 1; BEGIN FOR i IN 1..4 LOOP n := i + other; other := nullif(i, 2); RAISE NOTICE '% %', n, i; i := NULL; END LOOP; END $$
+DO $$ DECLARE n small := 0; BEGIN LOOP n := n + 1; END LOOP; END $$
+DO $$ DECLARE n int := 0; flag bool := false; shown text; BEGIN FOR i IN 0..2 LOOP flag := i % 2; shown := i + 1; IF i - i THEN n := 9; END IF; RAISE NOTICE '% % %', flag, shown, n; END LOOP; END $$

@@ -42,7 +42,7 @@ impl BoundStatement {
                 return all
                     .steps
                     .iter()
-                    .find(|step| step.cte.is_none())?
+                    .rfind(|step| step.cte.is_none())?
                     .statement
                     .output();
             }

@@ -314,7 +314,13 @@ impl NamePrinter<'_> {
             .into_iter()
             .filter_map(|(oid, bytes)| {
                 let name = self.tokens.iter().find(|lexed| lexed.end == bytes.end)?;
-                let now = &self.cx.catalog.functions.get(&oid)?.name;
+                let now = &self
+                    .cx
+                    .catalog
+                    .functions
+                    .get(&oid)
+                    .filter(|own| own.is_routine())?
+                    .name;
                 (!is_word(name, now)).then(|| char_position(name.token.span.start))
             })
     }

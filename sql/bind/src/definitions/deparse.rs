@@ -277,7 +277,27 @@ impl Deparser<'_> {
 
     pub(crate) fn call(&self, function: &Function, args: &[Expr]) -> Result<String, SqlError> {
         if let Some((name, args)) = crate::routines::user_function::as_user_call(function, args) {
-            return Ok(format!("{name}({})", self.list(args, ", ")?));
+            return Ok(match args {
+                _ if !name.starts_with("OPERATOR(") => {
+                    format!("{name}({})", self.list(args, ", ")?)
+                }
+                [left, right] => {
+                    format!("({} {name} {})", self.operand(left)?, self.operand(right)?)
+                }
+                [left, array, all] => {
+                    let kind = if matches!(all, Expr::Const(Datum::Bool(true), _)) {
+                        "ALL"
+                    } else {
+                        "ANY"
+                    };
+                    format!(
+                        "({} {name} {kind} ({}))",
+                        self.operand(left)?,
+                        self.operand(array)?
+                    )
+                }
+                _ => format!("({name} {})", self.list(args, "")?),
+            });
         }
         match crate::expressions::collated::as_written(function, args) {
             Some((Some(name), value)) => return Ok(format!("{name}({})", self.operand(value)?)),

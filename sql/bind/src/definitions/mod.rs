@@ -11,6 +11,7 @@ pub(crate) mod current_text;
 mod defined;
 pub(crate) mod deparse;
 pub mod index;
+pub mod meaning;
 mod name_uses;
 pub(crate) mod spelling;
 pub mod stored;

@@ -155,7 +155,12 @@ impl Binder<'_> {
             (as_user_call(function, args), args.get(1))
         {
             let oid = CallSignature::from_datum(signature, args.len())?.function;
-            let desc = self.cx.catalog.functions.get(&oid)?;
+            let desc = self
+                .cx
+                .catalog
+                .functions
+                .get(&oid)
+                .filter(|own| own.is_routine())?;
             for (at, (name, _)) in values.into_iter().enumerate().take(args.len()) {
                 labels.push(match name {
                     Some(own) => (
@@ -291,6 +296,35 @@ impl Deparser<'_> {
             {
                 &format!("EXTRACT({field} FROM 1)")
             }
+            (
+                "pontoon_is_json",
+                [
+                    _,
+                    Expr::Const(Datum::Text(kind), _),
+                    Expr::Const(is_unique, _),
+                ],
+            ) => {
+                let kind = if &**kind == "VALUE" {
+                    String::new()
+                } else {
+                    format!(" {kind}")
+                };
+                &format!(
+                    "(0 IS JSON{kind}{})",
+                    if is_unique.as_bool() == Some(true) {
+                        " WITH UNIQUE KEYS"
+                    } else {
+                        ""
+                    }
+                )
+            }
+            ("pontoon_xml_is_document", [_]) => "(0 IS DOCUMENT)",
+            ("pontoon_xml_content", [_]) => "XMLPARSE(CONTENT 0 STRIP WHITESPACE)",
+            ("pontoon_xml_document", [_]) => "XMLPARSE(DOCUMENT 0 STRIP WHITESPACE)",
+            ("pontoon_xml_concat", _) => {
+                return Ok(Some(format!("XMLCONCAT({})", self.list(args, ", ")?)));
+            }
+            ("xmlexists", [_, _]) => "XMLEXISTS((0) PASSING (1))",
             ("timezone", [_, _]) => "(1 AT TIME ZONE 0)",
             ("overlaps", [_, _, _, _]) => "((0, 1) OVERLAPS (2, 3))",
             ("position", [_, _]) => "POSITION((1) IN (0))",

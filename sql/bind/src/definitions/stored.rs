@@ -3,9 +3,15 @@
 //! they are used. In a committed descriptor that text has [references](pontoon_catalog::stored_sql::column_reference) in place
 //! of the names of columns.
 
+use std::sync::Arc;
+
 use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::privileges::Privileges;
+use pontoon_catalog::access::rights::Rights;
+use pontoon_catalog::access::securable::Securable;
 use pontoon_catalog::desc::{ColumnDesc, TableDesc};
 use pontoon_catalog::stored_sql::column_reference::{column_reference, field_reference};
+use pontoon_catalog::types::function::functions_in;
 use pontoon_types::{Datum, Oid, PgType};
 use sqlparser::ast::{Expr as Ast, Value};
 
@@ -13,6 +19,7 @@ use super::deparse::{deparse, deparse_spelled, identifier};
 use super::view_text::{TextEdits, ViewEdits};
 use crate::context::{BindContext, Binder};
 use crate::expressions::coerce::Assignee;
+use crate::routines::user_function::as_user_call;
 use crate::state::recording::Recording;
 use crate::tree::{ColId, Column, Derivation, Expr};
 
@@ -75,6 +82,34 @@ pub fn are_equivalent(cx: &BindContext<'_>, texts: [&str; 2], columns: &[ColumnD
         deparse(&bound.ok()?, &|id| format!("${}", id.0), cx.eval).ok()
     });
     a.is_some() && a == b
+}
+
+/// Fails unless a role may execute the functions that an expression calls.
+pub fn check_calls(e: &Expr, rights: &Rights<'_>) -> Result<(), SqlError> {
+    let mut pending = vec![e];
+    while let Some(e) = pending.pop() {
+        let called = match e {
+            Expr::Call { function, args, .. } => {
+                as_user_call(function, args).map(|(name, _)| format!("{name}("))
+            }
+            _ => None,
+        };
+        let called = called
+            .iter()
+            .flat_map(|name| functions_in(name))
+            .map(|(oid, _)| oid);
+        for function in called.filter_map(|oid| rights.catalog.functions.get(&oid)) {
+            let parts = function
+                .as_operator()
+                .and_then(|own| rights.catalog.functions.get(&own.function));
+            rights.check(
+                &Securable::Function(Arc::clone(parts.unwrap_or(function))),
+                Privileges::EXECUTE,
+            )?;
+        }
+        e.for_each_child(&mut |child| pending.push(child));
+    }
+    Ok(())
 }
 
 /// Binds a stored default, cast to its column's type.
@@ -169,6 +204,7 @@ pub fn canonical(
         other => other,
     };
     let text = deparse_spelled(printed, &name, &binder.spellings, cx.eval)?;
+    binder.check_lookups()?;
     Ok((bound, text))
 }
 

@@ -61,7 +61,7 @@ pub(crate) struct ViewEdits {
     /// The relations in literals, as in `nextval('s')`.
     pub(crate) named_relations: BTreeSet<Oid>,
     /// Each NATURAL JOIN, from that keyword to the end of its right operand, in the order of the text.
-    natural_joins: Vec<Range<usize>>,
+    pub(super) natural_joins: Vec<Range<usize>>,
     /// Each `(row).*` that contains no other, with its fields.
     row_stars: Vec<(Range<usize>, RecordFields)>,
     pub(crate) uses: NameUses,
@@ -318,10 +318,10 @@ fn check_same_meaning(
     if tree(unqualified) == tree(qualified) {
         return Ok(());
     }
-    Err(
-        SqlError::unsupported("a view that relies on the precedence of an extension's operator")
-            .with_hint("Put parentheses around the operation and around its operands."),
+    Err(SqlError::unsupported(
+        "a view that relies on the precedence of an operator outside pg_catalog",
     )
+    .with_hint("Put parentheses around the operation and around its operands."))
 }
 
 /// Binds a query, and returns the edits with the binder that has made them.

@@ -21,6 +21,7 @@ use super::resolve::{ResolvedCall, undefined_function};
 use crate::context::Binder;
 use crate::position_of;
 use crate::queries::from::name_parts;
+use crate::routines::operator::OperatorUse;
 use crate::scope::names::{Clause, Level};
 use crate::scope::system_column::check_age;
 use crate::state::columns::RecordFields;
@@ -31,6 +32,7 @@ pub(crate) struct CallParts<'q> {
     pub(crate) name: String,
     /// The id of the written name.
     pub(crate) name_id: NodeId,
+    pub(crate) written_name: &'q ObjectName,
     /// Where the name starts in the statement, for errors.
     pub(crate) position: usize,
     pub(crate) args: Vec<&'q Ast>,
@@ -103,6 +105,7 @@ pub(crate) fn split_among<'q>(
     let mut out = CallParts {
         name,
         name_id: f.name.id(),
+        written_name: &f.name,
         position,
         args: Vec::new(),
         names: Vec::new(),
@@ -198,23 +201,22 @@ impl Binder<'_> {
                 "greatest" | "least" => return self.greatest_or_least(&parts, level),
                 "nullif" => return self.nullif(&parts, level),
                 "grouping" => return self.grouping(&parts, level),
+                "merge_action" if let (Some(action), []) = (&self.merge_action, &*parts.args) => {
+                    return Ok(action.clone());
+                }
                 _ => {}
             }
         }
         let functions = self.functions_named(&parts.name);
-        if let Some(over) = parts.over.filter(|_| overloads.is_empty()) {
+        let is_collected = self.is_collected_call(&parts, (&functions, &overloads), level)?;
+        if let Some(over) = parts.over.filter(|_| is_collected || overloads.is_empty()) {
             return self.window_call(&parts, over, level);
         }
-        if functions
-            .iter()
-            .any(|f| matches!(f.body, FunctionBody::Aggregate(_)))
-        {
+        let is_window = |f: &&Function| matches!(f.body, FunctionBody::Window { .. });
+        if is_collected && (!overloads.is_empty() || !functions.iter().all(is_window)) {
             return self.aggregate_call(&parts, level);
         }
-        if functions
-            .iter()
-            .any(|f| matches!(f.body, FunctionBody::Window { .. }))
-        {
+        if is_collected {
             if !parts.within_group.is_empty() {
                 return Err(
                     SqlError::unsupported("a hypothetical-set aggregate").at(parts.position)
@@ -230,6 +232,33 @@ impl Binder<'_> {
             refuse_aggregate_clauses(&parts)?;
         }
         self.call_by_types(&f.name, parts, level)
+    }
+
+    /// Whether a call is that of an aggregate or a window function. If its name has other functions too, the types
+    /// of the arguments decide.
+    fn is_collected_call(
+        &mut self,
+        parts: &CallParts<'_>,
+        (functions, overloads): (&[&'static Function], &[&Arc<FunctionDesc>]),
+        level: &Level<'_>,
+    ) -> Result<bool, SqlError> {
+        let is_built_in = functions.iter().any(|f| {
+            matches!(
+                f.body,
+                FunctionBody::Aggregate(_) | FunctionBody::Window { .. }
+            )
+        });
+        let kinds = overloads.iter().map(|own| own.as_aggregate().is_some());
+        let mut kinds = kinds.chain(functions.first().map(|_| is_built_in));
+        match kinds.next() {
+            Some(first) if kinds.any(|own| own != first) => {}
+            first => return Ok(first == Some(true)),
+        }
+        self.unrecorded(|binder| {
+            let mut args = binder.bind_all(&parts.args, level)?;
+            let call = binder.user_call((parts.written_name, parts), &mut args, level)?;
+            Ok(call.map_or(is_built_in, |own| own.function.as_aggregate().is_some()))
+        })
     }
 
     /// Binds the arguments of a call. As in PostgreSQL, a parameter of the type `void` is none: JDBC passes the
@@ -521,10 +550,14 @@ impl Binder<'_> {
         let right = self.expr(b, level)?;
         let left = self.computed_once(left);
         let (left_ty, right_type) = (left.ty(), right.ty().oid);
+        let is_user_defined = self
+            .user_operator(("=", OperatorUse::Implied), [left_ty.oid, right_type])?
+            .is_some();
         let copy = self.clone_within_limit(&left)?;
         let test = self.apply_operator("=", Some(copy), right, [parts.position, pa, pb])?;
         // The result is the left operand, coerced to the operator's input type.
         let value = match &test {
+            _ if is_user_defined => self.resolve_unknown(left)?,
             Expr::Call { args, .. } => match args.first() {
                 // Trailing blanks are trimmed for the comparison only.
                 Some(input)

@@ -5,6 +5,7 @@
 //! typmod is `KEEPS_BLANKS_TYPMOD`.
 
 use pontoon_base::error::{SqlError, SqlState};
+use pontoon_types::defined::composition::Conversion;
 use pontoon_types::registry::{CastContext, CastMethod, registry};
 use pontoon_types::{
     Datum, KEEPS_BLANKS_TYPMOD, Oid, PgType, RangeType, UserTypes, format_type, io, typmod,
@@ -94,18 +95,7 @@ pub(crate) fn array_of(element: Oid) -> Option<Oid> {
 
 /// Whether the type is a polymorphic pseudo-type.
 pub fn is_polymorphic(oid: Oid) -> bool {
-    matches!(
-        oid,
-        Oid::ANYELEMENT
-            | Oid::ANYARRAY
-            | Oid::ANYNONARRAY
-            | Oid::ANYENUM
-            | Oid::ANYRANGE
-            | Oid::ANYMULTIRANGE
-            | Oid::ANYCOMPATIBLE
-            | Oid::ANYCOMPATIBLEARRAY
-            | Oid::ANYCOMPATIBLENONARRAY
-    )
+    oid.is_polymorphic()
 }
 
 /// Finds the cast between two types, if the context allows one.
@@ -173,7 +163,20 @@ impl Binder<'_> {
             || (is_polymorphic(to) && fits_polymorphic(from, to))
             || (to == Oid::RECORD && from == Oid::RECORD)
             || (to == Oid::RECORD_ARRAY && from == Oid::RECORD_ARRAY)
-            || pathway(from, to, context).is_some()
+            || match self.user_cast(from, to) {
+                Some((_, cast)) => context.allows(cast.context),
+                None => {
+                    pathway(from, to, context).is_some()
+                        || self.has_user_element_cast(from, to, context)
+                }
+            }
+    }
+
+    fn has_user_element_cast(&self, from: Oid, to: Oid, context: Context) -> bool {
+        !self.cx.catalog.non_routines.is_empty()
+            && (element_of(from).zip(element_of(to)))
+                .and_then(|(from, to)| self.user_cast(from, to))
+                .is_some_and(|(_, cast)| context.allows(cast.context))
     }
 
     /// Coerces an expression to a type; fails with 42846 if no cast exists.
@@ -226,6 +229,29 @@ impl Binder<'_> {
                 return self.cast_row(items, target.oid, context, position);
             }
             e if from.oid == Oid::UNKNOWN => self.cast(e, CastKind::InOut, target.oid, explicit),
+            e if let Some(cast) = self.user_cast(from.oid, target.oid) => {
+                match context.allows(cast.1.context) {
+                    true => self.apply_user_cast(e, cast, (target, explicit))?,
+                    false => return Err(cannot_cast(from.oid, target.oid, position, self)),
+                }
+            }
+            e if self.has_user_element_cast(from.oid, target.oid, context) => {
+                let cast = element_of(from.oid)
+                    .zip(element_of(target.oid))
+                    .and_then(|(from, to)| self.user_cast(from, to));
+                if cast.is_some_and(|(_, own)| matches!(own.conversion, Conversion::Function(_))) {
+                    return Err(SqlError::unsupported(
+                        "a cast of an array by a user-defined function",
+                    )
+                    .at(position));
+                }
+                self.cast(
+                    e,
+                    CastKind::Array(Box::new(CastKind::InOut)),
+                    target.oid,
+                    explicit,
+                )
+            }
             e => {
                 let Some(kind) = pathway(from.oid, target.oid, context) else {
                     return Err(cannot_cast(from.oid, target.oid, position, self));
@@ -563,8 +589,12 @@ fn fits_polymorphic(from: Oid, to: Oid) -> bool {
         Oid::ANYARRAY | Oid::ANYCOMPATIBLEARRAY => element_of(from).is_some(),
         Oid::ANYNONARRAY | Oid::ANYCOMPATIBLENONARRAY => element_of(from).is_none(),
         Oid::ANYENUM => category(from) == 'E',
-        Oid::ANYRANGE => RangeType::of(from).is_some_and(|types| types.range == from),
-        Oid::ANYMULTIRANGE => RangeType::of(from).is_some_and(|types| types.multirange == from),
+        Oid::ANYRANGE | Oid::ANYCOMPATIBLERANGE => {
+            RangeType::of(from).is_some_and(|types| types.range == from)
+        }
+        Oid::ANYMULTIRANGE | Oid::ANYCOMPATIBLEMULTIRANGE => {
+            RangeType::of(from).is_some_and(|types| types.multirange == from)
+        }
         _ => true,
     }
 }

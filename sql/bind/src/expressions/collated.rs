@@ -52,13 +52,15 @@ pub(crate) struct CallResult {
 }
 
 impl<'a> Binder<'a> {
-    /// The locale by which values of this derivation are ordered; `None` for byte order.
-    pub(crate) fn ordering_locale(
+    /// The locale by which values of this derivation and of the type of `first` are ordered; `None` for byte order.
+    fn ordering_locale(
         &self,
         derivation: Derivation,
+        first: Option<&Expr>,
     ) -> Result<Option<&'a str>, SqlError> {
         let catalog = self.cx.catalog;
-        Ok(catalog.icu_locale(derivation.resolved(catalog, "string comparison")?))
+        let ty = first.map_or(Oid::INVALID, |own| own.ty().oid);
+        Ok(catalog.ordering_locale(derivation.resolved(catalog, "string comparison")?, ty))
     }
 
     /// The collation key of a text, or the keys of an array.
@@ -104,7 +106,7 @@ impl<'a> Binder<'a> {
             let fields = fields.into_iter().map(|field| self.sortable(field));
             return Ok(Expr::Row(fields.collect::<Result<_, _>>()?, names));
         }
-        match self.ordering_locale(self.derivation(&value))? {
+        match self.ordering_locale(self.derivation(&value), Some(&value))? {
             Some(locale) => self.collation_key(value, locale),
             None => Ok(value),
         }
@@ -137,7 +139,9 @@ impl<'a> Binder<'a> {
         if !is_ordering(op) {
             return Ok(op);
         }
-        let Some(locale) = self.ordering_locale(self.derivation_of_all(&*operands))? else {
+        let Some(locale) =
+            self.ordering_locale(self.derivation_of_all(&*operands), operands.first())?
+        else {
             return Ok(op);
         };
         let keys = std::mem::take(operands)
@@ -194,7 +198,7 @@ impl<'a> Binder<'a> {
             derivation: self.result_derivation(args, *ty),
         };
         if let Some((_, variant)) = EXTREMES.iter().find(|(name, _)| *name == function.name)
-            && let Some(locale) = self.ordering_locale(result.derivation)?
+            && let Some(locale) = self.ordering_locale(result.derivation, args.first())?
             && let Some(value) = args.pop()
         {
             let key = self.collation_key(value, locale)?;
@@ -232,7 +236,10 @@ impl<'a> Binder<'a> {
     pub(crate) fn order_of_distinct(&self, args: &[Expr]) -> Vec<SortKey> {
         let is_collated = |arg: &Expr| {
             is_collatable(arg.ty().oid)
-                && matches!(self.ordering_locale(self.derivation(arg)), Ok(Some(_)))
+                && matches!(
+                    self.ordering_locale(self.derivation(arg), Some(arg)),
+                    Ok(Some(_))
+                )
         };
         let key = |arg: &Expr| SortKey {
             expr: arg.clone(),

@@ -13,6 +13,7 @@ use super::coerce::{Context, array_of, category, trimmed_for_comparison};
 use crate::analysis::same::same;
 use crate::context::Binder;
 use crate::position_of;
+use crate::routines::operator::OperatorUse;
 use crate::scope::names::Level;
 use crate::syntax::position::strip_parens;
 use crate::tree::Expr;
@@ -48,7 +49,12 @@ impl Binder<'_> {
             Ast::Prefixed { prefix, value } => {
                 let right = self.expr(value, level)?;
                 let at = char_position(prefix.span.start);
-                self.apply_operator(&prefix.value, None, right, [at, at, position_of(value)])
+                let built_in = prefix.value.strip_prefix("pg_catalog.");
+                let operator = (
+                    built_in.unwrap_or(&prefix.value),
+                    OperatorUse::written(built_in.is_some()),
+                );
+                self.apply_used_operator(operator, None, right, [at, at, position_of(value)])
             }
             Ast::UnaryOp {
                 op: UnaryOperator::Not,
@@ -261,7 +267,12 @@ impl Binder<'_> {
     ) -> Result<Expr, SqlError> {
         match op {
             BinaryOperator::And | BinaryOperator::Or => self.junction(whole, op, level),
-            _ if let Some(NamedOperator { name, position: at }) = NamedOperator::of(op) => {
+            _ if let Some(NamedOperator {
+                name,
+                position: at,
+                is_built_in,
+            }) = NamedOperator::of(op) =>
+            {
                 if let (Some(a), Some(b)) = (row_items(left), row_items(right)) {
                     let (a, b) = (self.expanded(a, level)?, self.expanded(b, level)?);
                     return self.row_compare(name, &a, &b, at, level);
@@ -278,7 +289,12 @@ impl Binder<'_> {
                     return self.compare_bound_rows(name, a.clone(), b.clone(), at);
                 }
                 // `x = NULL` keeps its operator: NULL takes the other side's type.
-                self.apply_operator(name, Some(left), right, [at, lp, rp])
+                self.apply_used_operator(
+                    (name, OperatorUse::written(is_built_in)),
+                    Some(left),
+                    right,
+                    [at, lp, rp],
+                )
             }
             other => Err(SqlError::unsupported(format!("operator {other}"))),
         }
@@ -392,6 +408,11 @@ impl Binder<'_> {
         negated: bool,
         at: usize,
     ) -> Result<Expr, SqlError> {
+        if let Some(own) =
+            self.user_operator(("=", OperatorUse::Implied), [left.ty().oid, right.ty().oid])?
+        {
+            return self.distinct_by_user_operator(own, [left, right], (negated, at));
+        }
         let is_null = |e: &Expr| matches!(e, Expr::Const(Datum::Null, _));
         let are_null = is_null(&left) && is_null(&right);
         match self.apply_operator("=", Some(left), right, [at, at, at])? {

@@ -7,22 +7,34 @@
 use std::borrow::Cow;
 
 use pontoon_base::error::SqlError;
+use pontoon_catalog::types::function::stored_schema;
 use pontoon_parse::lexer::{char_position, lex};
 use pontoon_types::defined::catalog_text;
 use pontoon_types::registry::{Function, Operator, registry};
-use pontoon_types::{Oid, UserTypes};
+use pontoon_types::{FunctionDesc, Oid, UserTypes};
 use sqlparser::tokenizer::Token;
 
 use crate::context::Binder;
 use crate::definitions::view_text::TextEdits;
 
-/// A place where a statement uses a type, function or operator of an extension.
+/// A place where a statement uses a type, function or operator of an extension, or a user-defined operator.
 pub(crate) struct MemberUse {
+    /// The extension, or the user-defined operator itself.
     pub(crate) extension: Oid,
-    name: &'static str,
+    name: Cow<'static, str>,
     /// Where the possibly qualified name starts in the statement; 0 in SQL from the catalog. An implicit
     /// operator, as in `IN`, has no written name, so this points at another token.
     position: usize,
+}
+
+impl MemberUse {
+    pub(crate) fn of_operator(operator: &FunctionDesc, position: usize) -> Self {
+        Self {
+            extension: operator.oid,
+            name: operator.name.clone().into(),
+            position,
+        }
+    }
 }
 
 /// Splits `schema.name`.
@@ -92,7 +104,7 @@ impl Binder<'_> {
             let position = if self.text.is_stored() { 0 } else { position };
             self.uses.add_member(MemberUse {
                 extension,
-                name,
+                name: name.into(),
                 position,
             });
         }
@@ -125,7 +137,10 @@ impl TextEdits {
                 continue;
             };
             let ahead = || lexed.iter().skip(first).take(6).map(|each| &each.token);
-            let qualified = format!("{}.{name}", catalog_text::extension_schema(*extension));
+            let schema = extension
+                .extension()
+                .map_or_else(|| stored_schema(*extension), catalog_text::extension_schema);
+            let qualified = format!("{schema}.{name}");
             let operator = format!("OPERATOR({qualified})");
             let (last, text) = match Vec::from_iter(ahead().map(|each| &each.token))[..] {
                 [_, Token::Period, Token::Word(word), ..] if word.value == *name => (2, qualified),

@@ -42,7 +42,7 @@ impl Binder<'_> {
     ) -> Result<Vec<Expr>, SqlError> {
         let mut bound = self.bind_all(args, level)?;
         if let (Some(first), Some(written)) = (bound.first_mut(), args.first())
-            && (name.contains("populate_record") || name == "pg_typeof")
+            && (name.contains("populate_record") || matches!(name, "pg_typeof" | "array_agg"))
         {
             *first = self.with_row_type(written, first.clone(), level)?;
         }

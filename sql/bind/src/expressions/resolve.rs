@@ -11,6 +11,7 @@ use pontoon_types::{Datum, Oid, PgType, RangeType, UserTypes, call, format_type}
 use super::call::CallParts;
 use super::coerce::{Context, array_of, category, element_of, is_polymorphic, preferred};
 use crate::context::Binder;
+use crate::routines::operator::OperatorUse;
 use crate::routines::user_function::ArgumentMatch;
 use crate::state::columns::RecordFields;
 use crate::tree::{CastKind, Expr};
@@ -65,7 +66,7 @@ fn unknown_category(signatures: &[Vec<Oid>], at: usize) -> Option<(char, bool)> 
 
 impl Binder<'_> {
     /// Selects the best candidate as func_select_candidate does; `None` unless exactly one remains.
-    fn best_candidate<T>(
+    pub(crate) fn best_candidate<T>(
         &self,
         types: &[Oid],
         mut candidates: Vec<T>,
@@ -167,17 +168,7 @@ impl Binder<'_> {
         }
         match self.best_candidate(&types, fitting, declared) {
             Some(o) => Ok(Some(o)),
-            None => Err(SqlError::new(
-                SqlState::AMBIGUOUS_FUNCTION,
-                format!(
-                    "operator is not unique: {}",
-                    operator_text(name, left, right, self)
-                ),
-            )
-            .with_hint(
-                "Could not choose a best candidate operator. You might need to add explicit type \
-                 casts.",
-            )),
+            None => Err(ambiguous_operator(name, left, right, self)),
         }
     }
 
@@ -216,12 +207,8 @@ impl Binder<'_> {
         result: Oid,
     ) -> Option<(Vec<Oid>, Oid)> {
         let (mut element, mut array, mut range, mut common) = (None, None, None, Vec::new());
-        let has_anycompatible = declared.iter().any(|d| {
-            matches!(
-                *d,
-                Oid::ANYCOMPATIBLE | Oid::ANYCOMPATIBLEARRAY | Oid::ANYCOMPATIBLENONARRAY
-            )
-        });
+        let has_anycompatible = declared.iter().any(|d| d.is_compatible_family());
+        let mut common_range: Option<RangeType> = None;
         for (d, &a) in declared
             .iter()
             .zip(actual)
@@ -235,6 +222,11 @@ impl Binder<'_> {
                 }
                 Oid::ANYCOMPATIBLE | Oid::ANYCOMPATIBLENONARRAY => common.push(a),
                 Oid::ANYCOMPATIBLEARRAY => common.push(element_of(a)?),
+                Oid::ANYCOMPATIBLERANGE | Oid::ANYCOMPATIBLEMULTIRANGE => {
+                    let own = RangeType::of(a)?;
+                    common.push(own.subtype);
+                    (common_range.get_or_insert(own).range == own.range).then_some(())?;
+                }
                 _ => {}
             }
         }
@@ -245,6 +237,10 @@ impl Binder<'_> {
         }
         let common = has_anycompatible.then(|| self.try_common_type(&common));
         let common = common.transpose().ok()?;
+        // No cast changes the subtype of a range.
+        if common_range.is_some_and(|own| Some(own.subtype) != common) {
+            return None;
+        }
         // With only unknown arguments, anycompatible resolves to text and anyelement fails, as in PostgreSQL.
         let substitute = |d: Oid| -> Option<Oid> {
             Some(match d {
@@ -254,6 +250,8 @@ impl Binder<'_> {
                 Oid::ANYMULTIRANGE => range?.multirange,
                 Oid::ANYCOMPATIBLE | Oid::ANYCOMPATIBLENONARRAY => common?,
                 Oid::ANYCOMPATIBLEARRAY => array_of(common?)?,
+                Oid::ANYCOMPATIBLERANGE => common_range?.range,
+                Oid::ANYCOMPATIBLEMULTIRANGE => common_range?.multirange,
                 other => other,
             })
         };
@@ -344,6 +342,9 @@ impl Binder<'_> {
         if let ([one], false) = (types, variadic)
             && let Some(target) = cast_type(name)
         {
+            if *one == target {
+                return Ok(ResolvedCall::Cast(target));
+            }
             let text_form =
                 (category(*one) == 'S' || *one == Oid::UNKNOWN) || category(target) == 'S';
             let relabel = registry().cast(*one, target).is_some_and(|c| {
@@ -379,7 +380,7 @@ impl Binder<'_> {
     }
 
     /// Whether parameters of the `declared` types take arguments of the `actual` ones.
-    fn accepts(&self, declared: &[Oid], actual: &[Oid]) -> bool {
+    pub(crate) fn accepts(&self, declared: &[Oid], actual: &[Oid]) -> bool {
         declared.len() == actual.len()
             && declared
                 .iter()
@@ -401,7 +402,7 @@ impl Binder<'_> {
             types.len(),
             parts.variadic,
         );
-        built_in.retain(|_| parts.names.is_empty());
+        built_in.retain(|own| parts.names.is_empty() && !own.function.is_of_later_version());
         let plain = Vec::from_iter(
             overloads
                 .iter()
@@ -503,8 +504,7 @@ impl Binder<'_> {
             .collect()
     }
 
-    /// `left op right`, or `op right` without a left side. `positions` are those of the operator, the left
-    /// and the right operand in the statement.
+    /// [`Self::apply_used_operator`] for one that the syntax implies.
     pub(crate) fn apply_operator(
         &mut self,
         name: &str,
@@ -512,9 +512,31 @@ impl Binder<'_> {
         right: Expr,
         positions: [usize; 3],
     ) -> Result<Expr, SqlError> {
+        self.apply_used_operator((name, OperatorUse::Implied), left, right, positions)
+    }
+
+    /// `left op right`, or `op right` without a left side. `positions` are those of the operator, the left
+    /// and the right operand in the statement.
+    pub(crate) fn apply_used_operator(
+        &mut self,
+        (name, how): (&str, OperatorUse),
+        left: Option<Expr>,
+        right: Expr,
+        positions: [usize; 3],
+    ) -> Result<Expr, SqlError> {
         let [at, left_at, right_at] = positions;
         let l = left.as_ref().map_or(Oid::INVALID, |e| e.ty().oid);
         let r = right.ty().oid;
+        if let Some(own) = self
+            .user_operator((name, how), [l, r])
+            .map_err(|e| e.at(at))?
+        {
+            return self.apply_user_operator(
+                (own, how),
+                left.into_iter().chain([right]).collect(),
+                at,
+            );
+        }
         let op = self.operator(name, l, r, at)?;
         if op.left == Oid::ANYARRAY
             && let Some(element) = element_of(l).or(element_of(r))
@@ -638,7 +660,23 @@ fn cast_type(name: &str) -> Option<Oid> {
         .map(|t| t.oid)
 }
 
-fn operator_text(name: &str, left: Oid, right: Oid, scope: &dyn UserTypes) -> String {
+pub(crate) fn ambiguous_operator(
+    name: &str,
+    left: Oid,
+    right: Oid,
+    scope: &dyn UserTypes,
+) -> SqlError {
+    let message = format!(
+        "operator is not unique: {}",
+        operator_text(name, left, right, scope)
+    );
+    SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message).with_hint(
+        "Could not choose a best candidate operator. You might need to add explicit type casts.",
+    )
+}
+
+/// An operator between the types of its operands, for messages.
+pub fn operator_text(name: &str, left: Oid, right: Oid, scope: &dyn UserTypes) -> String {
     let r = format_type(PgType::new(right), scope);
     if left == Oid::INVALID {
         format!("{name} {r}")

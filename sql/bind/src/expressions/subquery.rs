@@ -13,16 +13,13 @@ use crate::analysis::walk::is_volatile;
 use crate::context::Binder;
 use crate::position_of;
 use crate::queries::query::BoundSubquery;
+use crate::routines::operator::OperatorUse;
 use crate::scope::names::Level;
 use crate::syntax::position::strip_parens;
 use crate::tree::{Expr, Rel, Subquery, SubqueryKind};
 
-/// The operator's name and its position in the statement's text.
-fn operator_of(op: &BinaryOperator) -> Result<(String, usize), SqlError> {
-    match NamedOperator::of(op) {
-        Some(NamedOperator { name, position }) => Ok((name.to_owned(), position)),
-        None => Err(SqlError::unsupported(format!("operator {op}"))),
-    }
+fn operator_of(op: &BinaryOperator) -> Result<NamedOperator<'_>, SqlError> {
+    NamedOperator::of(op).ok_or_else(|| SqlError::unsupported(format!("operator {op}")))
 }
 
 fn check_yields_bool(op: &Operator, at: usize) -> Result<(), SqlError> {
@@ -146,6 +143,15 @@ impl Binder<'_> {
             let Some(column) = bound.columns.get(i).cloned() else {
                 continue;
             };
+            if self
+                .user_operator((name, OperatorUse::Implied), [l.ty().oid, column.ty.oid])?
+                .is_some()
+            {
+                return Err(SqlError::unsupported(format!(
+                    "operator {name} with ANY or ALL of a subquery"
+                ))
+                .at(at));
+            }
             let op = self.operator(name, l.ty().oid, column.ty.oid, at)?;
             if op.function.result != Oid::BOOL {
                 return Err(SqlError::new(
@@ -236,19 +242,30 @@ impl Binder<'_> {
         all: bool,
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
-        let (name, at) = operator_of(op)?;
+        let NamedOperator {
+            name,
+            position: at,
+            is_built_in,
+        } = operator_of(op)?;
         if let Ast::Subquery(q) = strip_parens(right) {
             let left = self.left_side(left, level)?;
-            return self.compare_subquery(left, &name, q, all, at, level);
+            return self.compare_subquery(left, name, q, all, at, level);
         }
         let left_bound = self.expr(left, level)?;
         let array = self.expr(right, level)?;
-        self.array_compare(&name, left_bound, array, all, at, position_of(right))
+        self.array_compare(
+            (name, OperatorUse::written(is_built_in)),
+            left_bound,
+            array,
+            all,
+            at,
+            position_of(right),
+        )
     }
 
     fn array_compare(
         &mut self,
-        name: &str,
+        (name, how): (&str, OperatorUse),
         left: Expr,
         array: Expr,
         all: bool,
@@ -271,6 +288,9 @@ impl Binder<'_> {
                 }
             },
         };
+        if let Some(own) = self.user_operator((name, how), [left.ty().oid, element])? {
+            return self.quantified_user_operator((own, how), [left, array], (all, at));
+        }
         let op = self.operator(name, left.ty().oid, element, at)?;
         check_yields_bool(op, at)?;
         let declared = [op.left, op.right];
@@ -378,7 +398,14 @@ impl Binder<'_> {
                     items,
                     ty: PgType::new(array),
                 };
-                return self.array_compare(name, left, array, negated, at, at);
+                return self.array_compare(
+                    (name, OperatorUse::Implied),
+                    left,
+                    array,
+                    negated,
+                    at,
+                    at,
+                );
             }
         }
         let mut parts = Vec::new();

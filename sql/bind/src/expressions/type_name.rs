@@ -70,14 +70,6 @@ fn declared(ty: &DataType, scope: &dyn UserTypes) -> Result<PgType, SqlError> {
     }
 }
 
-/// Types of PostgreSQL that are refused by name.
-const UNSUPPORTED: &[&str] = &[
-    "xml",
-    "_xml",
-    "anycompatiblerange",
-    "anycompatiblemultirange",
-];
-
 fn built_in(name: &str) -> Option<Oid> {
     let find = |name: &str| {
         registry()
@@ -94,9 +86,6 @@ pub fn type_named(name: &ObjectName, scope: &dyn UserTypes) -> Result<Oid, SqlEr
     let idents = name.0.iter().filter_map(|part| part.as_ident());
     let parts: Vec<&str> = idents.map(|ident| &*ident.value).collect();
     let found = match parts[..] {
-        [name] | ["pg_catalog", name] if UNSUPPORTED.contains(&name) => {
-            return Err(SqlError::unsupported(format!("type {name}")));
-        }
         ["pg_catalog", name] => {
             built_in(name).or_else(|| scope.user_type_named(Some("pg_catalog"), name))
         }

@@ -2,7 +2,7 @@
 //! has an ordering or an equality.
 
 use pontoon_base::error::{SqlError, SqlState};
-use pontoon_types::registry::FunctionBody;
+use pontoon_types::registry::{Function, FunctionBody};
 use pontoon_types::{Oid, PgType};
 use sqlparser::ast::OrderByExpr;
 
@@ -11,8 +11,9 @@ use crate::analysis::walk::{is_volatile, used_columns};
 use crate::context::Binder;
 use crate::expressions::call::CallParts;
 use crate::expressions::coerce::trimmed_for_comparison;
-use crate::expressions::resolve::{CandidateMatch, ResolvedCall, no_function};
+use crate::expressions::resolve::{ResolvedCall, no_function};
 use crate::position_of;
+use crate::routines::user_function::is_user_call;
 use crate::scope::names::{Clause, Level};
 use crate::tree::{AggCall, Expr, SortKey};
 
@@ -169,7 +170,6 @@ impl Binder<'_> {
         parts: &CallParts<'_>,
         level: &Level<'_>,
     ) -> Result<(AggCall, Vec<crate::tree::ColId>), SqlError> {
-        let position = parts.position;
         self.check_call_form(parts, level)?;
         let ordered_set = is_ordered_set(&parts.name);
         let mut args = self.bind_arguments(&parts.name, &parts.args, level)?;
@@ -184,8 +184,9 @@ impl Binder<'_> {
             }
             positions.extend(parts.within_group.iter().map(|k| position_of(&k.expr)));
         }
-        let (found, args, ty) =
-            self.resolve_aggregate(&parts.name, args, &positions, parts.variadic, position)?;
+        let (function, mut args, ty) = self.resolve_aggregate(parts, args, &positions, level)?;
+        // The name and the signature of a user-defined aggregate are not among its inputs.
+        let leading = Vec::from_iter(args.drain(..if is_user_call(function.name) { 2 } else { 0 }));
         if ordered_set {
             let keys = parts.within_group.iter().map(|key| &key.expr);
             self.record_arguments(parts.args.iter().copied().chain(keys), &args);
@@ -195,7 +196,6 @@ impl Binder<'_> {
         } else {
             order = self.unresolved_order(parts.order, level)?;
         }
-        let mut args = args;
         if parts.distinct {
             args = args.into_iter().map(trimmed_for_comparison).collect();
             for (a, p) in args.iter().zip(&positions) {
@@ -227,8 +227,8 @@ impl Binder<'_> {
         }
         self.collate_sort_keys(&mut order)?;
         let mut call = AggCall {
-            function: found.function,
-            args,
+            function,
+            args: leading.into_iter().chain(args).collect(),
             distinct: parts.distinct,
             order,
             filter,
@@ -279,14 +279,21 @@ impl Binder<'_> {
                 .chain(keys.iter().map(|k| &k.expr))
                 .map(|e| e.ty().oid)
                 .collect();
-            self.function(&parts.name, &types, false, position)?;
+            if self.user_functions(parts.written_name).is_empty() {
+                self.function(&parts.name, &types, false, position)?;
+            }
             return Err(wrong(format!(
                 "{} is not an ordered-set aggregate, so it cannot have WITHIN GROUP",
                 parts.name
             )));
         }
         if parts.args.is_empty() && !parts.star && !ordered_set {
-            self.function(&parts.name, &[], false, position)?;
+            if self
+                .user_call((parts.written_name, parts), &mut Vec::new(), level)?
+                .is_none()
+            {
+                self.function(&parts.name, &[], false, position)?;
+            }
             return Err(wrong(format!(
                 "{}(*) must be used to call a parameterless aggregate function",
                 parts.name
@@ -310,27 +317,29 @@ impl Binder<'_> {
     }
 
     /// Resolves an aggregate or window function; returns it, the coerced arguments and the result type.
-    /// `positions` and `position` locate the arguments and the call in the statement, for errors.
+    /// `positions` locate the arguments in the statement, for errors.
     pub(crate) fn resolve_aggregate(
         &mut self,
-        name: &str,
-        args: Vec<Expr>,
+        parts: &CallParts<'_>,
+        mut args: Vec<Expr>,
         positions: &[usize],
-        variadic: bool,
-        position: usize,
-    ) -> Result<(CandidateMatch, Vec<Expr>, PgType), SqlError> {
+        level: &Level<'_>,
+    ) -> Result<(&'static Function, Vec<Expr>, PgType), SqlError> {
+        if let Some(found) = self.user_aggregate(parts, &mut args, level)? {
+            return Ok(found);
+        }
+        let (name, position) = (&parts.name, parts.position);
         let types: Vec<Oid> = args.iter().map(|a| a.ty().oid).collect();
-        let ResolvedCall::Function(found) = self.function(name, &types, variadic, position)? else {
+        let ResolvedCall::Function(found) =
+            self.function(name, &types, parts.variadic, position)?
+        else {
             return Err(no_function(name, &types, position, self));
         };
-        if !matches!(
-            found.function.body,
-            FunctionBody::Aggregate(_) | FunctionBody::Window { .. }
-        ) {
+        if !matches!(found.function.body, FunctionBody::Aggregate(_)) {
             return Err(no_function(name, &types, position, self));
         }
         let (args, ty) = self.coerce_arguments(name, &found, args, positions, position)?;
-        Ok((found, args, ty))
+        Ok((found.function, args, ty))
     }
 
     /// Binds `GROUPING(...)` and returns a reference to the column that holds its result.

@@ -512,7 +512,7 @@ impl Binder<'_> {
             pontoon_types::UserTypes::check_qualifier(self, schema)?;
         }
         let relation = self.relation(name)?;
-        self.require_lookup(&relation);
+        self.note_lookup(name, &relation);
         if let Relation::Table(t) = &relation
             && self.locks.covers(self.item_name(t, alias))
         {
@@ -522,12 +522,7 @@ impl Binder<'_> {
                 Some(Vec::new()),
             );
         }
-        if let Some(edits) = self.recording.edits() {
-            match &relation {
-                Relation::Virtual(v) => edits.qualify_relation(name, v.schema, None),
-                Relation::Table(t) => edits.qualify_relation(name, &t.schema_name, Some(t.oid)),
-            }
-        }
+
         match relation {
             Relation::Virtual(v) => {
                 let columns: Vec<(usize, Column)> = v

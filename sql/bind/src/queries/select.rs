@@ -469,7 +469,8 @@ impl Binder<'_> {
         level: &Level<'_>,
         resolves_unknown: bool,
     ) -> Result<TargetEntry, SqlError> {
-        let mut expr = self.expr(e, level)?;
+        let expr = self.expr(e, level)?;
+        let mut expr = self.with_row_type(e, expr, level)?;
         if resolves_unknown {
             expr = self.resolve_unknown(expr)?;
             self.record_target(e, &expr);

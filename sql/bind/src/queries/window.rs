@@ -3,7 +3,7 @@
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_parse::lexer::char_position;
 use pontoon_parse::{Exclusion, NodeId, SyntaxNode};
-use pontoon_types::registry::FunctionBody;
+use pontoon_types::registry::{Function, FunctionBody};
 use pontoon_types::{Oid, PgType};
 use sqlparser::ast::{
     NamedWindowDefinition, NamedWindowExpr, WindowFrame, WindowFrameBound, WindowFrameUnits,
@@ -13,6 +13,7 @@ use sqlparser::ast::{
 use crate::context::Binder;
 use crate::expressions::call::CallParts;
 use crate::expressions::coerce::{Context, category, trimmed_for_comparison};
+use crate::expressions::resolve::ResolvedCall;
 use crate::position_of;
 use crate::scope::names::{Clause, Level};
 use crate::tree::{Expr, FrameBound, FrameUnit, SortKey, WindowCall};
@@ -95,23 +96,8 @@ impl Binder<'_> {
             let args = self.bind_all(&parts.args, level)?;
             let filter =
                 level.within(Clause::Plain("FILTER"), || self.call_filter(parts, level))?;
-            let positions: Vec<usize> = parts.args.iter().map(|a| position_of(a)).collect();
-            let types: Vec<Oid> = args.iter().map(|a| a.ty().oid).collect();
-            let found = match self.function(&parts.name, &types, parts.variadic, position)? {
-                crate::expressions::resolve::ResolvedCall::Function(f) => f,
-                crate::expressions::resolve::ResolvedCall::Cast(_) => {
-                    return Err(not_window(parts));
-                }
-            };
-            if !matches!(
-                found.function.body,
-                FunctionBody::Aggregate(_) | FunctionBody::Window { .. }
-            ) {
-                return Err(not_window(parts));
-            }
-            let (args, ty) =
-                self.coerce_arguments(&parts.name, &found, args, &positions, position)?;
-            if filter.is_some() && matches!(found.function.body, FunctionBody::Window { .. }) {
+            let (function, args, ty) = self.resolve_window_function(parts, args, level)?;
+            if filter.is_some() && matches!(function.body, FunctionBody::Window { .. }) {
                 return Err(SqlError::new(
                     SqlState::FEATURE_NOT_SUPPORTED,
                     "FILTER is not implemented for non-aggregate window functions",
@@ -128,7 +114,7 @@ impl Binder<'_> {
                 window => window?,
             };
             Ok(WindowCall {
-                function: found.function,
+                function,
                 args,
                 filter,
                 partition: window.partition,
@@ -149,6 +135,33 @@ impl Binder<'_> {
             }
         };
         self.collated_result(&column, result)
+    }
+
+    /// The function of a call with OVER, its coerced arguments and the type of its result.
+    fn resolve_window_function(
+        &mut self,
+        parts: &CallParts<'_>,
+        mut args: Vec<Expr>,
+        level: &Level<'_>,
+    ) -> Result<(&'static Function, Vec<Expr>, PgType), SqlError> {
+        if let Some(found) = self.user_aggregate(parts, &mut args, level)? {
+            return Ok(found);
+        }
+        let positions: Vec<usize> = parts.args.iter().map(|a| position_of(a)).collect();
+        let types: Vec<Oid> = args.iter().map(|a| a.ty().oid).collect();
+        match self.function(&parts.name, &types, parts.variadic, parts.position)? {
+            ResolvedCall::Function(found)
+                if matches!(
+                    found.function.body,
+                    FunctionBody::Aggregate(_) | FunctionBody::Window { .. }
+                ) =>
+            {
+                let (args, ty) =
+                    self.coerce_arguments(&parts.name, &found, args, &positions, parts.position)?;
+                Ok((found.function, args, ty))
+            }
+            _ => Err(not_window(parts)),
+        }
     }
 
     fn window(

@@ -16,7 +16,7 @@ use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
 use pontoon_catalog::virtual_tables::VirtualTable;
 use pontoon_parse::statement::SetClause;
 use pontoon_types::{FunctionDesc, Oid};
-use sqlparser::ast::Ident;
+use sqlparser::ast::{Ident, ObjectName};
 
 use super::access_past::PastRead;
 use crate::context::Binder;
@@ -186,8 +186,15 @@ impl Binder<'_> {
         });
     }
 
-    /// Requires what the resolution of a name needs. As in PostgreSQL, a view needs no USAGE once it exists.
-    pub(crate) fn require_lookup(&mut self, relation: &Relation) {
+    /// Requires what the resolution of a name needs, and qualifies it in a text that is being stored. As in
+    /// PostgreSQL, a view needs no USAGE once it exists.
+    pub(crate) fn note_lookup(&mut self, name: &ObjectName, relation: &Relation) {
+        if let Some(edits) = self.recording.edits() {
+            match relation {
+                Relation::Virtual(v) => edits.qualify_relation(name, v.schema, None),
+                Relation::Table(t) => edits.qualify_relation(name, &t.schema_name, Some(t.oid)),
+            }
+        }
         match relation {
             Relation::Virtual(table) => {
                 self.require(self.text.role(), Protected::Catalog(table), None)
@@ -305,6 +312,7 @@ pub fn check(all: &[Requirement], catalog: &CatalogSnapshot, role: Oid) -> Resul
         match on {
             Protected::Name { schema, .. } => rights.check_schema(*schema, Privileges::USAGE)?,
             Protected::Catalog(table) => rights.check_catalog(table)?,
+            Protected::Function(seen) if !seen.is_routine() => {}
             Protected::Function(seen) => {
                 let now = rights.catalog.functions.get(&seen.oid).unwrap_or(seen);
                 rights.check(&Securable::Function(Arc::clone(now)), Privileges::EXECUTE)?;

@@ -70,6 +70,7 @@ impl InliningState {
 /// The query of a function that may be inlined.
 fn sole_query(function: &FunctionDesc) -> Option<Tree<Query>> {
     let is_plain = function.language == Language::Sql
+        && function.composition.is_none()
         && !function.is_security_definer
         && function.settings.is_empty()
         && function

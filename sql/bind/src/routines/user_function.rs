@@ -6,9 +6,10 @@
 use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
+use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_catalog::names;
 use pontoon_catalog::relations::temporary::TEMPORARY;
-use pontoon_catalog::types::function::stored_name;
+use pontoon_catalog::types::function::{stored_name, stored_schema};
 use pontoon_parse::lexer::char_position;
 use pontoon_types::defined::domain::base_of;
 use pontoon_types::defined::user_function::CallSignature;
@@ -22,7 +23,7 @@ use crate::expressions::coerce::{Assignee, Context, element_of, is_polymorphic};
 use crate::position_of;
 use crate::queries::from::{BoundFromItem, aliased_namespace, name_parts};
 use crate::queries::from_function::alias_name;
-use crate::scope::names::{Level, NamedColumn};
+use crate::scope::names::{Clause, Level, NamedColumn, Namespace};
 use crate::state::columns::RecordFields;
 use crate::tree::{BoundQuery, Expr, Rel};
 
@@ -36,6 +37,25 @@ pub enum FunctionCalls {
     None,
     Stable,
     Volatile,
+}
+
+/// provolatile of a function. An aggregate, an operator or a cast has that of its least stable function.
+fn volatility_of(function: &FunctionDesc, catalog: &CatalogSnapshot) -> char {
+    let of_component = |oid| match (
+        catalog.functions.get(&oid),
+        registry().function(oid).map(|own| own.volatility),
+    ) {
+        (Some(own), _) => own.volatility,
+        (_, Some(Volatility::Volatile)) => 'v',
+        (_, Some(Volatility::Stable)) => 's',
+        _ => 'i',
+    };
+    // The letters sort in that order.
+    function
+        .components()
+        .into_iter()
+        .map(of_component)
+        .fold(function.volatility, char::max)
 }
 
 impl FunctionCalls {
@@ -96,6 +116,9 @@ pub fn calls_user_function(e: &Expr) -> bool {
     found
 }
 
+/// The internal aggregate that runs a user's, its arguments and its result.
+type AggregateParts = (&'static Function, Vec<Expr>, PgType);
+
 impl<'a> Binder<'a> {
     /// The user-defined functions that a name can mean. Stored SQL does not use the search path for them.
     pub(crate) fn user_functions(&self, name: &ObjectName) -> Vec<&'a Arc<FunctionDesc>> {
@@ -106,7 +129,9 @@ impl<'a> Binder<'a> {
             self.cx.search_path
         };
         name_parts(name).map_or(Vec::new(), |(schema, name)| {
-            catalog.functions_named(path, schema, &name.value)
+            let mut all = catalog.functions_named(path, schema, &name.value);
+            all.retain(|own| own.is_routine());
+            all
         })
     }
 
@@ -122,6 +147,9 @@ impl<'a> Binder<'a> {
         context: Context,
         position: usize,
     ) -> Result<Expr, SqlError> {
+        if declared == Oid::ANY {
+            return self.resolve_unknown(value);
+        }
         let base = self.base_type(declared);
         let value = self.coerce(value, base, context, position)?;
         match base.oid == declared {
@@ -209,8 +237,30 @@ impl<'a> Binder<'a> {
         let Some(found) = self.user_overload(parts, matches, &types)? else {
             return Ok(None);
         };
-        let signature = self.call_signature(&found, &types)?;
-        let mut given = vec![Vec::new(); signature.inputs.len()];
+        let mut given = vec![Vec::new(); found.function.parameter_types.len()];
+        let (mut declared, mut actual) = (found.declared.clone(), types);
+        for ((at, ty), values) in found
+            .function
+            .parameter_types
+            .iter()
+            .enumerate()
+            .zip(&mut given)
+        {
+            if !found.parameters.contains(&at) {
+                let default = self.default_argument(found.function, at)?;
+                declared.push(*ty);
+                actual.push(default.ty().oid);
+                values.push((default, 0));
+            }
+        }
+        let signature = CallSignature {
+            collation: self
+                .derivation_of_all(&*args)
+                .resolved(self.cx.catalog, "")
+                .ok()
+                .flatten(),
+            ..self.call_signature(found.function, &declared, &actual)?
+        };
         for ((arg, written), at) in args.drain(..).zip(&parts.args).zip(&found.parameters) {
             if let Some(values) = given.get_mut(*at) {
                 values.push((arg, position_of(written)));
@@ -228,15 +278,40 @@ impl<'a> Binder<'a> {
         }))
     }
 
-    fn call_signature(
+    /// The value of the parameter with an index in a call that omits it.
+    fn default_argument(&mut self, function: &FunctionDesc, at: usize) -> Result<Expr, SqlError> {
+        let default = pontoon_parse::expression(function.default_of(at).unwrap_or_default())?;
+        let level = Level::new(Namespace::default(), None);
+        level.clause.set(Clause::Plain("DEFAULT expressions"));
+        let declared = function
+            .parameter_types
+            .get(at)
+            .copied()
+            .unwrap_or_default();
+        let bind = |binder: &mut Self| match binder.expr(&default, &level)? {
+            value if declared.is_polymorphic() => Ok(value),
+            value => binder.coerce_assign(
+                value,
+                binder.base_type(declared),
+                0,
+                Assignee::Parameter(at + 1),
+            ),
+        };
+        self.in_other_text(None, |binder| binder.in_stored_sql(bind))
+    }
+
+    /// The types of a call whose arguments have the `actual` types where the function has the `declared` ones. An
+    /// aggregate has the type of its state as its only column.
+    pub(super) fn call_signature(
         &self,
-        found: &ArgumentMatch<'_>,
+        function: &FunctionDesc,
+        declared: &[Oid],
         actual: &[Oid],
     ) -> Result<CallSignature, SqlError> {
         let resolved = |ty: &Oid| match is_polymorphic(*ty) {
             false => Ok(*ty),
             true => self
-                .polymorphic(&found.declared, actual, *ty)
+                .polymorphic(declared, actual, *ty)
                 .map(|(_, ty)| ty)
                 .ok_or_else(|| {
                     SqlError::new(
@@ -245,8 +320,9 @@ impl<'a> Binder<'a> {
                     )
                 }),
         };
-        let function = found.function;
+        let state = function.as_aggregate().map(|own| &own.fold.state);
         Ok(CallSignature {
+            collation: None,
             function: function.oid,
             result: resolved(&function.result)?,
             inputs: function
@@ -257,7 +333,9 @@ impl<'a> Binder<'a> {
             columns: function
                 .outputs
                 .iter()
-                .map(|(_, ty)| resolved(ty))
+                .map(|(_, ty)| ty)
+                .chain(state)
+                .map(resolved)
                 .collect::<Result<_, _>>()?,
         })
     }
@@ -278,24 +356,9 @@ impl<'a> Binder<'a> {
             let items = items.collect::<Result<_, _>>()?;
             values.push((Expr::Array { items, ty: base }, 0));
         }
-        let (value, position) = match values.pop() {
-            Some(written) => written,
-            None => {
-                let default =
-                    pontoon_parse::expression(found.function.default_of(at).unwrap_or_default())?;
-                let bind = |binder: &mut Self| {
-                    binder.standalone(
-                        &default,
-                        Some((base, Assignee::Parameter(at + 1))),
-                        "DEFAULT expressions",
-                    )
-                };
-                (
-                    self.in_other_text(None, |binder| binder.in_stored_sql(bind))?,
-                    0,
-                )
-            }
-        };
+        let (value, position) = values
+            .pop()
+            .ok_or_else(|| SqlError::internal("a parameter has no argument"))?;
         self.coerce_to_declared(value, ty, Context::Implicit, position)
     }
 
@@ -338,15 +401,24 @@ impl<'a> Binder<'a> {
                 "trigger functions can only be called as triggers",
             ));
         }
-        let volatility = match function.volatility {
-            'v' => "_volatile",
-            'i' if !function.returns_set => "_immutable",
-            _ => "",
+        let shape = match function.as_aggregate() {
+            Some(_) => "_aggregate",
+            None if function.returns_set => "_set",
+            None => "",
         };
-        self.uses.add_user_call(FunctionCalls::of(&function));
-        let name = match function.oid {
-            Oid::INVALID => function.body.clone(),
-            oid => stored_name(oid, &function.name),
+        let (volatility, calls) = match volatility_of(&function, self.cx.catalog) {
+            'v' => ("_volatile", FunctionCalls::Volatile),
+            'i' if shape.is_empty() => ("_immutable", FunctionCalls::Stable),
+            _ => ("", FunctionCalls::Stable),
+        };
+        self.uses.add_user_call(calls);
+        let name = match (function.oid, function.as_operator()) {
+            (Oid::INVALID, _) => function.body.clone(),
+            (oid, Some(operator)) => {
+                self.require_component(operator.function);
+                format!("OPERATOR({}.{})", stored_schema(oid), function.name)
+            }
+            (oid, None) => stored_name(oid, &function.name),
         };
         let leading = [
             (Datum::text(name), Oid::TEXT),
@@ -356,7 +428,7 @@ impl<'a> Binder<'a> {
             ..0,
             leading.map(|(value, ty)| Expr::Const(value, PgType::new(ty))),
         );
-        let shape = if function.returns_set { "_set" } else { "" };
+
         Ok((
             registry().sole_function(&format!("{CALL}{volatility}{shape}"))?,
             arguments,
@@ -381,6 +453,29 @@ impl<'a> Binder<'a> {
                 .zip(signature.columns.iter().map(|ty| self.base_type(*ty)))
                 .collect(),
         )
+    }
+
+    /// The internal aggregate for a call, with its arguments and its result; `None` if no user-defined aggregate
+    /// takes the bound `args`.
+    pub(crate) fn user_aggregate(
+        &mut self,
+        parts: &CallParts<'_>,
+        args: &mut Vec<Expr>,
+        level: &Level<'_>,
+    ) -> Result<Option<AggregateParts>, SqlError> {
+        let Some(call) = self.user_call((parts.written_name, parts), args, level)? else {
+            return Ok(None);
+        };
+        if !parts.names.is_empty() {
+            return Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "aggregates cannot use named arguments",
+            )
+            .at(parts.position));
+        }
+        let ty = self.base_type(call.signature.result);
+        self.handed_over(call)
+            .map(|(function, args)| Some((function, args, ty)))
     }
 
     /// A call in an expression.
@@ -444,6 +539,12 @@ impl<'a> Binder<'a> {
         ordinality: bool,
         alias: Option<&TableAlias>,
     ) -> Result<BoundFromItem, SqlError> {
+        if call.function.as_aggregate().is_some() {
+            return Err(SqlError::new(
+                SqlState::GROUPING_ERROR,
+                "aggregate functions are not allowed in functions in FROM",
+            ));
+        }
         let defined = self.defined_fields(&mut call, alias)?;
         if let Some(value) = self.inlined(&call.function, &call.arguments)? {
             return self.scalar_item(value, label, ordinality, alias);

@@ -14,6 +14,7 @@ use sqlparser::ast::{Ident, ObjectName};
 
 use crate::context::Binder;
 use crate::expressions::coerce::Context;
+use crate::expressions::collation::{Derivation, is_collatable, marked};
 use crate::expressions::type_name::resolve_with_domain;
 use crate::state::columns::RecordFields;
 use crate::tree::{CastKind, Expr};
@@ -63,6 +64,8 @@ pub struct Variables {
     /// The name and the row type of each transition table. The arrays of their rows follow the other parameters.
     pub tables: Vec<(String, Oid)>,
     pub conflict: NameConflict,
+    /// That of the call's arguments; `None` for the default.
+    pub collation: Option<Oid>,
     /// For a statement that takes no parameters, such as CREATE TABLE AS, their values.
     pub constants: Option<Arc<[Datum]>>,
 }
@@ -168,7 +171,12 @@ impl Binder<'_> {
             Some(constants) => Expr::Const(constants.get(parameter)?.clone(), ty),
             None => Expr::Param(parameter, ty),
         };
-        Some((value, reference))
+        Some(
+            match variables.collation.filter(|_| is_collatable(ty.oid)) {
+                Some(own) => (marked(value, Derivation::Implicit(own), false), reference),
+                None => (value, reference),
+            },
+        )
     }
 
     /// The names and values of the fields of a variable.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
-use pontoon_catalog::desc::{IndexDesc, TableDesc};
+use pontoon_catalog::desc::IndexDesc;
 use pontoon_parse::ddl::policy::PolicyCommand;
 use pontoon_parse::ddl::trigger::TriggerEvent;
 use pontoon_parse::statement::{ConflictTarget, OnConflict as AstConflict};
@@ -16,6 +16,7 @@ use crate::context::Binder;
 use crate::definitions::index::{BoundIndex, normalized};
 use crate::position_of;
 use crate::rights::policy::{GuardedTable, TestedRow, only_if};
+use crate::routines::user_function::FunctionCalls;
 use crate::scope::names::{Clause, Level, Namespace};
 use crate::tree::{Column, ConflictUpdate, Expr, OnConflict};
 
@@ -45,6 +46,17 @@ impl Binder<'_> {
         }
         let t = &to.table;
         let arbiters = self.arbiters(to, alias, columns, target.as_ref())?;
+        if t.indexes
+            .iter()
+            .any(|own| own.is_exclusion() && (target.is_none() || arbiters.contains(own)))
+        {
+            if update.is_some() && target.is_some() {
+                let message = "ON CONFLICT DO UPDATE not supported with exclusion constraints";
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+            }
+            // Each row is searched for among the written ones, so they are written one at a time.
+            self.uses.add_user_call(FunctionCalls::Volatile);
+        }
         let Some((set, filter)) = update else {
             return Ok(OnConflict {
                 arbiters,
@@ -123,14 +135,14 @@ impl Binder<'_> {
         target: Option<&ConflictTarget>,
     ) -> Result<Vec<Arc<IndexDesc>>, SqlError> {
         let t = &to.table;
-        check_no_exclusion(t, target)?;
+
         match target {
             None => Ok(Vec::new()),
             Some(ConflictTarget::Constraint(name)) => {
                 let found = t.indexes.iter().find(|i| {
                     i.name == name.value
                         && i.constraint.is_some()
-                        && i.is_unique()
+                        && (i.is_unique() || i.is_exclusion())
                         && t.is_valid_index(i)
                 });
                 match found {
@@ -207,19 +219,4 @@ fn is_inferred(index: &BoundIndex, keys: &[Expr], filter: &[Expr]) -> bool {
     are_all_in(keys, &index.keys)
         && are_all_in(&index.keys, keys)
         && index.predicate.iter().all(|wanted| implies(filter, wanted))
-}
-
-/// Refuses a target that would have an exclusion constraint among its arbiters.
-fn check_no_exclusion(table: &TableDesc, target: Option<&ConflictTarget>) -> Result<(), SqlError> {
-    let mut exclusions = table.indexes.iter().filter(|index| index.is_exclusion());
-    match exclusions.any(|index| match target {
-        Some(ConflictTarget::Constraint(name)) => name.value == index.name,
-        Some(ConflictTarget::Columns(..)) => false,
-        None => true,
-    }) {
-        true => Err(SqlError::unsupported(
-            "an exclusion constraint as an arbiter of ON CONFLICT",
-        )),
-        false => Ok(()),
-    }
 }

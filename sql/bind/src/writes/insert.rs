@@ -14,6 +14,7 @@ use pontoon_parse::statement::{Insert, InsertTarget, Overriding};
 use pontoon_types::{Datum, Oid, PgType};
 use sqlparser::ast::{Expr as Ast, Query, SetExpr};
 
+use super::view_write::ViewDefault;
 use super::view_write::{Destination, Write};
 use super::write::{column, column_position};
 use crate::context::Binder;
@@ -40,6 +41,7 @@ pub(crate) struct Targets<'a> {
     /// For a view without a column list: `positions` ends before the first column that cannot be assigned, such
     /// as a computed one. This is the error if a row has a value for that column.
     beyond: Option<SqlError>,
+    view_defaults: Vec<ViewDefault>,
 }
 
 impl<'a> Targets<'a> {
@@ -62,6 +64,7 @@ impl<'a> Targets<'a> {
             listed,
             overriding,
             beyond: None,
+            view_defaults: Vec::new(),
         };
         for name in &names {
             let position = to.column(name).and_then(|name| {
@@ -96,6 +99,7 @@ impl<'a> Targets<'a> {
             listed,
             overriding,
             beyond: None,
+            view_defaults: Vec::new(),
         };
         for InsertTarget { name, .. } in listed {
             let position = column_position(table, name)?;
@@ -196,7 +200,10 @@ impl Binder<'_> {
         let to = self.destination(table, false, Write::Insert)?;
         let (t, targets) = (
             Arc::clone(&to.table),
-            Targets::of(&to, columns, *overriding)?,
+            Targets {
+                view_defaults: self.view_defaults(&to)?,
+                ..Targets::of(&to, columns, *overriding)?
+            },
         );
         let source = source.as_deref().map(|query| (query, plain_values(query)));
         let width = match &source {
@@ -466,6 +473,14 @@ impl Binder<'_> {
         targets: &Targets<'_>,
     ) -> Result<Expr, SqlError> {
         let c = column(t, position)?;
+        let given = match targets
+            .view_defaults
+            .iter()
+            .find(|own| own.position == position)
+        {
+            Some(own) if given.is_none() => Some((self.default_of(&own.view, own.column)?, 0)),
+            _ => given,
+        };
         match (given, c.identity, targets.overriding) {
             (None, ..) if c.generated.is_some() => Ok(Expr::Const(Datum::Null, c.ty)),
             (Some((_, at)), ..) if c.generated.is_some() => Err(generated_always(c).at(at)),

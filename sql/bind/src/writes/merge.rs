@@ -1,9 +1,15 @@
 //! Binds MERGE to *steps*: plain queries and writes that run in turn ([`super::steps`]). The first joins the
 //! source with the target, and gives each row the number of the WHEN clause that applies to it. Each action
 //! is then an ordinary write of the rows with its number.
+//!
+//! With RETURNING, the actions run row by row and return the target's row. The executor appends that to the joined
+//! row, and a last step computes the list from both.
+
+use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::privileges::Privileges;
+use pontoon_catalog::desc::TableDesc;
 use pontoon_parse::ddl::policy::PolicyCommand;
 use pontoon_parse::ddl::trigger::TriggerEvent;
 use pontoon_parse::queries::merge::{Merge, MergeAction, WhenClause};
@@ -11,15 +17,16 @@ use pontoon_types::{Datum, Oid, PgType};
 use sqlparser::ast::Expr as Ast;
 
 use super::insert::supplied_attnums;
-use super::steps::{BoundSteps, Step};
+use super::steps::{BoundSteps, Step, output_of};
 use super::update::Target;
 use super::write::scope_entry;
 use crate::context::Binder;
 use crate::position_of;
 use crate::rights::access::{assigned_names, attnums};
 use crate::rights::policy::{GuardedTable, TestedRow};
+use crate::routines::user_function::FunctionCalls;
 use crate::scope::names::{Clause, Level, Namespace};
-use crate::tree::{BoundStatement, Expr, JoinKind, Rel};
+use crate::tree::{BoundQuery, BoundStatement, Column, Expr, JoinKind, Rel, Returning};
 use crate::writes::triggers::add_policy_test;
 
 /// The command of [`BoundSteps`] that stand for a MERGE.
@@ -34,6 +41,25 @@ struct MergeScope {
     both: Level<'static>,
     /// The names for WHEN NOT MATCHED.
     source: Level<'static>,
+    /// The statement has RETURNING.
+    returns: bool,
+}
+
+/// Returns the live columns of a table from one of its rows.
+fn whole_row(table: &TableDesc, row: &[(usize, Column)]) -> Option<Returning> {
+    let column_at = |(at, _)| {
+        row.iter()
+            .find(|(own, _)| *own == at)
+            .map(|(_, column)| column.clone())
+    };
+    let columns = Vec::from_iter(table.live_columns().filter_map(column_at));
+    Some(Returning {
+        exprs: columns
+            .iter()
+            .map(|own| Expr::Column(own.id, own.ty))
+            .collect(),
+        output: output_of(&columns),
+    })
 }
 
 fn number(value: i32) -> Expr {
@@ -80,6 +106,13 @@ impl Binder<'_> {
             BoundStatement::Update(_) => 1,
             _ => 2,
         });
+        if scope.returns {
+            let statement = self.merge_returning(merge, &scope, (cte, numbered.output()))?;
+            steps.push(Step {
+                cte: None,
+                statement,
+            });
+        }
         steps.push(self.query_step(cte, numbered));
         self.leave_with_for_steps(with_queries, &mut steps)?;
         Ok(BoundSteps {
@@ -89,9 +122,79 @@ impl Binder<'_> {
         })
     }
 
+    /// The query of RETURNING. `joined` are the columns of the first step, the last of which numbers the clause.
+    fn merge_returning(
+        &mut self,
+        merge: &Merge,
+        scope: &MergeScope,
+        (cte, joined): (u32, Vec<Column>),
+    ) -> Result<BoundStatement, SqlError> {
+        self.uses.add_user_call(FunctionCalls::Volatile);
+        let table = &scope.target.table;
+        let row = Vec::from_iter(
+            table
+                .live_columns()
+                .map(|(at, own)| (at, self.table_column(own))),
+        );
+        let mut written = scope_entry(
+            table,
+            merge.alias.as_ref().map_or(&table.name, |own| &own.value),
+            &row,
+        );
+        self.require_scan(table).watch(&mut written.columns);
+        let mut names = scope.source.ns.clone();
+        names.add(Namespace::of_table(written))?;
+        let (text, mut whens) = (PgType::new(Oid::TEXT), Vec::new());
+        for ((own, clause), chosen) in (1..)
+            .zip(&merge.clauses)
+            .zip(joined.last().into_iter().cycle())
+        {
+            let name = match clause.action {
+                Some(MergeAction::Insert { .. }) => "INSERT",
+                Some(MergeAction::Update(_)) => "UPDATE",
+                _ => "DELETE",
+            };
+            whens.push((
+                self.compare("=", Expr::Column(chosen.id, chosen.ty), number(own), 0)?,
+                Expr::Const(Datum::text(name), text),
+            ));
+        }
+        self.merge_action = Some(Expr::Case {
+            whens,
+            otherwise: None,
+            ty: text,
+        });
+        let returning = self.returning(&merge.returning, names);
+        self.merge_action = None;
+        let Returning { exprs, output } =
+            returning?.ok_or_else(|| SqlError::internal("an empty RETURNING"))?;
+        let columns = Vec::from_iter(
+            output
+                .iter()
+                .map(|own| self.output_column(Arc::clone(&own.name), own.ty, own.collation)),
+        );
+        let input = Rel::CteRef {
+            cte,
+            columns: joined
+                .into_iter()
+                .chain(row.into_iter().map(|(_, own)| own))
+                .collect(),
+        };
+        let rel = Rel::Project {
+            input: Box::new(input),
+            exprs: exprs.into_iter().zip(columns.clone()).collect(),
+        };
+        Ok(BoundStatement::Query(BoundQuery {
+            rel,
+            columns,
+            output,
+            takes_locks: self.locks.takes_any(),
+        }))
+    }
+
     fn merge_join(&mut self, merge: &Merge) -> Result<(Rel, MergeScope), SqlError> {
         let relation = self.relation(&merge.table)?;
-        self.require_lookup(&relation);
+        self.note_lookup(&merge.table, &relation);
         let table = self.writable(relation)?;
         let alias = merge
             .alias
@@ -114,6 +217,7 @@ impl Binder<'_> {
             guarded,
             both: Level::new(both, None),
             source: Level::new(names, None),
+            returns: !merge.returning.is_empty(),
         };
         let on = self.merge_condition(&merge.on, &scope.both, ("JOIN conditions", "JOIN/ON"))?;
         let kind = match merge.clauses.iter().all(|clause| clause.is_matched) {
@@ -223,7 +327,8 @@ impl Binder<'_> {
         Ok(match action {
             MergeAction::Delete => {
                 self.note_write_of(&target.table, TriggerEvent::Delete);
-                BoundStatement::Delete(target.delete(source, None))
+                let returning = whole_row(&target.table, &target.old).filter(|_| scope.returns);
+                BoundStatement::Delete(target.delete(source, returning))
             }
             MergeAction::Update(set) => {
                 let mut update = self.update_rows(target, source, set, &scope.both)?;
@@ -231,6 +336,14 @@ impl Binder<'_> {
                     let (commands, new) = ([command, PolicyCommand::Select], update.new_row());
                     let test = self.policy_test(guarded, &commands, (TestedRow::New, &new))?;
                     add_policy_test(&mut update.source, &mut update.tests, test);
+                }
+                if scope.returns {
+                    let table = &update.table;
+                    update.returning_row = table
+                        .live_columns()
+                        .map(|(at, own)| (at, self.table_column(own)))
+                        .collect();
+                    update.returning = whole_row(table, &update.returning_row);
                 }
                 BoundStatement::Update(update)
             }
@@ -243,10 +356,17 @@ impl Binder<'_> {
                 let mut insert =
                     self.insert_for_each(target.table, &targets, values, source, &scope.source)?;
                 if let Some(guarded) = &scope.guarded {
+                    let commands = Vec::from_iter(
+                        [command]
+                            .into_iter()
+                            .chain(scope.returns.then_some(PolicyCommand::Select)),
+                    );
                     let test =
-                        self.policy_test(guarded, &[command], (TestedRow::New, &insert.columns))?;
+                        self.policy_test(guarded, &commands, (TestedRow::New, &insert.columns))?;
                     add_policy_test(&mut insert.source, &mut insert.tests, test);
                 }
+                insert.returning =
+                    whole_row(&insert.table, &insert.columns).filter(|_| scope.returns);
                 BoundStatement::Insert(insert)
             }
         })

@@ -47,7 +47,7 @@ impl BoundSteps {
     }
 }
 
-fn output_of(columns: &[Column]) -> Arc<[OutputColumn]> {
+pub(super) fn output_of(columns: &[Column]) -> Arc<[OutputColumn]> {
     let output = |column: &Column| OutputColumn {
         name: Arc::clone(&column.name),
         ty: column.ty,

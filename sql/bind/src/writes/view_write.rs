@@ -75,6 +75,7 @@ impl Write {
 
 /// One SELECT on the way from the view that a statement names down to the table: the query of a view, or a
 /// subquery in its FROM.
+#[derive(Clone)]
 struct Layer {
     view: Arc<TableDesc>,
     select: Box<Select>,
@@ -96,6 +97,15 @@ pub(crate) struct Destination {
     positions: Vec<Option<usize>>,
     /// The columns of the named relation that the statement reads.
     reads: ColumnReads,
+}
+
+/// A column of a view that has a default.
+pub(crate) struct ViewDefault {
+    /// The position in the table of the column that it shows.
+    pub(crate) position: usize,
+    pub(crate) view: Arc<TableDesc>,
+    /// Its position in the view.
+    pub(crate) column: usize,
 }
 
 /// A row of the table as the statement sees it.
@@ -206,8 +216,20 @@ impl Destination {
                 }
                 SetClause::Many(names, value) => (names.as_mut_slice(), from_mut(value)),
             };
-            // As in PostgreSQL, DEFAULT is that of the view's column, which has none.
-            for value in values.iter_mut().filter(|value| is_default(value)) {
+            // As in PostgreSQL, DEFAULT is that of the view's column, not of the table's.
+            for (name, value) in names
+                .iter()
+                .zip(values)
+                .filter(|(_, value)| is_default(value))
+            {
+                if column(self.named(), column_position(self.named(), name)?)?
+                    .default
+                    .is_some()
+                {
+                    return Err(SqlError::unsupported(
+                        "SET DEFAULT for a column of a view that has a default",
+                    ));
+                }
                 *value = Ast::value(Value::Null);
             }
             for name in names {
@@ -284,7 +306,7 @@ impl Binder<'_> {
         write: Write,
     ) -> Result<Destination, SqlError> {
         let relation = self.relation(name)?;
-        self.require_lookup(&relation);
+        self.note_lookup(name, &relation);
         let to = match relation {
             Relation::Table(view) if write.is_replaced_in(&view) => {
                 Destination::new(view, only, write, Vec::new())
@@ -400,7 +422,42 @@ impl Binder<'_> {
                 _ => return Err(write.refusal(&view, NOT_FROM_ONE)),
             }
         };
-        let mut to = Destination::new(table, only, write, layers);
+        self.with_positions(Destination::new(table, only, write, layers))
+    }
+
+    /// The columns of views whose defaults come before those of the table, outermost first.
+    pub(crate) fn view_defaults(&mut self, to: &Destination) -> Result<Vec<ViewDefault>, SqlError> {
+        let mut all = Vec::new();
+        for (
+            at,
+            Layer {
+                view, is_outermost, ..
+            },
+        ) in to.layers.iter().enumerate()
+        {
+            if !is_outermost || view.columns.iter().all(|own| own.default.is_none()) {
+                continue;
+            }
+            let layers = to.layers.iter().skip(at).cloned().collect();
+            let inner = self.with_positions(Destination::new(
+                Arc::clone(&to.table),
+                to.only,
+                to.write,
+                layers,
+            ))?;
+            for (column, (own, position)) in view.columns.iter().zip(inner.positions).enumerate() {
+                let position = position.filter(|_| own.default.is_some());
+                all.extend(position.map(|position| ViewDefault {
+                    position,
+                    view: Arc::clone(view),
+                    column,
+                }));
+            }
+        }
+        Ok(all)
+    }
+
+    fn with_positions(&mut self, mut to: Destination) -> Result<Destination, SqlError> {
         let (_, row) = self.scan(&to.table, None, false);
         let position = |shown: &NamedColumn| match shown.expr {
             Expr::Column(id, _) => row

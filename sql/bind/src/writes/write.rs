@@ -141,7 +141,9 @@ impl Binder<'_> {
                 let ast = pontoon_parse::expression(text)?;
                 let level = Level::new(Namespace::default(), None);
                 level.clause.set(Clause::Plain("DEFAULT expressions"));
-                let bound = self.in_stored_sql(|binder| binder.expr(&ast, &level))?;
+                let bound = self.unrecorded(|binder| {
+                    binder.in_stored_sql(|binder| binder.expr(&ast, &level))
+                })?;
                 let bound = self.coerce_assign(bound, c.ty, 0, Assignee::Default(&c.name));
                 bound.map_err(|mut e| {
                     e.0.position = None;
@@ -169,7 +171,8 @@ impl Binder<'_> {
         level
             .clause
             .set(Clause::Plain("column generation expressions"));
-        let bound = self.in_stored_sql(|binder| binder.expr(&ast, &level))?;
+        let bound =
+            self.unrecorded(|binder| binder.in_stored_sql(|binder| binder.expr(&ast, &level)))?;
         self.coerce(bound, ty, Context::Assignment, 0)
     }
 

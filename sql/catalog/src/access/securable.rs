@@ -84,6 +84,7 @@ impl Securable {
             Self::Relation(table) => (AclClass::Relation, &table.grants),
             Self::Sequence(sequence) => (AclClass::Sequence, &sequence.grants),
             Self::Type(ty) => (AclClass::Type, &ty.grants),
+            Self::Function(function) if !function.is_routine() => return None,
             Self::Function(function) => (AclClass::Function, &function.grants),
             Self::Schema(schema) => (AclClass::Schema, &schema.grants),
             Self::Database(database) => (AclClass::Database, &database.grants),
@@ -127,6 +128,9 @@ impl Securable {
             Self::Schema(schema) => ("schema", &schema.name),
             Self::Database(database) => ("database", &database.name),
             Self::Collation(collation) => ("collation", &collation.name),
+            Self::Function(function) if function.as_aggregate().is_some() => {
+                ("aggregate", &function.name)
+            }
             Self::Function(function) => (function.kind_name(), &function.name),
             Self::Extension(x) => (
                 "extension",

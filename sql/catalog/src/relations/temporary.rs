@@ -81,7 +81,7 @@ pub fn merged<'a>(
                 .values()
                 .filter(|own| own.schema == TEMPORARY)
             {
-                snapshot.functions.remove(&function.oid);
+                snapshot.remove_function(function.oid);
             }
         }
         let span = |kind| Span::prefix(&prefix(kind));

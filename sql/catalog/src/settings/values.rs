@@ -65,6 +65,8 @@ pub struct SettingValues {
     pub time_zone: Zone,
     /// `client_encoding`, unless that needs no conversion.
     pub client_encoding: Option<Encoding>,
+    /// `standard_conforming_strings` is off.
+    pub escapes_plain_strings: bool,
     /// `DateStyle`.
     pub date_style: DateStyle,
     /// `IntervalStyle`.
@@ -129,6 +131,7 @@ impl Default for SettingValues {
             identity: SessionRoles::default(),
             time_zone: Zone::Fixed(0),
             client_encoding: None,
+            escapes_plain_strings: false,
             date_style: DateStyle::default(),
             interval_style: IntervalStyle::default(),
             escapes_bytea: false,
@@ -240,6 +243,7 @@ impl SettingValues {
             "TimeZone" => {
                 self.time_zone = zone::parse(canonical).unwrap_or(Zone::Fixed(0));
             }
+            "standard_conforming_strings" => self.escapes_plain_strings = canonical == "off",
             "client_encoding" => {
                 self.client_encoding = Encoding::named(canonical, String::new).ok().flatten()
             }

@@ -330,7 +330,7 @@ fn check_meaning(variable: &Variable, value: String) -> Result<String, SqlError>
             Ok(encoding.map_or(unconverted, Encoding::name).to_owned())
         }
         "DateStyle" => changed_date_style(variable, &value, [DateStyle::default(); 2]),
-        "standard_conforming_strings" | "integer_datetimes" => only(&["on"]),
+        "integer_datetimes" => only(&["on"]),
 
         "default_with_oids" => only(&["off"]),
         "array_nulls" => only(&["on"]),

@@ -85,7 +85,7 @@ descriptors! {
     }
     FunctionDesc {
         rows: Function, schema: schema,
-        add: |s, new| drop(s.functions.insert(new.oid, new)), remove: |s, oid| drop(s.functions.remove(&oid))
+        add: CatalogSnapshot::add_function, remove: CatalogSnapshot::remove_function
     }
     DefaultAclDesc {
         rows: DefaultAcl, schema: schema,

@@ -84,9 +84,11 @@ pub(crate) fn objects_in(sql: &str) -> Vec<Oid> {
         let oid = Oid(text.parse().ok().filter(|oid| *oid >= FIRST_USER_OID)?);
         match ty {
             Oid::REGCLASS | Oid::REGCOLLATION => Some(oid),
-            Oid::REGPROC | Oid::REGPROCEDURE => oid.extension().or(Some(oid)),
+            Oid::REGPROC | Oid::REGPROCEDURE | Oid::REGCONFIG | Oid::REGDICTIONARY => {
+                oid.extension().or(Some(oid))
+            }
             Oid::REGTYPE => oid.defining_object(),
-            Oid::REGOPER | Oid::REGOPERATOR | Oid::REGDICTIONARY => oid.extension(),
+            Oid::REGOPER | Oid::REGOPERATOR => oid.extension(),
             _ => None,
         }
     };

@@ -103,7 +103,7 @@ impl TableDesc {
     }
 
     /// Its own query, and those of its policies.
-    pub(crate) fn queries(&self) -> impl Iterator<Item = StoredQuery<'_>> {
+    pub fn queries(&self) -> impl Iterator<Item = StoredQuery<'_>> {
         let conditions = self.row_security.conditions();
         conditions.map(StoredCondition::query).chain(self.query())
     }

@@ -7,7 +7,9 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::keywords::quoted;
 use pontoon_parse::lexer::{Lexed, lex_beginning};
 use pontoon_types::Oid;
+use pontoon_types::collation::DEFAULT_COLLATION;
 use pontoon_types::collation::{BUILT_IN, COLLATION_SCHEMA, CollationDesc, check_locale};
+use pontoon_types::registry::registry;
 use sqlparser::ast::ObjectName;
 use sqlparser::tokenizer::Token;
 
@@ -84,6 +86,20 @@ impl CatalogSnapshot {
     /// The locale of a collation; `None` for byte order, which includes the default.
     pub fn icu_locale(&self, collation: Option<Oid>) -> Option<&str> {
         self.collation(collation?)?.icu_locale()
+    }
+
+    /// The locale that orders values of a type under a collation, or under the default one; `None` for byte order.
+    pub fn ordering_locale(&self, collation: Option<Oid>, ty: Oid) -> Option<&str> {
+        if collation.is_some_and(|own| own != DEFAULT_COLLATION) {
+            return self.icu_locale(collation);
+        }
+        let order = self.databases.0.get(&self.database)?.locale.order()?;
+        // A name has the collation "C".
+        matches!(
+            registry().element_of(ty).unwrap_or(ty),
+            Oid::TEXT | Oid::VARCHAR | Oid::BPCHAR
+        )
+        .then_some(order)
     }
 
     /// Whether two collations differ and are not both byte order. Earlier releases take all collations of byte

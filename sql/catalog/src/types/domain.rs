@@ -7,7 +7,7 @@ use pontoon_types::{FunctionDesc, Oid, PgType, TypeDesc};
 
 use super::collation::user_defined;
 use super::type_scope::types_in;
-use crate::desc::{CatalogSnapshot, ColumnDesc};
+use crate::desc::{CatalogSnapshot, ColumnDesc, FIRST_USER_OID};
 
 impl ColumnDesc {
     /// Its domain, or else the type of its values.
@@ -27,10 +27,28 @@ pub trait TypeDependencies {
 
 impl TypeDependencies for FunctionDesc {
     fn required_types(&self) -> impl Iterator<Item = Oid> {
-        let of_defaults = self.defaults.iter().flat_map(|sql| types_in(sql));
+        let texts = self
+            .defaults
+            .iter()
+            .chain(self.bound_body.as_ref().map(|_| &self.body));
+        let folds = self
+            .as_aggregate()
+            .into_iter()
+            .flat_map(|own| own.moving.iter().map(|(fold, _)| fold).chain([&own.fold]));
+        let components = self.components().into_iter();
         self.types()
+            .chain(folds.map(|own| own.state))
             .filter_map(Oid::defining_object)
-            .chain(of_defaults)
+            .chain(texts.flat_map(|sql| types_in(sql)))
+            .chain(
+                self.bound_body
+                    .iter()
+                    .flat_map(|own| own.uses.keys().copied()),
+            )
+            .chain(
+                components
+                    .filter_map(|oid| oid.extension().or((oid.0 >= FIRST_USER_OID).then_some(oid))),
+            )
     }
 
     fn used_types(&self) -> impl Iterator<Item = Oid> {
@@ -127,6 +145,10 @@ impl CatalogSnapshot {
                     types.insert(function.oid);
                 }
             }
+            let requiring = self
+                .dependent_extensions()
+                .filter(|(_, required)| types.contains(required));
+            types.extend(Vec::from_iter(requiring.map(|(extension, _)| extension)));
             if types.len() == before {
                 return types;
             }

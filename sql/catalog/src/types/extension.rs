@@ -67,6 +67,17 @@ pub fn all_extensions() -> impl Iterator<Item = &'static Extension> {
 }
 
 impl CatalogSnapshot {
+    /// Each installed extension that requires another, with that other.
+    pub fn dependent_extensions(&self) -> impl Iterator<Item = (Oid, Oid)> {
+        self.installed_extensions().filter_map(|(extension, _)| {
+            let name = extension.required()?;
+            Some((
+                extension.oid,
+                all_extensions().find(|other| other.name == name)?.oid,
+            ))
+        })
+    }
+
     /// Whether the database has an extension from the start. Such a one has a catalog row only to hold a comment.
     /// Only the initial database has those for operators, so that tools find in another just what it was given.
     pub fn is_preinstalled(&self, extension: Oid) -> bool {

@@ -21,28 +21,34 @@ pub fn stored_name(function: Oid, written: &str) -> String {
     format!("{FUNCTION_SCHEMA}{}.{}", function.0, quoted(written))
 }
 
+/// The qualifier of a function or an operator in stored SQL.
+pub fn stored_schema(function: Oid) -> String {
+    format!("{FUNCTION_SCHEMA}{}", function.0)
+}
+
 fn parse_schema(schema: &str) -> Option<Oid> {
     schema.strip_prefix(FUNCTION_SCHEMA)?.parse().ok().map(Oid)
 }
 
-/// The user-defined functions in stored SQL, each with the bytes of its name.
+/// The user-defined functions and operators in stored SQL, each with the bytes of its name or of `OPERATOR(...)`.
 pub fn functions_in(sql: &str) -> Vec<(Oid, Range<usize>)> {
     if !sql.contains(FUNCTION_SCHEMA) {
         return Vec::new();
     }
-    let reference = |tokens: &[Lexed]| {
-        let [schema, period, name, next] = tokens.first_chunk()?;
-        match [schema, period, next].map(|lexed| &lexed.token.token) {
-            [Token::Word(word), Token::Period, Token::LParen] => {
-                Some((parse_schema(&word.value)?, schema.start..name.end))
-            }
-            _ => None,
-        }
+    let tokens = lex_beginning(sql);
+    let reference = |at: usize| {
+        let [schema, period, name, next]: &[Lexed; 4] = tokens.get(at..)?.first_chunk()?;
+        let (Token::Word(word), Token::Period) = (&schema.token.token, &period.token.token) else {
+            return None;
+        };
+        let bytes = match (&name.token.token, &next.token.token) {
+            (Token::Word(_), Token::LParen) => schema.start..name.end,
+            (Token::Word(_), _) => return None,
+            _ => tokens.get(at.checked_sub(2)?)?.start..next.end,
+        };
+        Some((parse_schema(&word.value)?, bytes))
     };
-    lex_beginning(sql)
-        .windows(4)
-        .filter_map(reference)
-        .collect()
+    (0..tokens.len()).filter_map(reference).collect()
 }
 
 /// Whether a user-defined function can take a printed call from a built-in one. Such a call has casts to the
@@ -95,6 +101,18 @@ pub(crate) fn with_qualified_calls(sql: &str, scope: &dyn UserTypes) -> String {
 }
 
 impl CatalogSnapshot {
+    pub(crate) fn add_function(&mut self, new: Arc<FunctionDesc>) {
+        if !new.is_routine() {
+            self.non_routines.insert(new.oid, Arc::clone(&new));
+        }
+        self.functions.insert(new.oid, new);
+    }
+
+    pub(crate) fn remove_function(&mut self, oid: Oid) {
+        self.non_routines.remove(&oid);
+        self.functions.remove(&oid);
+    }
+
     /// The overloads of a name in a schema.
     pub fn functions_in(
         &self,

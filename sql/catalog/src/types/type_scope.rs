@@ -10,6 +10,7 @@ use pontoon_base::keywords::quoted;
 use pontoon_base::privileges::Privileges;
 use pontoon_parse::lexer::{Lexed, lex_beginning};
 use pontoon_types::defined::catalog_text::{self, EXTENSION_SCHEMA, TYPE_SCHEMA, VALUE_SCHEMA};
+use pontoon_types::defined::text_search::SearchObject;
 use pontoon_types::registry::{EvalContext, registry};
 use pontoon_types::{FunctionDesc, Oid, PgType, TypeDesc, UserTypes, format_type, io};
 use sqlparser::tokenizer::Token;
@@ -169,10 +170,14 @@ impl UserTypes for dyn TypeScope + '_ {
     }
 
     fn function_qualifier(&self, function: &FunctionDesc) -> Option<&str> {
-        let is_hidden = registry()
-            .functions_named(&function.name)
-            .iter()
-            .any(|own| own.args == function.parameter_types)
+        let (mut functions, mut operators) = (
+            registry().functions_named(&function.name).iter(),
+            registry().operators_named(&function.name).iter(),
+        );
+        let is_hidden = functions
+            .any(|own| own.args == function.parameter_types && !own.is_of_later_version())
+            || SearchObject::of(function).is_some_and(|kind| kind.is_built_in_name(&function.name))
+            || operators.any(|own| [own.left, own.right] == function.operands())
             || self
                 .user_functions_named(None, &function.name)
                 .iter()
@@ -398,7 +403,11 @@ pub fn shown_sql(sql: &str, cx: &dyn EvalContext) -> String {
     }
     for (oid, bytes) in functions_in(&shown).into_iter().rev() {
         if let Some(function) = cx.types().user_function(oid) {
-            shown.replace_range(bytes, &function.visible_name(cx.types()));
+            let name = function.visible_name(cx.types());
+            match function.as_operator().is_some() && name != function.name {
+                true => shown.replace_range(bytes, &format!("OPERATOR({name})")),
+                false => shown.replace_range(bytes, &name),
+            }
         }
     }
     shown

@@ -111,6 +111,19 @@ impl<'a> Exclusion<'a> {
         .with_constraint(&table.schema_name, &table.name, &index.name)
     }
 
+    /// Whether a written row conflicts with one that is not written yet. The commit validates the search.
+    pub(crate) async fn excludes(&self, row: &[Datum]) -> Result<bool, SqlError> {
+        let Some(indexed) =
+            indexed_row(self.table, self.index, row, self.cx)?.filter(IndexedRow::can_conflict)
+        else {
+            return Ok(false);
+        };
+        let values = Vec::from_iter(indexed.values().cloned());
+        let spans = self.spans(&values)?;
+        self.cx.txn.guard(&spans).await?.validate_at_commit();
+        Ok(self.find_conflict(&[], &values, spans).await?.is_some())
+    }
+
     /// Checks a row of a table that gets the constraint. The schema change validates its scan of the table.
     pub(crate) async fn check_existing(
         &self,

@@ -1,9 +1,11 @@
 //! GROUP BY with grouping sets, DISTINCT, FILTER and ORDER BY within aggregates.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 
 use pontoon_base::error::SqlError;
 use pontoon_base::memory_limit;
+use pontoon_bind::routines::user_function::as_user_call;
 use pontoon_bind::tree::{AggCall, Expr};
 use pontoon_plan::node::{Op, Plan};
 use pontoon_types::registry::{AggregateImpl, AggregateState, EvalContext, Function, FunctionBody};
@@ -13,6 +15,7 @@ use super::Values;
 use super::env::{Env, Slots};
 use super::executor::{Executor, Subqueries};
 use super::order::append_group_key;
+use super::user_aggregate::UserAggregate;
 
 /// The aggregate implementation of a function.
 pub(super) fn aggregate_impl(
@@ -143,7 +146,7 @@ impl Grouper {
                         executor.reserve_rows(1, keys.len() + calls.len() * 2)?;
                         groups.push(Group {
                             keys: values.clone(),
-                            calls: start(calls)?,
+                            calls: start(calls, &executor.cx.eval)?,
                         });
                         groups.len() - 1
                     }
@@ -157,7 +160,7 @@ impl Grouper {
     }
 
     /// The rows of all groups.
-    pub fn finish(self, plan: &Plan, cx: &dyn EvalContext) -> Result<Vec<Values>, SqlError> {
+    pub fn finish(self, plan: &Plan, cx: &Arc<dyn EvalContext>) -> Result<Vec<Values>, SqlError> {
         let (_, keys, grouping, calls) = parts(plan)?;
         let mut out = Vec::new();
         for (set, mut groups) in self.sets.iter().zip(self.groups) {
@@ -165,7 +168,7 @@ impl Grouper {
             if groups.is_empty() && set.is_empty() {
                 groups.push(Group {
                     keys: vec![Datum::Null; keys.len()],
-                    calls: start(calls)?,
+                    calls: start(calls, cx)?,
                 });
             }
             for group in groups {
@@ -182,7 +185,7 @@ impl Grouper {
                     row.push(Datum::Int4(bits));
                 }
                 for running in group.calls {
-                    row.push(running.finish(cx)?);
+                    row.push(running.finish(&**cx)?);
                 }
                 out.push(row);
             }
@@ -201,7 +204,7 @@ impl Executor {
         let rows = self.run(input, outer, None).await?;
         let mut grouper = Grouper::new(plan)?;
         grouper.feed(plan, self, &rows, outer).await?;
-        grouper.finish(plan, self.cx.eval.as_ref())
+        grouper.finish(plan, &self.cx.eval)
     }
 
     /// Evaluates a call's sort key and arguments for one row; `None` if FILTER rejects it.
@@ -242,17 +245,26 @@ impl Executor {
     }
 }
 
-/// Types of the arguments of a call.
-pub(super) fn argument_types(args: &[Expr]) -> Vec<PgType> {
-    args.iter().map(Expr::ty).collect()
+/// The state of a call before its first row.
+pub(super) fn initial_state(
+    function: &'static Function,
+    args: &[Expr],
+    cx: &Arc<dyn EvalContext>,
+) -> Result<Box<dyn AggregateState>, SqlError> {
+    Ok(match as_user_call(function, args) {
+        Some(_) => Box::new(UserAggregate::start(args, cx)?),
+        None => {
+            (aggregate_impl(function)?.start)(&Vec::<PgType>::from_iter(args.iter().map(Expr::ty)))
+        }
+    })
 }
 
-fn start(calls: &[AggCall]) -> Result<Vec<Running>, SqlError> {
+fn start(calls: &[AggCall], cx: &Arc<dyn EvalContext>) -> Result<Vec<Running>, SqlError> {
     calls
         .iter()
         .map(|call| {
             Ok(Running {
-                state: (aggregate_impl(call.function)?.start)(&argument_types(&call.args)),
+                state: initial_state(call.function, &call.args, cx)?,
                 seen: call.distinct.then(HashSet::new),
                 unsorted: Vec::new(),
             })

@@ -31,6 +31,7 @@ mod row_filter;
 mod scan;
 mod sets;
 mod subquery;
+mod user_aggregate;
 mod watch;
 mod window;
 

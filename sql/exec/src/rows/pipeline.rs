@@ -409,7 +409,7 @@ impl<'a> Pipeline<'a> {
             Op::Aggregate { .. } => {
                 let mut grouper = Grouper::new(plan)?;
                 Box::pin(grouper.feed(plan, executor, &rows, outer)).await?;
-                grouper.finish(plan, executor.cx.eval.as_ref())
+                grouper.finish(plan, &executor.cx.eval)
             }
             _ => Ok(rows),
         }

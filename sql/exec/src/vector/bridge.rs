@@ -143,8 +143,9 @@ impl Running {
                     .feed(&self.plan, &self.executor, &rows, None)
                     .await?;
             }
-            let eval = self.executor.cx.eval.as_ref();
-            self.out = grouper.finish(&self.plan, eval)?.into_iter();
+            self.out = grouper
+                .finish(&self.plan, &self.executor.cx.eval)?
+                .into_iter();
             return Ok(true);
         } else {
             for (stream, (cte, columns)) in self.streams.iter_mut().zip(self.input_ctes.iter()) {

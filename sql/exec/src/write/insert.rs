@@ -22,6 +22,7 @@ use super::returning::Returned;
 use super::row_id::RowIds;
 use super::storage::null_row;
 use crate::context::ExecContext;
+use crate::integrity::Exclusion;
 use crate::prepared::Executable;
 use crate::rows::{Env, Executor, Slots, Subqueries};
 
@@ -156,6 +157,8 @@ pub(super) struct Arbiter<'a> {
     cx: &'a ExecContext,
     /// Arbiter indexes; `None` is the primary key, whose entries are the rows themselves.
     indexes: Vec<Option<Arc<IndexDesc>>>,
+    /// The exclusion constraints among the arbiters.
+    exclusions: Vec<Arc<IndexDesc>>,
     /// The stored rows and index entries that have an arbiter key of a proposed row.
     stored: HashMap<Key, Value>,
     /// Runs the subqueries of DO UPDATE, before any row is written.
@@ -201,18 +204,20 @@ impl<'a> Arbiter<'a> {
             table
                 .indexes
                 .iter()
-                .filter(|i| i.is_unique())
+                .filter(|i| i.is_unique() || i.is_exclusion())
                 .cloned()
                 .collect()
         } else {
             conflict.arbiters.clone()
         };
-        if let Some(index) = given.iter().find(|index| !index.is_unique_not_deferrable()) {
+        if let Some(index) = given.iter().find(|index| index.deferral.is_deferrable()) {
             let message = "ON CONFLICT does not support deferrable unique constraints/exclusion \
                            constraints as arbiters";
             let error = SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
             return Err(error.with_constraint(&table.schema_name, &table.name, &index.name));
         }
+        let (exclusions, given): (Vec<_>, Vec<_>) =
+            given.into_iter().partition(|own| own.is_exclusion());
         let indexes: Vec<_> = given
             .into_iter()
             .map(|i| (!key::is_primary(&i)).then_some(i))
@@ -239,6 +244,7 @@ impl<'a> Arbiter<'a> {
             conflict,
             cx,
             indexes,
+            exclusions,
             stored,
             executor: OnceLock::new(),
         })
@@ -271,6 +277,19 @@ impl<'a> Arbiter<'a> {
             .keys_of(row)?
             .iter()
             .find_map(|(key, index)| self.conflicting_row(key, *index)))
+    }
+
+    /// Whether a written row excludes a proposed one.
+    pub(super) async fn is_excluded(&self, row: &[Datum]) -> Result<bool, SqlError> {
+        for index in &self.exclusions {
+            if Exclusion::new(&self.insert.table, index, self.cx)
+                .excludes(row)
+                .await?
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Turns each proposed row into an insert, an update of the row it conflicts with, or nothing.

@@ -237,7 +237,7 @@ impl RowByRow<'_> {
         let (key, update, named) =
             match (arbiter.conflict_of(row)?, &conflict.update, &named.update) {
                 (Some(key), Some(update), Some(named)) => (key, update, named),
-                (key, ..) => return Ok(key.is_some()),
+                (key, ..) => return Ok(key.is_some() || arbiter.is_excluded(row).await?),
             };
         if self
             .writer

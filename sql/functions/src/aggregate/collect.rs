@@ -207,7 +207,8 @@ fn jsonb_object_agg(_: &[PgType]) -> State {
 pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
     let start: fn(&[PgType]) -> State = match (name, args) {
         ("string_agg", [Oid::BYTEA, _]) => bytes_agg,
-        ("string_agg", _) => string_agg,
+        // Without a second argument the delimiter is empty.
+        ("string_agg" | "xmlagg", _) => string_agg,
         ("array_agg", _) => array_agg,
         ("json_agg", _) => json_agg,
         ("jsonb_agg", _) => jsonb_agg,

@@ -1,4 +1,4 @@
-//! min and max.
+//! min, max and any_value.
 
 use std::cmp::Ordering;
 
@@ -15,14 +15,15 @@ use super::State;
 /// PostgreSQL.
 struct Extreme {
     value: Datum,
-    /// `Less` for min, `Greater` for max.
+    /// `Less` for min, `Greater` for max, `Equal` to keep the first value.
     wanted: Ordering,
 }
 
 impl AggregateState for Extreme {
     fn update(&mut self, args: &[Datum]) -> Result<(), SqlError> {
         if let Some(next) = args.first().filter(|v| !v.is_null())
-            && (self.value.is_null() || compare(next, &self.value) != self.wanted.reverse())
+            && (self.value.is_null()
+                || self.wanted.is_ne() && compare(next, &self.value) != self.wanted.reverse())
         {
             self.value = next.clone();
         }
@@ -61,6 +62,20 @@ pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
     let (start, native): (fn(&[PgType]) -> State, _) = match name {
         "min" | "pontoon_min_key" => (min, "min"),
         "max" | "pontoon_max_key" => (max, "max"),
+        "any_value" => {
+            let start = |_: &[PgType]| -> State {
+                Box::new(Extreme {
+                    value: Datum::Null,
+                    wanted: Ordering::Equal,
+                })
+            };
+            return Some(AggregateImpl {
+                start,
+                partial: &[Oid::ANYELEMENT],
+                strict: true,
+                native: None,
+            });
+        }
         _ => return None,
     };
     // The partial state has the argument's type. The macro yields that type as a `'static` slice.

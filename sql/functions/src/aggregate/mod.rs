@@ -11,6 +11,7 @@ mod extreme;
 mod ordered;
 mod statistics;
 mod sums;
+pub(crate) mod transition;
 
 use pontoon_types::oid::Oid;
 use pontoon_types::registry::{AggregateImpl, AggregateState};
@@ -20,6 +21,14 @@ pub(crate) type State = Box<dyn AggregateState>;
 
 /// The implementation of an aggregate of that name on these argument types.
 pub(crate) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
+    // The executor has the state of a user-defined aggregate, so this one is never started.
+    if name.starts_with("pontoon_call") {
+        return count::body("count", &[]).map(|own| AggregateImpl {
+            strict: false,
+            native: None,
+            ..own
+        });
+    }
     count::body(name, args)
         .or_else(|| sums::body(name, args))
         .or_else(|| extreme::body(name, args))

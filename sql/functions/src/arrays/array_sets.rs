@@ -10,6 +10,8 @@ use pontoon_types::datum::Datum;
 use pontoon_types::oid::Oid;
 use pontoon_types::registry::EvalContext;
 
+use crate::search::dictionaries::{TOKEN_TYPE_COLUMNS, token_types};
+
 type Rows = Result<Vec<Vec<Datum>>, SqlError>;
 
 fn unnest(_: &dyn EvalContext, a: &[Datum]) -> Rows {
@@ -134,6 +136,16 @@ pub(crate) const SET_FUNCTIONS: &[SetReturning] = &[
             ("catdesc", Oid::TEXT),
             ("baredesc", Oid::TEXT),
         ],
+    ),
+    (
+        "ts_token_type_byid",
+        |_, a| token_types(a),
+        TOKEN_TYPE_COLUMNS,
+    ),
+    (
+        "ts_token_type_byname",
+        |_, a| token_types(a),
+        TOKEN_TYPE_COLUMNS,
     ),
     (
         "pg_partition_ancestors",

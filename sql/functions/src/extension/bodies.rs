@@ -5,7 +5,7 @@ use pontoon_types::extension::Extension;
 use pontoon_types::registry::{FunctionBody, SetBody};
 
 use super::{
-    citext, distance, fuzzystrmatch, hstore, intarray, ltree, pgcrypto, tablefunc, trigram,
+    citext, cube, distance, fuzzystrmatch, hstore, intarray, ltree, pgcrypto, tablefunc, trigram,
     unaccent, uuid_ossp,
 };
 
@@ -14,6 +14,8 @@ pub(crate) fn body(extension: &Extension, function: &str) -> Option<FunctionBody
     let (scalars, sets): (&[Scalar], &[SetReturning]) = match extension.name {
         "btree_gist" => (distance::SCALARS, &[]),
         "citext" => (citext::SCALARS, citext::SET_FUNCTIONS),
+        "cube" => (cube::SCALARS, &[]),
+        "earthdistance" => (cube::EARTH_SCALARS, &[]),
         "fuzzystrmatch" => (fuzzystrmatch::SCALARS, &[]),
         "hstore" => (hstore::SCALARS, hstore::SET_FUNCTIONS),
         "intarray" => (intarray::SCALARS, &[]),

@@ -22,7 +22,10 @@ fn unaccent(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     if a.len() > 1 && a.oid(0)? != UNACCENT_DICTIONARY {
         return Err(SqlError::unsupported("unaccent with another dictionary"));
     }
-    let text = a.text(a.len().saturating_sub(1))?;
+    without_accents(a.text(a.len().saturating_sub(1))?).map(Datum::text)
+}
+
+pub(crate) fn without_accents(text: &str) -> Result<String, SqlError> {
     let mut plain = String::with_capacity(text.len());
     for c in interruptible_chars(text) {
         match (!c.is_ascii()).then(|| REPLACEMENTS.get(&c)).flatten() {
@@ -30,7 +33,7 @@ fn unaccent(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             None => plain.push(c),
         }
     }
-    Ok(Datum::text(plain))
+    Ok(plain)
 }
 
 pub(super) const SCALARS: &[Scalar] = &[("unaccent", unaccent)];

@@ -8,11 +8,11 @@ use pontoon_types::registry::EvalContext;
 use super::pgcrypto::{md5, sha1};
 
 /// Intervals of 100 ns from 1582-10-15, the epoch of version 1, to 1970-01-01.
-const TICKS_TO_1970: u128 = 122_192_928_000_000_000;
+pub(crate) const TICKS_TO_1970: u128 = 122_192_928_000_000_000;
 const DNS_NAMESPACE: u128 = 0x6ba7_b810_9dad_11d1_80b4_00c0_4fd4_30c8;
 
 /// `bits` with the version and variant fields set.
-fn of_version(version: u128, bits: u128) -> Datum {
+pub(crate) fn of_version(version: u128, bits: u128) -> Datum {
     let uuid = bits & !(0xf << 76 | 0b11 << 62) | version << 76 | 0b10 << 62;
     Datum::Uuid(uuid.to_be_bytes())
 }

@@ -3,7 +3,7 @@
 use pontoon_types::body::{Args, DatumResult, Scalar};
 use pontoon_types::datum::Datum;
 use pontoon_types::errors::wrong_argument;
-use pontoon_types::kinds::tid::{decode, padded, tid};
+use pontoon_types::kinds::tid::{key_of, of_key};
 use pontoon_types::oid::Oid;
 use pontoon_types::order::sort_key;
 use pontoon_types::registry::EvalContext;
@@ -23,9 +23,7 @@ fn ctid(_: &dyn EvalContext, args: &[Datum]) -> DatumResult {
         }
         sort_key::append(value, *ty, &mut key);
     }
-    let length = u16::try_from(key.len()).ok();
-    let value = length.and_then(|length| tid(&key, length));
-    value.ok_or_else(|| wrong_argument("pontoon_ctid"))
+    of_key(&key).ok_or_else(|| wrong_argument("pontoon_ctid"))
 }
 
 /// The 32 bits of a transaction id that the type `xid` has.
@@ -36,10 +34,8 @@ fn xid(transaction: i64) -> Datum {
 /// The `xmin` of a row. The arguments are its `tableoid` and its `ctid`.
 fn xmin(cx: &dyn EvalContext, args: &[Datum]) -> DatumResult {
     match args.datum(1) {
-        Datum::Other(value) if let Some((block, length)) = decode(value.bytes()) => {
-            let writer = cx
-                .transaction()?
-                .row_writer(args.oid(0)?, &padded(block, length.into()))?;
+        Datum::Other(value) if let Some(key) = key_of(value.bytes()) => {
+            let writer = cx.transaction()?.row_writer(args.oid(0)?, &key)?;
             Ok(writer.map_or(Datum::Null, xid))
         }
         _ => Err(wrong_argument("pontoon_xmin")),

@@ -3,8 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use pontoon_base::error::{SqlError, SqlState};
-use pontoon_types::array::ArrayValue;
+use pontoon_base::error::SqlError;
 use pontoon_types::body::{Args, DatumResult, Scalar};
 use pontoon_types::datum::Datum;
 use pontoon_types::json::{parse_raw, parse_value};
@@ -13,9 +12,10 @@ use pontoon_types::registry::EvalContext;
 use pontoon_types::search::configuration::Configuration;
 use pontoon_types::search::formats::parse_query;
 use pontoon_types::search::query::{Connective, QueryTree, Term, TextQuery};
-use pontoon_types::search::tokens::TokenKind;
+
 use pontoon_types::search::vector::Vector;
 
+use super::dictionaries::{configuration, default_configuration, lexize};
 use super::headline::headline;
 use super::headline_options::HeadlineOptions;
 use super::json::{JsonParts, map_strings};
@@ -23,18 +23,14 @@ use super::rank::{ts_rank, ts_rank_cd};
 use super::rewrite::{rewrite, without_negations};
 use super::{vector_functions, web};
 
-fn default_configuration(cx: &dyn EvalContext) -> Result<&'static Configuration, SqlError> {
-    Configuration::named(&cx.setting("default_text_search_config").unwrap_or_default())
-}
-
 /// The configuration that is the first argument, or else the session's default, and the other arguments.
 fn configured<'a>(
     cx: &dyn EvalContext,
     a: &'a [Datum],
-) -> Result<(&'static Configuration, &'a [Datum]), SqlError> {
+) -> Result<(Configuration, &'a [Datum]), SqlError> {
     match a {
-        [Datum::Oid(oid), rest @ ..] => Ok((Configuration::by_oid(*oid)?, rest)),
-        all => Ok((default_configuration(cx)?, all)),
+        [Datum::Oid(oid), rest @ ..] => Ok((configuration(*oid, cx)?, rest)),
+        all => Ok((configuration(default_configuration(cx)?, cx)?, all)),
     }
 }
 
@@ -44,7 +40,7 @@ fn query(a: &[Datum], i: usize) -> Result<TextQuery, SqlError> {
 
 fn to_tsvector(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (configuration, a) = configured(cx, a)?;
-    Ok(Vector::of(a.text(0)?, configuration)?.value())
+    Ok(Vector::of(a.text(0)?, &configuration)?.value())
 }
 
 fn json_to_tsvector(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
@@ -53,23 +49,23 @@ fn json_to_tsvector(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
         .datum(1)
         .as_str()
         .map_or(Ok(JsonParts::STRINGS), JsonParts::parse)?;
-    Ok(parts.vector(a.text(0)?, configuration)?.value())
+    Ok(parts.vector(a.text(0)?, &configuration)?.value())
 }
 
 fn to_tsquery(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (configuration, a) = configured(cx, a)?;
-    parse_query(a.text(0)?, Some(configuration))
+    parse_query(a.text(0)?, Some(&configuration))
 }
 
 /// `phraseto_tsquery` if `IS_PHRASE`, else `plainto_tsquery`.
 fn words_to_tsquery<const IS_PHRASE: bool>(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (configuration, a) = configured(cx, a)?;
-    Ok(TextQuery::of(a.text(0)?, configuration, &Term::default(), IS_PHRASE)?.value())
+    Ok(TextQuery::of(a.text(0)?, &configuration, &Term::default(), IS_PHRASE)?.value())
 }
 
 fn websearch_to_tsquery(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (configuration, a) = configured(cx, a)?;
-    Ok(web::parse(a.text(0)?, configuration)?.value())
+    Ok(web::parse(a.text(0)?, &configuration)?.value())
 }
 
 /// `ts_headline([configuration,] document, query [, options])` for a document of type `ty`.
@@ -77,7 +73,7 @@ fn ts_headline(cx: &dyn EvalContext, a: &[Datum], ty: Oid) -> DatumResult {
     let (configuration, a) = configured(cx, a)?;
     let (query, options) = (query(a, 1)?, a.datum(2).as_str().unwrap_or_default());
     let options = HeadlineOptions::parse(options)?;
-    let change = |text: &str| headline(text, configuration, query.tree.as_ref(), &options);
+    let change = |text: &str| headline(text, &configuration, query.tree.as_ref(), &options);
     if ty == Oid::TEXT {
         return change(a.text(0)?).map(Datum::text);
     }
@@ -98,15 +94,15 @@ fn matches(vector: &Vector, query: TextQuery) -> DatumResult {
 
 fn text_matches_query(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     matches(
-        &Vector::of(a.text(0)?, default_configuration(cx)?)?,
+        &Vector::of(a.text(0)?, &configured(cx, a)?.0)?,
         query(a, 1)?,
     )
 }
 
 fn text_matches_text(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    let configuration = default_configuration(cx)?;
-    let query = TextQuery::of(a.text(1)?, configuration, &Term::default(), false)?;
-    matches(&Vector::of(a.text(0)?, configuration)?, query)
+    let (configuration, a) = configured(cx, a)?;
+    let query = TextQuery::of(a.text(1)?, &configuration, &Term::default(), false)?;
+    matches(&Vector::of(a.text(0)?, &configuration)?, query)
 }
 
 fn joined(a: &[Datum], connective: Connective) -> DatumResult {
@@ -141,31 +137,10 @@ pub(crate) fn scalars() -> Vec<Scalar> {
     [DOCUMENT_SCALARS, QUERY_SCALARS, vector_functions::SCALARS].concat()
 }
 
-/// `ts_lexize(dictionary, token)`.
-fn lexize(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    let (oid, token) = (a.oid(0)?, a.text(1)?);
-    let found = Configuration::all()
-        .iter()
-        .find(|own| own.dictionary().0 == oid);
-    let missing = || {
-        SqlError::new(
-            SqlState::UNDEFINED_OBJECT,
-            format!("text search dictionary {} does not exist", oid.0),
-        )
-    };
-    let lexeme = found
-        .ok_or_else(missing)?
-        .lexeme(token, TokenKind::Word)
-        .filter(|_| !token.is_empty());
-    Ok(Datum::Array(
-        ArrayValue::vector(Oid::TEXT, Vec::from_iter(lexeme.map(Datum::text))).into(),
-    ))
-}
-
 const DOCUMENT_SCALARS: &[Scalar] = &[
     ("ts_lexize", lexize),
     ("get_current_ts_config", |cx, _| {
-        Ok(Datum::Oid(default_configuration(cx)?.oid))
+        Ok(Datum::Oid(default_configuration(cx)?))
     }),
     ("to_tsvector", to_tsvector),
     ("to_tsvector_byid", to_tsvector),

@@ -3,6 +3,7 @@
 //! * `json`: the lexemes of a JSON document. `web`: the query syntax of search engines.
 //! * `rewrite`: changes of a query.
 
+pub(crate) mod dictionaries;
 mod functions;
 mod headline;
 mod headline_options;

@@ -154,6 +154,7 @@ fn is_visible_in<const CLASS: u32>(cx: &dyn EvalContext, a: &[Datum]) -> DatumRe
         .describe(CatalogFunction::DescribeObject, &address)?
     {
         Datum::Null => Ok(Datum::Null),
+        _ if cx.types().user_function(a.oid(0)?).is_some() => function_is_visible(cx, a),
         _ => is_visible(cx, a),
     }
 }
@@ -174,9 +175,14 @@ fn function_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 }
 
 fn operator_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    registry()
-        .operator(a.oid(0)?)
-        .map_or(Ok(Datum::Null), |_| is_visible(cx, a))
+    match (
+        registry().operator(a.oid(0)?),
+        cx.types().user_function(a.oid(0)?),
+    ) {
+        (Some(_), _) => is_visible(cx, a),
+        (_, Some(_)) => function_is_visible(cx, a),
+        _ => Ok(Datum::Null),
+    }
 }
 
 fn collation_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {

@@ -78,6 +78,8 @@ pub struct GrantMode {
     pub grantees: Vec<RoleName>,
     /// GRANTED BY.
     pub grantor: Option<RoleName>,
+    /// WITH INHERIT, of a membership.
+    pub inherits: Option<bool>,
 }
 
 /// A privilege in GRANT or REVOKE.

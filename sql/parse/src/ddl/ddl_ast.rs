@@ -52,6 +52,8 @@ pub enum TableElement {
     Constraint(Constraint),
     /// LIKE source.
     Like(LikeClause),
+    /// `NOT NULL column`, as PostgreSQL 18 writes it for an inherited column.
+    NotNull(Ident),
 }
 
 /// LIKE source INCLUDING ...

@@ -1,5 +1,7 @@
 //! The syntax of CREATE EXTENSION and ALTER EXTENSION.
 
+use super::access::RoleName;
+use super::role::role_name;
 use crate::command::skip_unsupported;
 use crate::cursor::{Parse, Parser};
 use crate::statement::{SchemaChange, Statement};
@@ -11,11 +13,15 @@ pub struct CreateExtension {
     pub if_not_exists: bool,
     pub schema: Option<String>,
     pub version: Option<String>,
+    /// Installs a required extension too.
+    pub cascade: bool,
 }
 
 /// An action of ALTER EXTENSION.
 #[derive(Debug, Clone)]
 pub enum AlterExtension {
+    /// OWNER TO of ALTER LANGUAGE, for the extension that is the language.
+    LanguageOwner(RoleName),
     /// UPDATE, with the version after TO.
     Update(Option<String>),
     /// SET SCHEMA.
@@ -33,6 +39,7 @@ pub(crate) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
         name: p.column_id()?.value,
         schema: None,
         version: None,
+        cascade: false,
     };
     p.eat(&["with"]);
     while !p.finished() {
@@ -41,8 +48,8 @@ pub(crate) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
         } else if create.version.is_none() && p.eat(&["version"]) {
             create.version = Some(version(p)?);
         } else {
-            // No available extension requires another.
             p.expect_words(&["cascade"])?;
+            create.cascade = true;
         }
     }
     Ok(Statement::Ddl(SchemaChange::CreateExtension(Box::new(
@@ -62,4 +69,16 @@ pub(crate) fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
         AlterExtension::SetSchema(p.column_id()?.value)
     };
     Ok(Statement::Ddl(SchemaChange::AlterExtension(name, action)))
+}
+
+/// The rest of ALTER LANGUAGE.
+pub(crate) fn alter_language(p: &mut Parser<'_>) -> Parse<Statement> {
+    if !p.eat(&["plpgsql", "owner", "to"]) {
+        return Ok(skip_unsupported(p, "changing a language"));
+    }
+    let action = AlterExtension::LanguageOwner(role_name(p)?);
+    Ok(Statement::Ddl(SchemaChange::AlterExtension(
+        "plpgsql".to_owned(),
+        action,
+    )))
 }

@@ -7,7 +7,9 @@ use pontoon_base::parameter_mode::ParameterMode;
 use sqlparser::ast::{DataType, Expr};
 use sqlparser::tokenizer::Token;
 
+use super::composition::{CreateCast, CreateComposed, composed_signature};
 use super::table::{cascade, refuse};
+use super::text_search::{AlterMapping, alter_mapping};
 use super::user_type::{AlterType, common_action};
 use crate::cursor::{Parse, Parser};
 use crate::expressions::type_name::type_name;
@@ -37,6 +39,13 @@ pub enum RoutineKeyword {
     Function,
     Procedure,
     Routine,
+    Aggregate,
+    Operator,
+    Cast,
+    /// TEXT SEARCH CONFIGURATION.
+    SearchConfiguration,
+    /// TEXT SEARCH DICTIONARY.
+    SearchDictionary,
 }
 
 impl RoutineKeyword {
@@ -45,7 +54,28 @@ impl RoutineKeyword {
             Self::Function => "function",
             Self::Procedure => "procedure",
             Self::Routine => "routine",
+            Self::Aggregate => "aggregate",
+            Self::Operator => "operator",
+            Self::Cast => "cast",
+            Self::SearchConfiguration => "configuration",
+            Self::SearchDictionary => "dictionary",
         }
+    }
+
+    /// [`Self::eat`], or the word for an object that is made of functions.
+    pub(crate) fn eat_any(p: &mut Parser<'_>) -> Option<Self> {
+        let is_class =
+            matches!(p.word_at(1), Some("class" | "family")) && *p.ahead(2) != Token::Period;
+        let mut composed = [Self::Aggregate, Self::Operator, Self::Cast].into_iter();
+        let mut of_search = [Self::SearchConfiguration, Self::SearchDictionary].into_iter();
+        Self::eat(p)
+            .or_else(|| composed.find(|own| !is_class && p.eat(&[own.word()])))
+            .or_else(|| of_search.find(|own| p.eat(&["text", "search", own.word()])))
+    }
+
+    /// Whether it names something else than a function or a procedure.
+    fn is_composed(self) -> bool {
+        !matches!(self, Self::Function | Self::Procedure | Self::Routine)
     }
 
     pub(crate) fn eat(p: &mut Parser<'_>) -> Option<Self> {
@@ -99,6 +129,8 @@ pub struct CreateFunction {
     pub result: Option<WrittenType>,
     pub returns_set: bool,
     pub options: Vec<FunctionOption>,
+    /// A body that is not a string: its statements, and whether it is `RETURN expression`.
+    pub unquoted_body: Option<(String, bool)>,
 }
 
 /// A statement about functions.
@@ -106,10 +138,16 @@ pub struct CreateFunction {
 pub enum FunctionChange {
     /// CREATE FUNCTION.
     Create(CreateFunction),
+    /// CREATE AGGREGATE, OPERATOR or TEXT SEARCH.
+    CreateComposed(CreateComposed),
+    /// CREATE CAST.
+    CreateCast(CreateCast),
     /// ALTER FUNCTION with a new name, schema or owner.
     Alter(FunctionSignature, AlterType),
     /// ALTER FUNCTION with options.
     SetOptions(FunctionSignature, Vec<FunctionOption>),
+    /// ALTER TEXT SEARCH CONFIGURATION with MAPPING.
+    AlterMapping(AlterMapping),
     /// DROP FUNCTION.
     Drop {
         /// The functions.
@@ -123,28 +161,45 @@ pub enum FunctionChange {
 
 impl FunctionChange {
     pub fn tag(&self) -> &'static str {
-        let (signature, [function, procedure, routine]) = match self {
-            Self::Create(create) => (
-                Some(&create.signature),
-                ["CREATE FUNCTION", "CREATE PROCEDURE", ""],
-            ),
-            Self::Alter(own, _) | Self::SetOptions(own, _) => (
-                Some(own),
-                ["ALTER FUNCTION", "ALTER PROCEDURE", "ALTER ROUTINE"],
-            ),
-            Self::Drop { signatures, .. } => (
-                signatures.first(),
-                ["DROP FUNCTION", "DROP PROCEDURE", "DROP ROUTINE"],
-            ),
+        let (signature, verb) = match self {
+            Self::Create(CreateFunction { signature, .. })
+            | Self::CreateComposed(CreateComposed { signature, .. })
+            | Self::CreateCast(CreateCast { signature, .. }) => (Some(signature), 0),
+            Self::Alter(own, _)
+            | Self::SetOptions(own, _)
+            | Self::AlterMapping(AlterMapping { signature: own, .. }) => (Some(own), 1),
+            Self::Drop { signatures, .. } => (signatures.first(), 2),
         };
-        match signature.map(|own| own.keyword) {
-            Some(RoutineKeyword::Function) | None => function,
-            Some(RoutineKeyword::Procedure) => procedure,
-            Some(RoutineKeyword::Routine) => routine,
-        }
+        let tags = match signature.map(|own| own.keyword) {
+            Some(RoutineKeyword::Function) | None => {
+                ["CREATE FUNCTION", "ALTER FUNCTION", "DROP FUNCTION"]
+            }
+            Some(RoutineKeyword::Procedure) => {
+                ["CREATE PROCEDURE", "ALTER PROCEDURE", "DROP PROCEDURE"]
+            }
+            Some(RoutineKeyword::Routine) => ["", "ALTER ROUTINE", "DROP ROUTINE"],
+            Some(RoutineKeyword::Aggregate) => {
+                ["CREATE AGGREGATE", "ALTER AGGREGATE", "DROP AGGREGATE"]
+            }
+            Some(RoutineKeyword::Operator) => {
+                ["CREATE OPERATOR", "ALTER OPERATOR", "DROP OPERATOR"]
+            }
+            Some(RoutineKeyword::Cast) => ["CREATE CAST", "", "DROP CAST"],
+            Some(RoutineKeyword::SearchConfiguration) => [
+                "CREATE TEXT SEARCH CONFIGURATION",
+                "ALTER TEXT SEARCH CONFIGURATION",
+                "DROP TEXT SEARCH CONFIGURATION",
+            ],
+            Some(RoutineKeyword::SearchDictionary) => [
+                "CREATE TEXT SEARCH DICTIONARY",
+                "ALTER TEXT SEARCH DICTIONARY",
+                "DROP TEXT SEARCH DICTIONARY",
+            ],
+        };
+        tags.get(verb).copied().unwrap_or_default()
     }
 
-    fn into_statement(self) -> Statement {
+    pub(super) fn into_statement(self) -> Statement {
         Statement::Ddl(SchemaChange::Function(Box::new(self)))
     }
 }
@@ -188,10 +243,10 @@ pub(crate) fn written_type(p: &mut Parser<'_>) -> Parse<WrittenType> {
     }
 }
 
-fn parameter(p: &mut Parser<'_>) -> Parse<WrittenParameter> {
+pub(super) fn parameter(p: &mut Parser<'_>) -> Parse<WrittenParameter> {
     let (first_mode, start) = (mode(p), p.index());
-    let is_unnamed =
-        written_type(p).is_ok() && (p.at(&["default"]) || !matches!(p.ahead(0), Token::Word(_)));
+    let is_unnamed = written_type(p).is_ok()
+        && (p.at(&["default"]) || p.at(&["order"]) || !matches!(p.ahead(0), Token::Word(_)));
     while p.index() > start {
         p.back();
     }
@@ -317,6 +372,9 @@ pub(crate) fn function_name(p: &mut Parser<'_>) -> Parse<Name> {
 }
 
 pub(crate) fn signature(p: &mut Parser<'_>, keyword: RoutineKeyword) -> Parse<FunctionSignature> {
+    if keyword.is_composed() {
+        return composed_signature(p, keyword);
+    }
     let name = function_name(p)?;
     let list = |p: &mut Parser<'_>| match p.ahead(0) {
         Token::RParen => Ok(Vec::new()),
@@ -380,7 +438,6 @@ fn option(p: &mut Parser<'_>, is_new: bool) -> Parse<FunctionOption> {
         return signed_number(p).map(FunctionOption::Rows);
     }
     match p.word() {
-        Some("return" | "begin") => refuse(p, "a function body that is not a string"),
         Some("set" | "reset") => setting(p),
         Some("support" | "transform" | "window" | "depends" | "no") => {
             refuse(p, "this option of a function")
@@ -391,7 +448,7 @@ fn option(p: &mut Parser<'_>, is_new: bool) -> Parse<FunctionOption> {
 
 fn options(p: &mut Parser<'_>, is_new: bool) -> Parse<Vec<FunctionOption>> {
     let mut all = Vec::new();
-    while !p.finished() && !p.at(&["restrict"]) {
+    while !p.finished() && !matches!(p.word(), Some("restrict" | "return" | "begin")) {
         let (position, next) = (p.position(), option(p, is_new)?);
         if !matches!(
             next,
@@ -408,11 +465,53 @@ fn options(p: &mut Parser<'_>, is_new: bool) -> Parse<Vec<FunctionOption>> {
     Ok(all)
 }
 
-/// CREATE, from FUNCTION or PROCEDURE on.
-pub(crate) fn create(p: &mut Parser<'_>, replace: bool) -> Parse<Statement> {
-    let Some(keyword) = RoutineKeyword::eat(p) else {
-        return p.unexpected();
-    };
+/// `RETURN expression` or another statement of a body that is not a string, as the text of an SQL statement.
+fn body_statement(p: &mut Parser<'_>) -> Parse<String> {
+    let (is_return, start) = (p.eat(&["return"]), p.index());
+    match is_return {
+        true => p
+            .subtree(crate::expressions::expr::expr)
+            .map(|_| format!("SELECT {}", p.text_since(start))),
+        false => p
+            .subtree(|p| p.nested(crate::command::statement))
+            .map(|_| p.text_since(start)),
+    }
+}
+
+/// [`CreateFunction::unquoted_body`].
+fn unquoted_body(p: &mut Parser<'_>) -> Parse<Option<(String, bool)>> {
+    if !p.eat(&["begin", "atomic"]) {
+        return p
+            .at(&["return"])
+            .then(|| Ok((body_statement(p)?, true)))
+            .transpose();
+    }
+    let mut statements = Vec::new();
+    while !p.eat(&["end"]) {
+        if *p.ahead(0) != Token::SemiColon {
+            statements.push(body_statement(p)?);
+        }
+        if !p.eat_token(&Token::SemiColon) {
+            return p.unexpected();
+        }
+    }
+    Ok(Some((statements.join(";\n "), false)))
+}
+
+/// The rest of CREATE, after the `keyword`.
+pub(crate) fn create(
+    p: &mut Parser<'_>,
+    keyword: RoutineKeyword,
+    replace: bool,
+) -> Parse<Statement> {
+    match keyword {
+        RoutineKeyword::Function | RoutineKeyword::Procedure => {}
+        RoutineKeyword::Routine => {
+            p.back();
+            return p.unexpected();
+        }
+        _ => return super::composition::create(p, keyword, replace),
+    }
     let mut signature = signature(p, keyword)?;
     if keyword == RoutineKeyword::Procedure && p.at(&["returns"]) {
         return p.unexpected();
@@ -440,6 +539,7 @@ pub(crate) fn create(p: &mut Parser<'_>, replace: bool) -> Parse<Statement> {
         result,
         returns_set,
         options,
+        unquoted_body: unquoted_body(p)?,
     })
     .into_statement())
 }
@@ -447,8 +547,21 @@ pub(crate) fn create(p: &mut Parser<'_>, replace: bool) -> Parse<Statement> {
 /// The rest of ALTER FUNCTION.
 pub(crate) fn alter(p: &mut Parser<'_>, keyword: RoutineKeyword) -> Parse<Statement> {
     let signature = signature(p, keyword)?;
-    if let Some(action) = common_action(p)? {
+    let may_change = match keyword {
+        RoutineKeyword::Operator => !p.at(&["rename"]),
+        _ => keyword != RoutineKeyword::Cast,
+    };
+    if may_change && let Some(action) = common_action(p)? {
         return Ok(FunctionChange::Alter(signature, action).into_statement());
+    }
+    match keyword {
+        RoutineKeyword::Operator if p.at(&["set"]) => return refuse(p, "ALTER OPERATOR ... SET"),
+        RoutineKeyword::SearchConfiguration => return alter_mapping(p, signature),
+        RoutineKeyword::SearchDictionary => {
+            return refuse(p, "changing the options of a dictionary");
+        }
+        _ if keyword.is_composed() => return p.unexpected(),
+        _ => {}
     }
     let options = options(p, false)?;
     if options.is_empty() {

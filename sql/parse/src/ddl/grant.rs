@@ -98,6 +98,24 @@ fn target(p: &mut Parser<'_>) -> Parse<GrantTarget> {
     Ok(GrantTarget::Objects(class, p.commas(Parser::qualified)?))
 }
 
+/// An option of a membership, as PostgreSQL 16 writes it.
+fn membership_option(p: &mut Parser<'_>) -> Parse<(&'static str, bool)> {
+    let name = ["admin", "inherit", "set"]
+        .into_iter()
+        .find(|word| p.eat(&[word]));
+    match (
+        name,
+        name.and_then(|_| {
+            ["option", "true", "false"]
+                .into_iter()
+                .find(|word| p.eat(&[word]))
+        }),
+    ) {
+        (Some(name), Some(value)) => Ok((name, value != "false")),
+        _ => p.unexpected(),
+    }
+}
+
 /// Parses the grantees and what follows them. `option` is `grant` or `admin`; `has_option` says that a REVOKE
 /// has begun with it.
 fn mode(
@@ -110,7 +128,22 @@ fn mode(
         p.eat(&["group"]);
         role_name(p)
     })?;
-    let has_option = has_option || (is_grant && p.eat(&["with", option, "option"]));
+    let mut options = Vec::new();
+    if is_grant && option == "admin" && p.eat(&["with"]) {
+        options = p.commas(membership_option)?;
+    }
+    let value = |name| {
+        options
+            .iter()
+            .rfind(|(own, _)| *own == name)
+            .map(|(_, value)| *value)
+    };
+    if value("set") == Some(false) {
+        return refuse(p, "a membership without the option SET");
+    }
+    let has_option = has_option
+        || value("admin") == Some(true)
+        || (is_grant && p.eat(&["with", option, "option"]));
     let grantor = p
         .eat(&["granted", "by"])
         .then(|| role_name(p))
@@ -121,6 +154,7 @@ fn mode(
         cascade: !is_grant && cascade(p),
         grantees,
         grantor,
+        inherits: value("inherit"),
     })
 }
 

@@ -7,6 +7,7 @@
 
 pub mod access;
 pub mod collation;
+pub mod composition;
 mod constraint;
 pub(crate) mod database;
 pub(crate) mod ddl_ast;
@@ -21,6 +22,7 @@ pub mod policy;
 pub(crate) mod role;
 pub(crate) mod storage;
 pub(crate) mod table;
+pub mod text_search;
 pub mod trigger;
 pub mod tuning;
 pub mod user_type;

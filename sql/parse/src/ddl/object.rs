@@ -387,7 +387,7 @@ pub(crate) fn comment(p: &mut Parser<'_>) -> Parse<Statement> {
     } else if p.eat(&["trigger"]) {
         let (name, table) = super::trigger::name_on_table(p)?;
         CommentTarget::Trigger(name, table)
-    } else if let Some(keyword) = RoutineKeyword::eat(p) {
+    } else if let Some(keyword) = RoutineKeyword::eat_any(p) {
         CommentTarget::Function(super::function::signature(p, keyword)?)
     } else if p.eat(&["database"]) {
         CommentTarget::Database(p.column_id()?.value)

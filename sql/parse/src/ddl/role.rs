@@ -168,6 +168,7 @@ pub(crate) fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
             is_grant,
             has_option: false,
             cascade: false,
+            inherits: None,
             grantees,
             grantor: None,
         };

@@ -106,6 +106,9 @@ fn untyped_elements(p: &mut Parser<'_>) -> Parse<Vec<TableElement>> {
 
 /// A constraint, or a column without a type.
 fn untyped_element(p: &mut Parser<'_>) -> Parse<TableElement> {
+    if let Some(column) = p.attempt(not_null_constraint) {
+        return Ok(TableElement::NotNull(column));
+    }
     if starts_constraint(p) {
         return Ok(TableElement::Constraint(table_constraint(p)?));
     }
@@ -115,7 +118,17 @@ fn untyped_element(p: &mut Parser<'_>) -> Parse<TableElement> {
     Ok(TableElement::Column(Box::new(column)))
 }
 
+/// The column of a table constraint NOT NULL. As in a column's definition, its name is not kept.
+fn not_null_constraint(p: &mut Parser<'_>) -> Parse<Ident> {
+    p.eat(&["constraint"]).then(|| p.column_id()).transpose()?;
+    p.expect_words(&["not", "null"])?;
+    p.column_id()
+}
+
 fn element(p: &mut Parser<'_>) -> Parse<TableElement> {
+    if let Some(column) = p.attempt(not_null_constraint) {
+        return Ok(TableElement::NotNull(column));
+    }
     match p.word() {
         Some("like") => {
             p.advance();
@@ -365,18 +378,7 @@ fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
         return Ok(AlterAction::Tune(action));
     }
     match p.word() {
-        Some("add") => {
-            p.advance();
-            if starts_constraint(p) {
-                return Ok(AlterAction::AddConstraint(table_constraint(p)?));
-            }
-            p.eat(&["column"]);
-            let if_not_exists = p.eat(&["if", "not", "exists"]);
-            Ok(AlterAction::AddColumn {
-                if_not_exists,
-                column: Box::new(column(p)?),
-            })
-        }
+        Some("add") => add_action(p),
         Some("drop") => {
             p.advance();
             let constraint = p.eat(&["constraint"]);
@@ -579,4 +581,21 @@ pub(crate) fn select_into(mut q: Tree<sqlparser::ast::Query>) -> Parse<Statement
     } else {
         Ok(create)
     }
+}
+
+/// ADD of a column or a constraint.
+fn add_action(p: &mut Parser<'_>) -> Parse<AlterAction> {
+    p.advance();
+    if let Some(column) = p.attempt(not_null_constraint) {
+        return Ok(AlterAction::SetNotNull(column));
+    }
+    if starts_constraint(p) {
+        return Ok(AlterAction::AddConstraint(table_constraint(p)?));
+    }
+    p.eat(&["column"]);
+    let if_not_exists = p.eat(&["if", "not", "exists"]);
+    Ok(AlterAction::AddColumn {
+        if_not_exists,
+        column: Box::new(column(p)?),
+    })
 }

@@ -22,7 +22,7 @@ use super::primary::{postfix, primary};
 use crate::cursor::{Parse, Parser};
 use crate::lexer::char_position;
 use crate::queries::query::{query, starts_query};
-use crate::syntax::forms::NamedOperator;
+use crate::syntax::forms::named_operator;
 
 /// Binding powers, as the order of declarations in gram.y.
 pub(crate) mod power {
@@ -46,7 +46,7 @@ pub(crate) mod power {
 pub(crate) fn binary(left: Expr, name: &str, position: usize, right: Expr) -> Expr {
     Expr::BinaryOp {
         left: Box::new(left),
-        op: NamedOperator { name, position }.into(),
+        op: named_operator(name, position),
         right: Box::new(right),
     }
 }
@@ -189,7 +189,7 @@ fn infix(p: &mut Parser<'_>, left: Expr, min: u8, is_b_expr: bool) -> Parse<Expr
         return keyword_operator(p, left, &w.value.clone(), position, min, is_b_expr);
     }
     let name = match &token.token {
-        Token::Word(_) => operator_name(p)?,
+        Token::Word(_) => qualified_operator(p)?,
         Token::Neq => {
             p.advance();
             "<>".to_owned()
@@ -228,7 +228,7 @@ fn quantified(p: &mut Parser<'_>, left: &Expr, name: &str, position: usize) -> P
     let (left, right, op) = (
         Box::new(left.clone()),
         Box::new(right),
-        NamedOperator { name, position }.into(),
+        named_operator(name, position),
     );
     Ok(Some(if all {
         Expr::AllOp {
@@ -244,6 +244,16 @@ fn quantified(p: &mut Parser<'_>, left: &Expr, name: &str, position: usize) -> P
             is_some: false,
         }
     }))
+}
+
+/// `OPERATOR(schema.op)`, with its schema also if that is pg_catalog.
+fn qualified_operator(p: &mut Parser<'_>) -> Parse<String> {
+    let schema = if p.word_at(2) == Some("pg_catalog") {
+        "pg_catalog."
+    } else {
+        ""
+    };
+    Ok(format!("{schema}{}", operator_name(p)?))
 }
 
 /// `OPERATOR(schema.op)`
@@ -371,14 +381,9 @@ fn keyword_operator(
 fn is(p: &mut Parser<'_>, left: Expr, is_b_expr: bool) -> Parse<Expr> {
     p.expect_words(&["is"])?;
     let negated = p.eat(&["not"]);
-    let (span, form) = (p.peek().span, super::special::normal_form(p));
-    if form.is_some() || p.at(&["normalized"]) {
-        p.expect_words(&["normalized"])?;
-        let test = pg_catalog_call(
-            "is_normalized",
-            span,
-            [left].into_iter().chain(form).collect(),
-        );
+    if let Some(test) = super::special::test_function(p)? {
+        let (name, span, further) = test;
+        let test = pg_catalog_call(name, span, [left].into_iter().chain(further).collect());
         return Ok(if negated {
             Expr::UnaryOp {
                 op: UnaryOperator::Not,
@@ -406,9 +411,7 @@ fn is(p: &mut Parser<'_>, left: Expr, is_b_expr: bool) -> Parse<Expr> {
         (Some("false"), true) => Expr::IsNotFalse(e),
         (Some("unknown"), false) => Expr::IsUnknown(e),
         (Some("unknown"), true) => Expr::IsNotUnknown(e),
-        (Some("document"), _) => {
-            return Err(SqlError::unsupported("IS DOCUMENT").at(p.position()).into());
-        }
+
         _ => return p.unexpected(),
     };
     p.advance();
@@ -592,7 +595,7 @@ fn prefix(p: &mut Parser<'_>, is_b_expr: bool) -> Parse<Expr> {
                 && w.value == "operator"
                 && matches!(p.ahead(1), Token::LParen) =>
         {
-            let name = operator_name(p)?;
+            let name = qualified_operator(p)?;
             let value = subexpr(p, power::OPERATOR, is_b_expr)?;
             Ok(prefixed(&name, value))
         }

@@ -183,10 +183,11 @@ pub(crate) fn keyword_expr(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<
             p.advance();
             Some(p.parens(|p| normalize(p, span))?)
         }
-        "treat" | "xmlconcat" | "xmlelement" | "xmlexists" | "xmlforest" | "xmlparse" | "xmlpi"
-        | "xmlroot" | "xmlserialize"
-            if paren =>
-        {
+        "xmlconcat" | "xmlexists" | "xmlparse" | "xmlserialize" if paren => {
+            p.advance();
+            Some(p.parens(|p| xml_form(p, word, span))?)
+        }
+        "treat" | "xmlelement" | "xmlforest" | "xmlpi" | "xmlroot" if paren => {
             let what = word.to_uppercase();
             return Err(SqlError::unsupported(what)
                 .at(char_position(span.start))
@@ -281,7 +282,7 @@ fn trim(p: &mut Parser<'_>, span: Span) -> Parse<Expr> {
 }
 
 /// A Unicode normal form as a string, if one is next.
-pub(crate) fn normal_form(p: &mut Parser<'_>) -> Option<Expr> {
+fn normal_form(p: &mut Parser<'_>) -> Option<Expr> {
     let form = ["nfc", "nfd", "nfkc", "nfkd"]
         .into_iter()
         .find(|form| p.eat(&[form]))?;
@@ -295,4 +296,83 @@ fn normalize(p: &mut Parser<'_>, span: Span) -> Parse<Expr> {
         args.push(normal_form(p).map_or_else(|| p.unexpected(), Ok)?);
     }
     Ok(pg_catalog_call("normalize", span, args))
+}
+
+/// After IS or IS NOT, a test that a function implements: its name, its place and the arguments after the operand.
+pub(crate) fn test_function(p: &mut Parser<'_>) -> Parse<Option<(&'static str, Span, Vec<Expr>)>> {
+    let span = p.peek().span;
+    if p.eat(&["document"]) {
+        return Ok(Some(("pontoon_xml_is_document", span, Vec::new())));
+    }
+    if p.eat(&["json"]) {
+        let kind = ["value", "scalar", "array", "object"]
+            .into_iter()
+            .find(|word| p.eat(&[word]));
+        let is_unique = p.eat(&["with", "unique"]);
+        if is_unique || p.eat(&["without", "unique"]) {
+            p.eat(&["keys"]);
+        }
+        let further = [
+            Value::SingleQuotedString(kind.unwrap_or("value").to_uppercase()),
+            Value::Boolean(is_unique),
+        ];
+        return Ok(Some((
+            "pontoon_is_json",
+            span,
+            further.map(Expr::value).into(),
+        )));
+    }
+    let form = normal_form(p);
+    if form.is_none() && !p.at(&["normalized"]) {
+        return Ok(None);
+    }
+    p.expect_words(&["normalized"])?;
+    Ok(Some(("is_normalized", span, Vec::from_iter(form))))
+}
+
+/// The arguments of the XML function `word`, as the call that it stands for.
+fn xml_form(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Expr> {
+    let passing_mode = |p: &mut Parser<'_>| p.eat(&["by", "ref"]) || p.eat(&["by", "value"]);
+    if word == "xmlconcat" {
+        return Ok(pg_catalog_call("pontoon_xml_concat", span, p.commas(expr)?));
+    }
+    if word == "xmlexists" {
+        let path = b_expr(p)?;
+        p.expect_words(&["passing"])?;
+        passing_mode(p);
+        let document = b_expr(p)?;
+        passing_mode(p);
+        return Ok(pg_catalog_call("xmlexists", span, vec![path, document]));
+    }
+    let is_document = p.eat(&["document"]);
+    if !is_document {
+        p.expect_words(&["content"])?;
+    }
+    let value = expr(p)?;
+    if word == "xmlparse" {
+        // PostgreSQL keeps white space with either clause.
+        let _ = p.eat(&["preserve", "whitespace"]) || p.eat(&["strip", "whitespace"]);
+        return Ok(pg_catalog_call(
+            if is_document {
+                "pontoon_xml_document"
+            } else {
+                "pontoon_xml_content"
+            },
+            span,
+            vec![value],
+        ));
+    }
+    if is_document {
+        return Err(SqlError::unsupported("XMLSERIALIZE of a DOCUMENT")
+            .at(char_position(span.start))
+            .into());
+    }
+    p.expect_words(&["as"])?;
+    Ok(Expr::Cast {
+        kind: CastKind::Cast,
+        expr: Box::new(value),
+        data_type: type_name(p)?,
+        array: false,
+        format: None,
+    })
 }

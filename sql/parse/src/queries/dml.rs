@@ -40,7 +40,7 @@ pub(crate) fn target(
     Ok((table, only, alias(p, clause_keywords)?))
 }
 
-fn returning(p: &mut Parser<'_>) -> Parse<Vec<sqlparser::ast::SelectItem>> {
+pub(super) fn returning(p: &mut Parser<'_>) -> Parse<Vec<sqlparser::ast::SelectItem>> {
     if p.eat(&["returning"]) {
         target_list(p)
     } else {

@@ -1,9 +1,9 @@
 //! Parses MERGE.
 
 use pontoon_base::error::{SqlError, SqlState};
-use sqlparser::ast::{Expr, Ident, TableWithJoins, With};
+use sqlparser::ast::{Expr, Ident, SelectItem, TableWithJoins, With};
 
-use super::dml::{insert_targets, set_clause, target};
+use super::dml::{insert_targets, returning, set_clause, target};
 use super::from::joined;
 use crate::cursor::{Parse, Parser};
 use crate::expressions::expr::expr;
@@ -19,6 +19,8 @@ pub struct Merge {
     pub source: TableWithJoins,
     pub on: Expr,
     pub clauses: Vec<WhenClause>,
+    /// RETURNING, of PostgreSQL 17.
+    pub returning: Vec<SelectItem>,
 }
 
 /// `WHEN [NOT] MATCHED [AND condition] THEN action`.
@@ -62,8 +64,10 @@ pub(crate) fn merge(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement> 
         }
         clauses.push(clause);
     }
+    let returning = returning(p)?;
     Ok(Statement::Merge(p.tree(Box::new(Merge {
         with,
+        returning,
         table,
         only,
         alias,

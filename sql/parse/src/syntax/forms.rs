@@ -11,6 +11,8 @@ pub struct NamedOperator<'e> {
     pub name: &'e str,
     /// Its character position in the query string, for errors.
     pub position: usize,
+    /// It is written as `OPERATOR(pg_catalog.=)`.
+    pub is_built_in: bool,
 }
 
 impl<'e> NamedOperator<'e> {
@@ -19,17 +21,19 @@ impl<'e> NamedOperator<'e> {
         let BinaryOperator::PGCustomBinaryOperator(parts) = operator else {
             return None;
         };
+        let written = parts.first()?;
+        let built_in = written.strip_prefix("pg_catalog.");
         Some(Self {
-            name: parts.first()?,
+            name: built_in.unwrap_or(written),
+            is_built_in: built_in.is_some(),
             position: parts.get(1)?.parse().ok()?,
         })
     }
 }
 
-impl From<NamedOperator<'_>> for BinaryOperator {
-    fn from(NamedOperator { name, position }: NamedOperator<'_>) -> Self {
-        Self::PGCustomBinaryOperator(vec![name.to_owned(), position.to_string()])
-    }
+/// The form that [`NamedOperator::of`] reads. `name` has the schema if one is written.
+pub(crate) fn named_operator(name: &str, position: usize) -> BinaryOperator {
+    BinaryOperator::PGCustomBinaryOperator(vec![name.to_owned(), position.to_string()])
 }
 
 /// Whether a call is written with keywords, as `EXTRACT(year FROM d)` is.

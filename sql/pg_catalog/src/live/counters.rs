@@ -4,6 +4,7 @@
 
 use pontoon_base::error::SqlError;
 use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_types::call::call_built_in;
 use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, Oid};
 
@@ -68,6 +69,14 @@ pub(crate) fn pg_stat_database(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Row
         }
     }
     Ok(rows)
+}
+
+/// There are no checkpoints and no buffers that a background writer could write, so these counters stay at zero.
+pub(crate) fn pg_stat_bgwriter(_: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+    let (count, time) = (Datum::Int8(0), Datum::Float8(0.0));
+    let mut row = [vec![count.clone(); 2], vec![time; 2], vec![count; 6]].concat();
+    row.push(call_built_in("pg_postmaster_start_time", &[], cx)?);
+    Ok(vec![row])
 }
 
 /// A view of the whole server, which monitoring tools expect to have one row.

@@ -186,7 +186,7 @@ pub(crate) fn routine_privileges<const OF_PUBLIC: bool>(
     cx: &dyn EvalContext,
 ) -> Rows {
     let mut rows = Vec::new();
-    for function in s.functions.values() {
+    for function in s.functions.values().filter(|own| own.is_routine()) {
         let object = Securable::Function(std::sync::Arc::clone(function));
         for grant in shown(s, cx, &object, None, OF_PUBLIC) {
             // The function is named twice: by its specific name, and then by its own.

@@ -10,9 +10,9 @@ use pontoon_types::{Datum, Oid};
 use super::policies::PG_POLICY;
 use super::roles::PG_AUTHID;
 use crate::collations::PG_COLLATION;
+use crate::compositions::class_of_function;
 use crate::constraints::PG_NAMESPACE;
 use crate::extension::PG_EXTENSION;
-use crate::functions::PG_PROC;
 use crate::objects::PG_DATABASE;
 use crate::relations::PG_CLASS;
 use crate::row::*;
@@ -31,7 +31,7 @@ fn address(dependent: &Dependent<'_>) -> (u32, Oid) {
         Dependent::Object(Securable::Type(_)) => PG_TYPE,
         Dependent::Object(Securable::Schema(_)) => PG_NAMESPACE,
         Dependent::Object(Securable::Database(_)) => PG_DATABASE,
-        Dependent::Object(Securable::Function(_)) => PG_PROC,
+        Dependent::Object(Securable::Function(own)) => class_of_function(own),
         Dependent::Object(Securable::Collation(_)) => PG_COLLATION,
         Dependent::Object(Securable::Extension(_)) => PG_EXTENSION,
         Dependent::Policy(..) => PG_POLICY,

@@ -9,16 +9,18 @@ use pontoon_catalog::desc::{CatalogSnapshot, INFORMATION_SCHEMA, PONTOON_INTERNA
 use pontoon_catalog::listing::Listing;
 use pontoon_catalog::types::standard_domains::STANDARD_DOMAINS;
 use pontoon_catalog::types::type_scope::shown_sql;
+use pontoon_catalog::virtual_tables::VirtualTable;
 use pontoon_types::defined::domain::DomainDesc;
 use pontoon_types::load::SUPPORT_FUNCTIONS;
 use pontoon_types::registry::{
-    CastContext, CastMethod, EvalContext, Function, FunctionBody, Operator, TypeInfo, Volatility,
-    registry,
+    CastMethod, EvalContext, Function, FunctionBody, Operator, TypeInfo, Volatility, registry,
 };
 use pontoon_types::{Datum, Oid, TypeDefinition, record_columns};
 
 use crate::collations::effective;
+use crate::compositions;
 use crate::row::*;
+use crate::tables::{TABLES, row_type_of};
 
 /// One line per type, from PostgreSQL 15's pg_type: oid; seven function OIDs (typinput, typoutput,
 /// typreceive, typsend, typmodin, typmodout, typsubscript); typstorage; typcollation.
@@ -155,7 +157,33 @@ pub(crate) fn pg_type(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalConte
                 ))
             })
         });
-    Ok(built_in.chain(user.flatten()).collect())
+    Ok(built_in
+        .chain(user.flatten())
+        .chain(virtual_row_types(s, listing, cx))
+        .collect())
+}
+
+/// The rows for the `reltype` of virtual tables. No value has these types.
+fn virtual_row_types(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalContext) -> Vec<Row> {
+    const TYPRELID: usize = 11;
+    let row = |table: &VirtualTable| {
+        let (oid, schema) = (
+            row_type_of(table),
+            crate::relations::virtual_schema(s, table),
+        );
+        let record = type_facts(Oid::RECORD)
+            .filter(|_| listing.has(oid, table.name) && s.lists_schema(schema))?;
+        let facts = TypeInfo {
+            kind: 'c',
+            category: 'C',
+            array: Oid::INVALID,
+            ..record
+        };
+        let mut row = type_row(&facts, table.name, (schema, Oid(10), NULL), None, cx);
+        (*row.first_mut()?, *row.get_mut(TYPRELID)?) = (Datum::Oid(oid), Datum::Oid(table.oid));
+        Some(row)
+    };
+    TABLES.iter().filter_map(row).collect()
 }
 
 pub(crate) fn pg_enum(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
@@ -244,7 +272,7 @@ pub(crate) fn pg_proc(s: &CatalogSnapshot, listing: &Listing, _: &dyn EvalContex
         .chain(
             s.functions
                 .values()
-                .filter(|f| listing.has(f.oid, &f.name))
+                .filter(|f| f.is_routine() && listing.has(f.oid, &f.name))
                 .map(|f| crate::functions::pg_proc_row(s, f)),
         )
         .collect())
@@ -343,6 +371,11 @@ pub(crate) fn pg_operator(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(registry()
         .operators()
         .filter_map(|x| Some(operator_row(x, s.schema_of_built_in(x.oid)?)))
+        .chain(
+            s.non_routines
+                .values()
+                .filter_map(|own| compositions::operator_row(s, own)),
+        )
         .collect())
 }
 
@@ -388,21 +421,21 @@ pub(crate) fn pg_cast(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 CastMethod::Binary => ("b", Oid::INVALID),
                 CastMethod::InOut => ("i", Oid::INVALID),
             };
-            let context = match c.context {
-                CastContext::Implicit => "i",
-                CastContext::Assignment => "a",
-                CastContext::Explicit => "e",
-            };
+
             vec![
                 fixed_oid(oid),
                 Datum::Oid(c.source),
                 Datum::Oid(c.target),
                 Datum::Oid(function),
-                Datum::text(context),
+                Datum::text(c.context.letter()),
                 Datum::text(method),
             ]
         });
-    Ok(rows.collect())
+    let defined = s
+        .non_routines
+        .values()
+        .filter_map(|own| compositions::cast_row(own));
+    Ok(rows.chain(defined).collect())
 }
 
 pub(crate) fn pg_aggregate(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
@@ -427,5 +460,9 @@ pub(crate) fn pg_aggregate(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         ]);
         row
     };
-    Ok(aggregates.map(row).collect())
+    let defined = s
+        .functions
+        .values()
+        .filter_map(|own| compositions::aggregate_row(own));
+    Ok(aggregates.map(row).chain(defined).collect())
 }

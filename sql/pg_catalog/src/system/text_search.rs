@@ -1,17 +1,20 @@
-//! The catalogs of text search. Each configuration has the default parser and a dictionary of its own.
+//! The catalogs of text search. Each configuration has the default parser, and each built-in one a dictionary of its own.
 
 use pontoon_base::error::SqlError;
 use pontoon_catalog::desc::{CatalogSnapshot, PG_CATALOG};
+use pontoon_types::FunctionDesc;
 use pontoon_types::acl::POSTGRES_ROLE;
+use pontoon_types::defined::composition::Composition;
+use pontoon_types::defined::text_search::{SearchObject, mapping_of};
 use pontoon_types::registry::EvalContext;
-use pontoon_types::search::Configuration;
+use pontoon_types::search::Language;
 use pontoon_types::{Datum, Oid};
 
 use crate::row::*;
 
-const PG_TS_DICT: u32 = 3600;
+pub(crate) const PG_TS_DICT: u32 = 3600;
 const PG_TS_PARSER: u32 = 3601;
-const PG_TS_CONFIG: u32 = 3602;
+pub(crate) const PG_TS_CONFIG: u32 = 3602;
 const PG_TS_TEMPLATE: u32 = 3764;
 
 const DEFAULT_PARSER: Oid = Oid(3722);
@@ -19,19 +22,43 @@ const SIMPLE_TEMPLATE: Oid = Oid(3727);
 const SNOWBALL_TEMPLATE: Oid = Oid(13_150);
 const SIMPLE_COMMENT: &str = "simple dictionary: just lower case and check for stopword";
 
-/// The parser's numbers for words of ASCII letters, for other words, and for the other tokens that are indexed.
-const TOKEN_TYPES: [&[i32]; 3] = [
-    &[1, 11, 16],
-    &[2, 10, 17],
-    &[3, 4, 5, 6, 7, 8, 9, 15, 18, 19, 20, 21, 22],
-];
-
 type Rows = Result<Vec<Row>, SqlError>;
 
 fn row(oid: Oid, name: &str, rest: &[Oid]) -> Row {
     let mut row = vec![Datum::Oid(oid), Datum::text(name), Datum::Oid(PG_CATALOG)];
     row.extend(rest.iter().copied().map(Datum::Oid));
     row
+}
+
+fn configurations(s: &CatalogSnapshot) -> impl Iterator<Item = &FunctionDesc> {
+    let all = s.non_routines.values().map(|own| &**own);
+    all.filter(|own| SearchObject::of(own) == Some(SearchObject::Configuration))
+}
+
+/// The row of a user's object, which ends with its parser or its template.
+fn defined_row(own: &FunctionDesc, last: Oid) -> Row {
+    let rest = [own.schema, own.owner, last].map(Datum::Oid);
+    [Datum::Oid(own.oid), Datum::text(own.name.as_str())]
+        .into_iter()
+        .chain(rest)
+        .collect()
+}
+
+fn dictionary_row(own: &FunctionDesc) -> Option<Row> {
+    let Some(Composition::SearchDictionary(dictionary)) = &own.composition else {
+        return None;
+    };
+    let template = dictionary
+        .option("language")
+        .map_or(SIMPLE_TEMPLATE, |_| SNOWBALL_TEMPLATE);
+    let options = Vec::from_iter(
+        dictionary
+            .options
+            .iter()
+            .map(|(name, value)| format!("{} = '{value}'", pontoon_base::keywords::quoted(name))),
+    );
+    let options = text_or_null((!options.is_empty()).then(|| options.join(", ")));
+    Some([defined_row(own, template), vec![options]].concat())
 }
 
 pub(crate) fn pg_ts_parser(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
@@ -49,15 +76,16 @@ pub(crate) fn pg_ts_template(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     ])
 }
 
-pub(crate) fn pg_ts_config(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let all = Configuration::all().iter();
+pub(crate) fn pg_ts_config(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let all = Language::all().iter();
     Ok(all
         .map(|own| row(own.oid, own.name, &[POSTGRES_ROLE, DEFAULT_PARSER]))
+        .chain(configurations(s).map(|own| defined_row(own, DEFAULT_PARSER)))
         .collect())
 }
 
-pub(crate) fn pg_ts_dict(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let rows = Configuration::all().iter().map(|own| {
+pub(crate) fn pg_ts_dict(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let rows = Language::all().iter().map(|own| {
         let (template, options) = match (own.name, own.has_stop_words()) {
             ("simple", _) => (SIMPLE_TEMPLATE, None),
             (name, true) => (
@@ -73,23 +101,25 @@ pub(crate) fn pg_ts_dict(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         ]
         .concat()
     });
-    Ok(rows.collect())
+    Ok(rows
+        .chain(
+            s.non_routines
+                .values()
+                .filter_map(|own| dictionary_row(own)),
+        )
+        .collect())
 }
 
-pub(crate) fn pg_ts_config_map(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let (mut rows, simple) = (Vec::new(), Configuration::named("simple")?);
-    for own in Configuration::all() {
-        for (types, used) in TOKEN_TYPES
-            .into_iter()
-            .zip([own.for_ascii_words(), own, simple])
-        {
-            let (dictionary, _) = used.dictionary();
-            rows.extend(types.iter().map(|ty| {
+pub(crate) fn pg_ts_config_map(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+    let (mut rows, built_in) = (Vec::new(), Language::all().iter().map(|own| own.oid));
+    for oid in built_in.chain(configurations(s).map(|own| own.oid)) {
+        for of_type in mapping_of(oid, cx.types())?.chunk_by(|a, b| a.0 == b.0) {
+            rows.extend(of_type.iter().zip(1..).map(|((ty, dictionary), number)| {
                 vec![
-                    Datum::Oid(own.oid),
-                    Datum::Int4(*ty),
-                    Datum::Int4(1),
-                    Datum::Oid(dictionary),
+                    Datum::Oid(oid),
+                    Datum::Int4(ty.0.into()),
+                    Datum::Int4(number),
+                    Datum::Oid(*dictionary),
                 ]
             }));
         }
@@ -112,7 +142,7 @@ pub(crate) fn comments() -> Vec<(Oid, u32, String)> {
             "snowball stemmer".to_owned(),
         ),
     ];
-    for own in Configuration::all() {
+    for own in Language::all() {
         let [configuration, dictionary] = match own.name {
             "simple" => ["simple configuration", SIMPLE_COMMENT].map(str::to_owned),
             name => ["configuration", "snowball stemmer"]

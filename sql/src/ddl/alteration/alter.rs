@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
+use pontoon_bind::definitions::stored::check_calls;
 use pontoon_catalog::desc::{ColumnDesc, Relation, TableDesc};
 use pontoon_catalog::names;
 use pontoon_parse::ddl::tuning::Tune;
@@ -143,13 +144,13 @@ impl Ddl {
         }
         let table = match relation {
             Relation::Table(table) if !table.is_materialized() => table,
-            Relation::View(_)
+            Relation::View(view)
                 if matches!(
                     action,
                     AlterAction::SetDefault(..) | AlterAction::DropDefault(_)
                 ) =>
             {
-                return Err(SqlError::unsupported("a default of a view's column"));
+                view
             }
             other => return Err(not_a_table(&other)),
         };
@@ -286,6 +287,7 @@ impl Ddl {
         default: &sqlparser::ast::Expr,
     ) -> Result<bool, SqlError> {
         let (_, bound) = self.bind_default(default, &column.name, column.ty)?;
+        check_calls(&bound, &self.rights())?;
         if is_volatile(&bound) {
             return Ok(false);
         }
@@ -344,6 +346,7 @@ impl Ddl {
         super::alter_tree::check_not_in_partition_key(table, position, "drop")?;
         if let Some(column) = table.columns.get(position) {
             self.drop_views_of_column(table, column, cascade)?;
+            self.drop_bodies_of_column(table, column, cascade).await?;
         }
         self.drop_foreign_keys_of_column(
             &*self.table_now(table.oid)?,

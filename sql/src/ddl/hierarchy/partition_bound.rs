@@ -223,7 +223,8 @@ impl Ddl {
 
     /// Whether a key has an ICU collation, or has none of its own and is computed from a value that may.
     fn may_order_by_icu(&self, table: &TableDesc, key: &IndexColumn) -> bool {
-        let is_icu = |collation| self.catalog().icu_locale(collation).is_some();
+        let ty = key.ty(table).map_or(Oid::INVALID, |own| own.oid);
+        let is_icu = |collation| self.catalog().ordering_locale(collation, ty).is_some();
         let has_icu = |positions| {
             table
                 .columns_at(positions)

@@ -113,7 +113,11 @@ impl Ddl {
                     .columns
                     .get(key.column)
                     .map(|column| column.collation.unwrap_or(DEFAULT_COLLATION));
-                key.collation = Some(collation).filter(|own| Some(*own) != of_column);
+                let uses_only_default =
+                    || table.live_columns().all(|(_, own)| own.collation.is_none());
+                let inherent =
+                    of_column.or_else(|| uses_only_default().then_some(DEFAULT_COLLATION));
+                key.collation = Some(collation).filter(|own| Some(*own) != inherent);
                 key
             }
             _ => match self.bind_index_sql(expr, StoredKind::IndexKey, table)? {

@@ -271,7 +271,9 @@ impl IndexBuild {
             return Ok(keys.to_vec());
         };
         Dependencies::of_load(&catalog, &table).require_unchanged(txn, txn.read_timestamp());
-        let cx = runner.context(&catalog, Arc::from([]));
+        let cx = runner
+            .as_role(table.owner, &catalog)
+            .context(&catalog, Arc::from([]));
         backfill_rows(&table, &index, &locked, &cx).await?;
         Ok(locked)
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_catalog::access::securable::Securable;
-use pontoon_catalog::database::{DatabaseDesc, LOCALE};
+use pontoon_catalog::database::{DatabaseDesc, DatabaseLocale, LOCALE};
 use pontoon_catalog::desc::{
     CatalogSnapshot, PG_TOAST, PONTOON_INTERNAL, PUBLIC, RelationKind, SequenceDesc, TableDesc,
 };
@@ -18,6 +18,7 @@ use pontoon_catalog::store::cache::initial_schemas;
 use pontoon_catalog::store::rows;
 use pontoon_parse::statement::{DatabaseCommand, DatabaseOption, SetValue};
 use pontoon_types::Oid;
+use pontoon_types::collation::check_locale;
 
 use crate::ddl::execute::Ddl;
 
@@ -33,6 +34,67 @@ pub(crate) fn template_name(options: &[DatabaseOption]) -> &str {
 fn folded(name: &str) -> String {
     name.to_ascii_lowercase()
         .replace(|c: char| !c.is_ascii_alphanumeric(), "")
+}
+
+/// The locale of a new database, which is that of its template but for the options.
+fn locale_of(
+    options: &[DatabaseOption],
+    template: &DatabaseLocale,
+) -> Result<DatabaseLocale, SqlError> {
+    let value = |name: &str| options.iter().find(|own| own.name == name)?.value.clone();
+    let whole = || value("builtin_locale").or_else(|| value("locale"));
+    let icu = match value("locale_provider").as_deref().map(folded).as_deref() {
+        Some("icu") => Some(
+            value("icu_locale")
+                .or_else(whole)
+                .or(template.icu.clone())
+                .ok_or_else(|| {
+                    SqlError::new(
+                        SqlState::INVALID_PARAMETER_VALUE,
+                        "ICU locale must be specified",
+                    )
+                })?,
+        ),
+        Some("libc" | "builtin") => None,
+        Some(other) => {
+            return Err(SqlError::new(
+                SqlState::INVALID_OBJECT_DEFINITION,
+                format!("unrecognized locale provider: {other}"),
+            ));
+        }
+        None => template
+            .icu
+            .clone()
+            .map(|own| value("icu_locale").unwrap_or(own)),
+    };
+    if icu.is_none() && value("icu_locale").is_some() {
+        return Err(SqlError::new(
+            SqlState::INVALID_OBJECT_DEFINITION,
+            "ICU locale cannot be specified unless locale provider is ICU",
+        ));
+    }
+    let locale = DatabaseLocale {
+        collate: value("builtin_locale")
+            .or_else(|| value("lc_collate"))
+            .or_else(whole)
+            .unwrap_or(template.collate.clone()),
+        ctype: value("lc_ctype")
+            .or_else(whole)
+            .unwrap_or(template.ctype.clone()),
+        icu,
+    };
+    for name in [&locale.collate, &locale.ctype] {
+        let (language, encoding) = name.split_once('.').unwrap_or((name, "utf8"));
+        let is_known = matches!(&*folded(language), "c" | "posix")
+            || matches!(language.find(['_', '-']), Some(2 | 3));
+        if !is_known || folded(encoding) != "utf8" {
+            return Err(SqlError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("invalid locale name: \"{name}\""),
+            ));
+        }
+    }
+    locale.order().map_or(Ok(()), check_locale).map(|()| locale)
 }
 
 /// Applies an option common to CREATE DATABASE and ALTER DATABASE.
@@ -100,7 +162,13 @@ pub(crate) fn store_variable(
 ) -> Result<(), SqlError> {
     variables::check_settable(name, is_superuser)?;
     // Validates the name and the value on settings that are then discarded.
-    Settings::new(&[])?.assign(name, value.as_deref(), false, false)?;
+    let mut discarded = Settings::new(&[])?;
+    discarded.assign(name, value.as_deref(), false, false)?;
+    if discarded.current().escapes_plain_strings {
+        return Err(SqlError::unsupported(
+            "standard_conforming_strings = off beyond one session",
+        ));
+    }
     let name = variables::find(name).map_or(name, |variable| variable.name);
     match (settings.iter_mut().find(|(known, _)| known == name), value) {
         (Some((_, known)), Some(value)) => *known = value,
@@ -201,8 +269,7 @@ impl Ddl {
         Ok(())
     }
 
-    /// Applies an option of CREATE DATABASE. There is one locale and one encoding, UTF8 (number 6 in
-    /// PostgreSQL).
+    /// Applies an option of CREATE DATABASE. There is one encoding, UTF8 (number 6 in PostgreSQL).
     fn set_create_option(
         &mut self,
         database: &mut DatabaseDesc,
@@ -224,20 +291,14 @@ impl Ddl {
             ("template", _)
             | ("strategy", "wallog" | "filecopy")
             | ("encoding", "utf8" | "unicode" | "6")
-            | ("locale_provider", "libc")
-            | ("lc_collate", "c" | "posix")
-            | ("locale" | "lc_collate" | "lc_ctype", "cutf8") => {}
-            ("locale" | "lc_ctype", "c" | "posix") => {
-                let message = format!("using locale \"{LOCALE}\", which sorts as \"{value}\" does");
-                self.notice(SqlState::SUCCESSFUL_COMPLETION, message);
-            }
-            (
-                "encoding" | "locale" | "lc_collate" | "lc_ctype" | "locale_provider"
-                | "icu_locale",
+            | (
+                "locale" | "lc_collate" | "lc_ctype" | "locale_provider" | "icu_locale"
+                | "builtin_locale",
                 _,
-            ) => {
-                let hint = format!("Databases have the encoding UTF8 and the locale {LOCALE}.");
-                return Err(SqlError::unsupported(format!("{name} \"{value}\"")).with_hint(hint));
+            ) => {}
+            ("encoding", _) => {
+                return Err(SqlError::unsupported(format!("{name} \"{value}\""))
+                    .with_hint("Databases have the encoding UTF8."));
             }
             ("strategy" | "oid" | "collation_version", _) => {
                 return Err(SqlError::unsupported(format!("{name} \"{value}\"")));
@@ -266,6 +327,24 @@ impl Ddl {
         let template = template.map_err(|e| SqlError::new(e.state, format!("template {e}")))?;
         self.check_database_name_unused(name)?;
         let objects = self.objects_of(template.oid).await?;
+        database.locale = locale_of(options, &template.locale)?;
+        if database.locale.order().is_some() {
+            self.require_server_code()?;
+        }
+        if database.locale.order() != template.locale.order() && !objects.tables.is_empty() {
+            let (new, old) = (&database.locale.collate, &template.locale.collate);
+            let message = format!(
+                "new collation ({new}) is incompatible with the collation of the template database ({old})"
+            );
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+        .with_hint("Use the same collation as in the template database, or use template0 as template."));
+        }
+        if matches!(&*folded(&database.locale.ctype), "c" | "posix") {
+            let message = format!(
+                "letters beyond ASCII have the case and class that they have in \"{LOCALE}\""
+            );
+            self.notice(SqlState::SUCCESSFUL_COMPLETION, message);
+        }
         self.copy_objects(&objects, database.oid).await?;
         self.change.put_database(database)
     }

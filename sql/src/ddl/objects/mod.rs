@@ -1,10 +1,9 @@
-//! Defines databases, schemas, sequences, functions and views.
+//! Defines databases, schemas, sequences, triggers and views.
 //!
 //! * `view_use`: the views that use a column.
 
 pub(super) mod database;
-mod function;
-mod function_heading;
+
 mod schema;
 mod sequence;
 pub(super) mod trigger;

@@ -53,6 +53,7 @@ impl Ddl {
             check_replacement(old, &columns, self)?;
             for (column, old_column) in columns.iter_mut().zip(&old.columns) {
                 column.comment.clone_from(&old_column.comment);
+                column.default.clone_from(&old_column.default);
             }
         }
         let oid = match &replaced {

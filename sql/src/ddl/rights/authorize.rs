@@ -120,10 +120,10 @@ impl Ddl {
                 authorize_database_command(&rights, name, command)
             }
             SchemaChange::Reindex(reindex) => self.authorize_reindex(reindex),
-            SchemaChange::Cluster(table, _) => table
-                .iter()
-                .try_for_each(|name| self.check_owns(ObjectKind::Table, name)),
-            SchemaChange::Refresh(refresh) => self.check_owns(ObjectKind::Table, &refresh.name),
+            SchemaChange::Cluster(table, _) => {
+                table.iter().try_for_each(|name| self.check_maintains(name))
+            }
+            SchemaChange::Refresh(refresh) => self.check_maintains(&refresh.name),
             SchemaChange::Trigger(change) => match change.action {
                 TriggerAction::Create(_) => self.check_may_add_trigger(&change.table),
                 TriggerAction::Rename(_) | TriggerAction::Drop { .. } => {
@@ -188,6 +188,14 @@ impl Ddl {
                 }
                 _ => error,
             })
+    }
+
+    /// Fails unless the role owns a relation or has MAINTAIN on it.
+    fn check_maintains(&self, name: &Name) -> Result<(), SqlError> {
+        match self.named_object(ObjectKind::Table, name)? {
+            Some(object) if self.rights().has(&object, Privileges::MAINTAIN) => Ok(()),
+            _ => self.check_owns(ObjectKind::Table, name),
+        }
     }
 
     /// Fails unless the role may create an object of that name.
@@ -316,7 +324,7 @@ impl Ddl {
 
     fn authorize_reindex(&self, Reindex { scope, name, .. }: &Reindex) -> Result<(), SqlError> {
         match scope {
-            ReindexScope::Index | ReindexScope::Table => self.check_owns(ObjectKind::Table, name),
+            ReindexScope::Index | ReindexScope::Table => self.check_maintains(name),
             ReindexScope::Schema => self.check_owns(ObjectKind::Schema, name),
             ReindexScope::Database | ReindexScope::System => self
                 .rights()

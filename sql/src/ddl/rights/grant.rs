@@ -66,7 +66,7 @@ impl<'a> ListedPrivileges<'a> {
                     return Err(invalid("column privileges are only valid for relations"));
                 }
                 // GRANT ON TABLE takes sequences too.
-                AclClass::Relation => (class, class.privileges() | Privileges::USAGE),
+                AclClass::Relation => (class, class.nameable() | Privileges::USAGE),
                 _ => (class, class.privileges()),
             };
             let mut privileges = Privileges::ALL;
@@ -339,7 +339,7 @@ impl Ddl {
         class: AclClass,
         listed: Privileges,
     ) -> Result<Privileges, SqlError> {
-        match check_applicable(listed, class.privileges(), "table") {
+        match check_applicable(listed, class.nameable(), "table") {
             _ if listed == Privileges::ALL => Ok(listed),
             Err(_) if class == AclClass::Sequence => {
                 let (_, name) = object.kind_and_name();
@@ -354,9 +354,13 @@ impl Ddl {
     }
 
     /// The role in whose name the current one makes a change, and the wanted privileges that it may grant.
-    fn grantor(&self, change: &AclChange<'_>) -> Result<(Oid, Privileges), SqlError> {
+    fn grantor(
+        &self,
+        change: &AclChange<'_>,
+        is_grant: bool,
+    ) -> Result<(Oid, Privileges), SqlError> {
         let (rights, owner) = (self.rights(), change.object.owner());
-        let wanted = change.wanted & change.class.privileges();
+        let wanted = change.class.changed_by(change.wanted, is_grant);
         if rights.has_privileges_of(owner) {
             return Ok((owner, wanted));
         }
@@ -402,7 +406,7 @@ impl Ddl {
         if change.wanted.is_empty() {
             return Ok(());
         }
-        let (grantor, allowed) = self.grantor(change)?;
+        let (grantor, allowed) = self.grantor(change, mode.is_grant)?;
         if allowed.is_empty() || (change.wanted != Privileges::ALL && allowed != change.wanted) {
             let some = if allowed.is_empty() { "no" } else { "not all" };
             let (state, verb) = match mode.is_grant {
@@ -482,7 +486,7 @@ impl Ddl {
             ListedPrivileges::of(privileges, class)?.on_object,
         );
         if listed != Privileges::ALL {
-            check_applicable(listed, class.privileges(), class.name())?;
+            check_applicable(listed, class.nameable(), class.name())?;
         }
         if class == AclClass::Schema && !schemas.is_empty() {
             return Err(invalid(
@@ -517,7 +521,7 @@ impl Ddl {
                 self.apply_to(
                     &mut own.acl,
                     (role, role),
-                    listed & class.privileges(),
+                    class.changed_by(listed, mode.is_grant),
                     &grantees,
                     mode,
                 )?;

@@ -180,7 +180,7 @@ impl Ddl {
                 _ => types.extend([object.oid()]),
             }
         }
-        self.drop_relations(&relations, cascade)?;
+        self.drop_relations_before(&relations, &types, cascade)?;
         self.drop_with_dependents(&types, cascade).await?;
         let schemas = Drop {
             concurrently: false,

@@ -65,6 +65,16 @@ impl Ddl {
             AccessChange::DropRoles(roles, if_exists) => self.drop_roles(roles, *if_exists).await,
             AccessChange::CommentOnRole(name, text) => self.comment_on_role(name, text.clone()),
             AccessChange::Membership(roles, mode, _) => roles.iter().try_for_each(|name| {
+                for member in &mode.grantees {
+                    if mode.inherits.is_some_and(|wanted| {
+                        self.role(member).is_ok_and(|own| own.inherits != wanted)
+                    }) {
+                        return Err(SqlError::unsupported(
+                            "a membership that inherits otherwise than its member",
+                        )
+                        .with_hint("Give the member the attribute INHERIT or NOINHERIT."));
+                    }
+                }
                 let role = self.catalog().roles.named(name)?.oid;
                 self.change_members(role, mode)
             }),
@@ -183,6 +193,7 @@ impl Ddl {
             cascade: false,
             grantees: grantees.to_vec(),
             grantor: None,
+            inherits: None,
         };
         options.iter().try_for_each(|option| match option {
             RoleOption::Members(members) => self.change_members(oid, &adding(members, false)),

@@ -423,9 +423,12 @@ impl Ddl {
         index: &IndexDesc,
     ) -> Result<(), SqlError> {
         self.lock_out_writers(table.oid).await?;
+        // As in PostgreSQL, the functions of an index never get the rights of another role than the table's owner.
+        let catalog = self.change.snapshot_so_far();
         let context = self
             .runner
-            .context(&self.change.snapshot_so_far(), Arc::from([]));
+            .as_role(table.owner, &catalog)
+            .context(&catalog, Arc::from([]));
         exec::backfill_index(table, index, &context).await
     }
 

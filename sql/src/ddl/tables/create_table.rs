@@ -325,7 +325,7 @@ impl Ddl {
     ) -> Result<Vec<Constraint>, SqlError> {
         let (mut constraints, mut wanted, mut defs) =
             (Vec::new(), Vec::new(), Vec::<&ColumnDef>::new());
-        let mut late_defaults = Vec::new();
+        let (mut late_defaults, mut not_null) = (Vec::new(), Vec::new());
         let has_given_columns = create.bound.is_some() || create.of_type.is_some();
         if let Some(name) = &create.of_type {
             self.define_typed(table, name)?;
@@ -350,6 +350,7 @@ impl Ddl {
                     constraints.extend(def.constraints.iter().cloned());
                 }
                 TableElement::Constraint(constraint) => constraints.push(constraint.clone()),
+                TableElement::NotNull(column) => not_null.push(column.value.as_str()),
                 TableElement::Like(like) => {
                     self.like(table, like, &mut wanted, &mut constraints)?;
                 }
@@ -357,6 +358,19 @@ impl Ddl {
         }
         if !parents.is_empty() {
             self.inherit_columns(table, parents, &mut wanted)?;
+        }
+        for name in not_null {
+            let column = table.columns.iter_mut().find(|column| column.name == name);
+            let missing = || {
+                SqlError::new(
+                    SqlState::UNDEFINED_COLUMN,
+                    format!(
+                        "column \"{name}\" of relation \"{}\" does not exist",
+                        table.name
+                    ),
+                )
+            };
+            column.ok_or_else(missing)?.not_null = true;
         }
         for def in defs {
             if has_given_columns {

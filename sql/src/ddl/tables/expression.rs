@@ -5,7 +5,9 @@
 use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
-use pontoon_bind::definitions::stored::{are_equivalent, table_columns, without_spellings};
+use pontoon_bind::definitions::stored::{
+    are_equivalent, check_calls, table_columns, without_spellings,
+};
 use pontoon_bind::tree::{Column, Expr};
 use pontoon_bind::{BindContext, StoredKind, bind_stored_expression, canonical, default_value};
 use pontoon_catalog::desc::{CatalogSnapshot, ColumnDesc, TableDesc};
@@ -121,6 +123,12 @@ impl Ddl {
             virtual_table,
         };
         let (bound, mut text) = canonical(&cx, expr, kind, table, columns)?;
+        if matches!(
+            kind,
+            StoredKind::Generated(..) | StoredKind::IndexKey | StoredKind::IndexPredicate
+        ) {
+            check_calls(&bound, &self.rights())?;
+        }
         // When an earlier release renames the column `days`, it replaces both words of `days => days`.
         if self.stored_form() == DefinitionForm::Names
             && kind != StoredKind::DomainCheck
@@ -179,6 +187,8 @@ impl Ddl {
     ) -> Result<(IndexSql, Expr), SqlError> {
         let columns = table_columns(&table.columns);
         let (bound, text) = self.bind_stored(expr, kind, &table.name, &columns)?;
+        // The owner builds the index.
+        check_calls(&bound, &self.catalog().rights(table.owner))?;
         let columns = bound.columns().iter().map(|id| id.0 as usize).collect();
         Ok((IndexSql { text, columns }, bound))
     }

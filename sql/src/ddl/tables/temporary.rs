@@ -75,7 +75,11 @@ pub(crate) fn changes_only_temporary(
             FunctionChange::Drop { signatures, .. } => signatures
                 .iter()
                 .all(|own| own.name.0.len() > 1 && creates_temporary(&own.name)),
-            FunctionChange::Alter(..) | FunctionChange::SetOptions(..) => false,
+            FunctionChange::CreateComposed(create) => creates_temporary(&create.signature.name),
+            FunctionChange::Alter(..)
+            | FunctionChange::SetOptions(..)
+            | FunctionChange::CreateCast(_)
+            | FunctionChange::AlterMapping(_) => false,
         },
         SchemaChange::Cluster(table, _) => table.as_ref().is_some_and(is_temporary),
         SchemaChange::CreateSchema(_)

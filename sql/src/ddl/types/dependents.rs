@@ -127,7 +127,7 @@ impl Ddl {
             return format!("{} {}", relation.kind_name(), self.display_name(&relation));
         }
         if let Some(function) = self.user_function(oid) {
-            return format!("function {}", function.signature(self));
+            return function.description(self);
         }
         match Extension::of(oid).filter(|extension| extension.oid == oid) {
             Some(extension) => format!("extension {}", extension.name),
@@ -168,6 +168,11 @@ impl Ddl {
             let required = function.required_types().find(|oid| types.contains(oid));
             lines.extend(required.map(|ty| (self.type_text(function.oid), self.type_text(ty))));
         }
+        for (extension, required) in self.catalog().dependent_extensions() {
+            if named.contains(&required) && !named.contains(&extension) {
+                lines.push((self.type_text(extension), self.type_text(required)));
+            }
+        }
         let is_named =
             |table: &TableDesc| table.oid.row_type().is_some_and(|ty| named.contains(&ty));
         for table in &self.users_of_types(types) {
@@ -184,7 +189,10 @@ impl Ddl {
                     }
                     TypeUse::Column(name) => format!("column {name} of table {shown}"),
                     TypeUse::Default(name) => {
-                        format!("default value for column {name} of table {shown}")
+                        format!(
+                            "default value for column {name} of {} {shown}",
+                            relation.kind_name()
+                        )
                     }
                     TypeUse::Check(name) => self.constraint_text(table, name),
                     TypeUse::Index(index) => format!("index {}", index.name),

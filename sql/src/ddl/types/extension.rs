@@ -17,9 +17,7 @@ use crate::ddl::execute::Ddl;
 
 fn not_available(name: &str) -> SqlError {
     let hint = match name {
-        "postgis" | "cube" | "earthdistance" => {
-            "Store coordinates in numeric columns, or shapes as GeoJSON in jsonb."
-        }
+        "postgis" => "Store coordinates in numeric columns, or shapes as GeoJSON in jsonb.",
         "vector" => "Store embeddings as real[].",
         "citus" | "pg_partman" | "timescaledb" => {
             "Tables are split into ranges and distributed automatically."
@@ -83,6 +81,26 @@ impl Ddl {
         })
     }
 
+    fn install_required(&mut self, name: &str, create: &CreateExtension) -> Result<(), SqlError> {
+        if !create.cascade {
+            let message = format!("required extension \"{name}\" is not installed");
+            return Err(
+                SqlError::new(SqlState::UNDEFINED_OBJECT, message).with_hint(
+                    "Use CREATE EXTENSION ... CASCADE to install required extensions too.",
+                ),
+            );
+        }
+        self.notice(
+            SqlState::SUCCESSFUL_COMPLETION,
+            format!("installing required extension \"{name}\""),
+        );
+        self.create_extension(&CreateExtension {
+            name: name.to_owned(),
+            version: None,
+            ..create.clone()
+        })
+    }
+
     pub(crate) fn create_extension(&mut self, create: &CreateExtension) -> Result<(), SqlError> {
         let name = create.name.as_str();
         if self.extension(name).is_ok() {
@@ -97,6 +115,12 @@ impl Ddl {
             .find(|own| own.name == name)
             .ok_or_else(|| not_available(name))?;
         check_version(extension, create.version.as_deref())?;
+        if let Some(required) = extension
+            .required()
+            .filter(|required| self.extension(required).is_err())
+        {
+            self.install_required(required, create)?;
+        }
         let schema = match &create.schema {
             written if extension.is_built_in() => {
                 if written
@@ -125,6 +149,11 @@ impl Ddl {
     ) -> Result<(), SqlError> {
         let (extension, installed) = self.extension(name)?;
         match action {
+            // Older dumps assign PL/pgSQL to the owner that it has.
+            AlterExtension::LanguageOwner(role) if self.role(role)?.oid == installed.owner => {
+                Ok(())
+            }
+            AlterExtension::LanguageOwner(_) => Err(SqlError::unsupported("changing a language")),
             AlterExtension::Update(wanted) => {
                 check_version(extension, wanted.as_deref())?;
                 let version = extension.version;

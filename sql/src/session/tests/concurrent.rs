@@ -25,7 +25,7 @@ async fn check_both_commit(schema: &str, [one, other]: [&str; 2], expected: bool
         clients[0].check("COMMIT", "COMMIT").await;
         let later = clients[1].sql("COMMIT").await;
         assert!(
-            later.starts_with(if expected { "COMMIT" } else { "40001" }),
+            later.starts_with(if expected { "COMMIT" } else { "23P01" }),
             "{level}, {statements:?}: {later}"
         );
     }

@@ -4,7 +4,9 @@
 
 pub mod catalog_text;
 pub mod composite;
+pub mod composition;
 pub mod domain;
 pub mod enumeration;
+pub mod text_search;
 pub(crate) mod user;
 pub mod user_function;

@@ -1,11 +1,14 @@
 //! [`FunctionDesc`]: a user-defined function. [`CallSignature`]: its types in one call.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pontoon_base::keywords::quoted;
 use pontoon_base::parameter_mode::ParameterMode;
 use serde::{Deserialize, Serialize};
 
+use super::composition::Composition;
+use super::text_search::SearchObject;
 use super::user::UserTypes;
 use crate::acl::Grants;
 use crate::body::array_of;
@@ -42,6 +45,8 @@ pub struct CallSignature {
     pub inputs: Vec<Oid>,
     /// The types of the output parameters, or of the call's column definition list.
     pub columns: Vec<Oid>,
+    /// The collation of the arguments, which the function's variables have too; `None` for the default.
+    pub collation: Option<Oid>,
 }
 
 impl CallSignature {
@@ -50,7 +55,12 @@ impl CallSignature {
             .into_iter()
             .chain(&self.inputs)
             .chain(&self.columns);
-        array_of(Oid::OID, all.copied().map(Datum::Oid))
+        // A NULL ends the types.
+        let collation = self
+            .collation
+            .into_iter()
+            .flat_map(|own| [Datum::Null, Datum::Oid(own)]);
+        array_of(Oid::OID, all.copied().map(Datum::Oid).chain(collation))
     }
 
     pub fn from_datum(array: &Datum, inputs: usize) -> Option<Self> {
@@ -66,6 +76,10 @@ impl CallSignature {
             result: all.next()?,
             inputs: all.by_ref().take(inputs).collect(),
             columns: all.collect(),
+            collation: match array.elements() {
+                [.., Datum::Null, Datum::Oid(own)] => Some(*own),
+                _ => None,
+            },
         })
     }
 }
@@ -83,7 +97,16 @@ pub struct TriggerCall<'a> {
     pub tables: Vec<(&'a str, Datum)>,
 }
 
-/// A function in SQL or PL/pgSQL.
+/// What the catalog knows of a body of the form `BEGIN ATOMIC` or `RETURN`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct BoundBody {
+    /// It was written as `RETURN expression`, and is stored as `SELECT expression`.
+    pub is_expression: bool,
+    /// The relations that it names, each with the attnums of the columns that it reads or writes.
+    pub uses: BTreeMap<Oid, BTreeSet<i16>>,
+}
+
+/// A function in SQL or PL/pgSQL, or a [`Composition`] of functions.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct FunctionDesc {
@@ -121,6 +144,10 @@ pub struct FunctionDesc {
     pub settings: Vec<(String, String)>,
     /// Only CALL runs it. Its `result` is that of a function with its output parameters.
     pub is_procedure: bool,
+    /// Set if `body` is stored SQL, whose names were resolved when it was defined.
+    pub bound_body: Option<BoundBody>,
+    /// Set for an aggregate, an operator or a cast.
+    pub composition: Option<Composition>,
 }
 
 impl FunctionDesc {
@@ -147,10 +174,12 @@ impl FunctionDesc {
 
     /// Its kind in messages.
     pub fn kind_name(&self) -> &'static str {
-        if self.is_procedure {
-            "procedure"
-        } else {
-            "function"
+        match self.composition {
+            Some(Composition::Operator(_)) => "operator",
+            Some(Composition::Cast(_)) => "cast",
+            _ if let Some(kind) = SearchObject::of(self) => kind.kind_name(),
+            _ if self.is_procedure => "procedure",
+            _ => "function",
         }
     }
 
@@ -230,19 +259,46 @@ impl FunctionDesc {
 
     /// Its name as SQL, after its schema unless the name alone finds it.
     pub fn visible_name(&self, scope: &dyn UserTypes) -> String {
-        let parts = scope
-            .function_qualifier(self)
-            .into_iter()
-            .chain([&*self.name]);
-        Vec::from_iter(parts.map(quoted)).join(".")
+        let name = match self.as_operator() {
+            Some(_) => self.name.as_str().into(),
+            None => quoted(&self.name),
+        };
+        Vec::from_iter(
+            scope
+                .function_qualifier(self)
+                .map(quoted)
+                .into_iter()
+                .chain([name]),
+        )
+        .join(".")
     }
 
-    /// Its text as `regprocedure`.
+    /// Its kind and its signature in messages.
+    pub fn description(&self, scope: &dyn UserTypes) -> String {
+        match (&self.composition, self.parameter_types.first()) {
+            (Some(Composition::Cast(_)), Some(source)) => {
+                let [source, target] = [*source, self.result].map(|ty| without_typmod(ty, scope));
+                format!("cast from {source} to {target}")
+            }
+            (Some(Composition::Operator(_)), _) => format!("operator {}", self.signature(scope)),
+            _ if SearchObject::of(self).is_some() => {
+                format!("{} {}", self.kind_name(), self.visible_name(scope))
+            }
+            _ => format!("function {}", self.signature(scope)),
+        }
+    }
+
+    /// Its text as `regprocedure` or `regoperator`.
     pub fn signature(&self, scope: &dyn UserTypes) -> String {
+        let is_prefix = self.as_operator().is_some() && self.parameter_types.len() == 1;
         let types = self
             .parameter_types
             .iter()
             .map(|ty| without_typmod(*ty, scope));
+        let types = is_prefix
+            .then(|| "NONE".to_owned())
+            .into_iter()
+            .chain(types);
         format!(
             "{}({})",
             self.visible_name(scope),

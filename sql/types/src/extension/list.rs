@@ -37,6 +37,11 @@ impl Oid {
 }
 
 impl Extension {
+    /// The name of the extension that must be installed first.
+    pub fn required(&self) -> Option<&'static str> {
+        (self.name == "earthdistance").then_some("cube")
+    }
+
     pub fn available() -> &'static [Self] {
         &AVAILABLE
     }

@@ -14,6 +14,7 @@
 
 pub mod boolean_query;
 pub mod citext;
+pub mod cube;
 pub mod hstore;
 pub(crate) mod intarray;
 pub mod list;

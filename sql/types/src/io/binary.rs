@@ -123,9 +123,8 @@ pub fn receive(bytes: &[u8], ty: Oid, cx: &dyn EvalContext) -> Result<Datum, Sql
         Oid::FLOAT4 => Datum::Float4(f32::from_be_bytes(fixed(bytes)?)),
         Oid::FLOAT8 => Datum::Float8(f64::from_be_bytes(fixed(bytes)?)),
         Oid::NUMERIC => Datum::Numeric(Numeric::receive(bytes)?),
-        Oid::TEXT | Oid::VARCHAR | Oid::UNKNOWN | Oid::XML | Oid::CSTRING => {
-            Datum::text(text(bytes)?)
-        }
+        Oid::XML => io::input(text(bytes)?, PgType::new(ty), cx)?,
+        Oid::TEXT | Oid::VARCHAR | Oid::UNKNOWN | Oid::CSTRING => Datum::text(text(bytes)?),
         Oid::BPCHAR => Datum::text(text(bytes)?.trim_end_matches(' ')),
         Oid::NAME => io::input(text(bytes)?, PgType::new(Oid::NAME), cx)?,
         // A zero byte is the empty "char".

@@ -11,6 +11,7 @@ use crate::locale::check_monetary;
 use crate::numeric::Numeric;
 use crate::oid::{KEEPS_BLANKS_TYPMOD, Oid, PgType};
 use crate::registry::{EvalContext, registry};
+use crate::xml::{self, XmlForm};
 use crate::{RangeType, TypeOps, datetime, json, regclass, search};
 
 /// The value of a text; `22P02`, `22007`, `22003` ... with PostgreSQL's wording.
@@ -21,12 +22,12 @@ pub fn input(text: &str, ty: PgType, cx: &dyn EvalContext) -> Result<Datum, SqlE
         | Oid::VARCHAR
         | Oid::UNKNOWN
         | Oid::CSTRING
-        | Oid::XML
         | Oid::PG_NODE_TREE
         | Oid::REFCURSOR
         | Oid::ACLITEM => Datum::text(text),
         Oid::BPCHAR if ty.typmod == KEEPS_BLANKS_TYPMOD => Datum::text(text),
         Oid::BPCHAR => Datum::text(text.trim_end_matches(' ')),
+        Oid::XML => xml::parse(text, XmlForm::of_session(cx))?,
         Oid::NAME => Datum::text(name(text)),
         Oid::CHAR => Datum::text(single_char(text)),
         Oid::INT2 => Datum::Int2(int("smallint", i64::from(i16::MIN), i64::from(i16::MAX))? as i16),

@@ -9,7 +9,7 @@ use crate::datum::Datum;
 use crate::io::array_io;
 use crate::oid::{Oid, PgType};
 use crate::registry::{EvalContext, registry};
-use crate::{datetime, geometry, regclass};
+use crate::{datetime, geometry, regclass, xml};
 
 /// Appends the text of a value (nothing for NULL). `bpchar(n)` is padded here.
 pub fn output(value: &Datum, ty: PgType, cx: &dyn EvalContext, out: &mut String) {
@@ -50,6 +50,7 @@ pub(crate) fn output_with(
         Datum::Float4(v) => write_float4(*v, extra, out),
         Datum::Float8(v) => write_float8(*v, extra, out),
         Datum::Numeric(v) => v.write(out),
+        Datum::Text(v) if ty.oid == Oid::XML => out.push_str(&xml::printed(v)),
         Datum::Text(v) => {
             out.push_str(v);
             if let Some(width) = ty.padded_width() {

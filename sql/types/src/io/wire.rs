@@ -49,7 +49,9 @@ pub fn wire_text(value: &Datum, ty: PgType, cx: &dyn EvalContext, out: &mut Vec<
         Datum::Int2(v) => integer(*v, out),
         Datum::Int4(v) => integer(*v, out),
         Datum::Int8(v) => integer(*v, out),
-        Datum::Text(v) if ty.oid != Oid::BPCHAR => out.extend_from_slice(v.as_bytes()),
+        Datum::Text(v) if !matches!(ty.oid, Oid::BPCHAR | Oid::XML) => {
+            out.extend_from_slice(v.as_bytes())
+        }
         Datum::Json(v) => out.extend_from_slice(v.as_bytes()),
         other => through_text(out, |text| io::output(other, ty, cx, text)),
     }

@@ -2,7 +2,8 @@
 //!
 //! In PostgreSQL the pair is a row's place on disk. Here a row is identified by its key in the store, so the
 //! block is that key read as a number, and the offset is its length in bytes. The block may therefore exceed
-//! PostgreSQL's 32 bits. A value is stored in a form that sorts by block, then offset:
+//! PostgreSQL's 32 bits. A `bigint` below 2^47 is spread over block and offset instead, so that clients can decode it.
+//! A value is stored in a form that sorts by block, then offset:
 //!
 //! ```text
 //! bytes of the block (2) ‖ block, big endian, without leading zeros ‖ offset (2)
@@ -43,7 +44,7 @@ pub(crate) const TID: TypeOps = TypeOps {
 };
 
 /// A value from a big-endian block; `None` if that is too long.
-pub fn tid(block: &[u8], offset: u16) -> Option<Datum> {
+fn tid(block: &[u8], offset: u16) -> Option<Datum> {
     let zeros = block.iter().take_while(|byte| **byte == 0).count();
     let block = block.get(zeros..)?;
     let length = u16::try_from(block.len()).ok()?.to_be_bytes();
@@ -51,14 +52,53 @@ pub fn tid(block: &[u8], offset: u16) -> Option<Datum> {
     Some(OtherValue::datum(Oid::TID, &bytes))
 }
 
+/// The key of a `bigint` of 0. Keys of 8 bytes from there on have the short form.
+const BIGINT_ZERO: u64 = 1 << 63;
+
+/// Marks the offset of the short form, whose other bits are the lowest of the number.
+const SHORT: u16 = 1 << 15;
+
+/// The `ctid` of the row with a key; `None` if that is too long.
+pub fn of_key(key: &[u8]) -> Option<Datum> {
+    let number = key
+        .try_into()
+        .ok()
+        .and_then(|bytes| u64::from_be_bytes(bytes).checked_sub(BIGINT_ZERO));
+    let (block, low) = number
+        .map(|own| {
+            (
+                u32::try_from(own / u64::from(SHORT)),
+                u16::try_from(own % u64::from(SHORT)),
+            )
+        })
+        .unzip();
+    match (block, low) {
+        (Some(Ok(block)), Some(Ok(low))) => tid(&block.to_be_bytes(), SHORT | low),
+        _ => tid(key, u16::try_from(key.len()).ok()?),
+    }
+}
+
+/// The key of the row with a stored `ctid`.
+pub fn key_of(bytes: &[u8]) -> Option<Vec<u8>> {
+    let (block, offset) = decode(bytes)?;
+    Some(match padded(block, BLOCK_BYTES_MIN).try_into() {
+        Ok(block) if offset >= SHORT => {
+            let number =
+                u64::from(u32::from_be_bytes(block)) * u64::from(SHORT) + u64::from(offset - SHORT);
+            (BIGINT_ZERO + number).to_be_bytes().into()
+        }
+        _ => padded(block, offset.into()),
+    })
+}
+
 /// The block and the offset of a stored value.
-pub fn decode(bytes: &[u8]) -> Option<(&[u8], u16)> {
+fn decode(bytes: &[u8]) -> Option<(&[u8], u16)> {
     let (block, offset) = bytes.get(2..)?.split_last_chunk()?;
     Some((block, u16::from_be_bytes(*offset)))
 }
 
 /// A big-endian number with leading zeros up to `length` bytes.
-pub fn padded(number: &[u8], length: usize) -> Vec<u8> {
+fn padded(number: &[u8], length: usize) -> Vec<u8> {
     let mut bytes = vec![0; length.saturating_sub(number.len())];
     bytes.extend_from_slice(number);
     bytes

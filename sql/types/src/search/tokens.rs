@@ -9,6 +9,8 @@ use pontoon_base::error::SqlError;
 use pontoon_base::interrupt;
 use regex::Regex;
 
+use super::token_type::TokenType;
+
 /// The classes of tokens that indexing and headlines tell apart.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum TokenKind {
@@ -33,11 +35,6 @@ impl TokenKind {
         !matches!(self, Self::Markup | Self::Tag | Self::Separator)
     }
 
-    /// Whether stemming and stop words apply. Other tokens are indexed as they are, in lower case.
-    pub(super) fn is_stemmed(self) -> bool {
-        matches!(self, Self::Word | Self::Compound)
-    }
-
     pub fn is_compound(self) -> bool {
         matches!(self, Self::Compound | Self::LiteralCompound)
     }
@@ -58,19 +55,13 @@ impl TokenKind {
 /// What a pattern matches.
 #[derive(Clone, Copy)]
 enum Shape {
-    Token(TokenKind),
+    Token(TokenType),
     /// Followed by its host and its path (capture groups 2 and 3) as tokens.
     Url,
     /// An element whose content is not text. Its tags and its content are capture groups 2 to 4.
     Script,
     /// One word, or several with hyphens.
     Words,
-}
-
-impl Shape {
-    const LITERAL: Self = Self::Token(TokenKind::Literal);
-    const NUMBER: Self = Self::Token(TokenKind::Number);
-    const MARKUP: Self = Self::Token(TokenKind::Markup);
 }
 
 /// The patterns in the order in which they are tried. The first group is the token.
@@ -89,44 +80,61 @@ static PATTERNS: LazyLock<Vec<(Regex, Shape)>> = LazyLock::new(|| {
         (script("style"), Shape::Script),
         (
             format!(r"(?s)({tag}|<!--.*?-->|<(?:![dD]|\?x)[^<>]*>)"),
-            Shape::Token(TokenKind::Tag),
+            Shape::Token(TokenType::TAG),
         ),
         (
             r"(&(?:[[:alpha:]_:][\w:.-]*|#[0-9]+|#[xX][[:xdigit:]]+);)".into(),
-            Shape::MARKUP,
+            Shape::Token(TokenType::ENTITY),
         ),
-        ("([[:alpha:]]+://)".into(), Shape::MARKUP),
+        (
+            "([[:alpha:]]+://)".into(),
+            Shape::Token(TokenType::PROTOCOL),
+        ),
         (
             r"([+-])[0-9]+\.[0-9]+\.[0-9]".into(),
-            Shape::Token(TokenKind::Separator),
+            Shape::Token(TokenType::BLANK),
         ),
-        (format!("([+-]?[0-9]+{exponent})"), Shape::NUMBER),
+        (
+            format!("([+-]?[0-9]+{exponent})"),
+            Shape::Token(TokenType::SCIENTIFIC),
+        ),
         (
             format!(r"({labels}@{host})(?:[^[:alnum:]]|$)"),
-            Shape::LITERAL,
+            Shape::Token(TokenType::EMAIL),
         ),
         (
             format!(r#"(({host}(?::[0-9]+)?)(/[!-~&&[^"<>\\^`{{|}}]]+))"#),
             Shape::Url,
         ),
-        (format!("({host}:[0-9]+)"), Shape::LITERAL),
-        (format!("({host})(?:[^[:alnum:]]|$)"), Shape::LITERAL),
-        (r"([0-9]+(?:\.[0-9]+){2,})".into(), Shape::NUMBER),
+        (format!("({host}:[0-9]+)"), Shape::Token(TokenType::HOST)),
         (
-            format!(r"([+-]?[0-9]+\.[0-9]+(?:{exponent})?|[+-][0-9]+)"),
-            Shape::NUMBER,
+            format!("({host})(?:[^[:alnum:]]|$)"),
+            Shape::Token(TokenType::HOST),
         ),
         (
+            r"([0-9]+(?:\.[0-9]+){2,})".into(),
+            Shape::Token(TokenType::VERSION),
+        ),
+        (
+            format!(r"([+-]?[0-9]+\.[0-9]+{exponent})"),
+            Shape::Token(TokenType::SCIENTIFIC),
+        ),
+        (
+            r"([+-]?[0-9]+\.[0-9]+)".into(),
+            Shape::Token(TokenType::DECIMAL),
+        ),
+        ("([+-][0-9]+)".into(), Shape::Token(TokenType::SIGNED)),
+        (
             format!("([0-9]*[[:alpha:]][[:alnum:]]*{suffix}+)"),
-            Shape::LITERAL,
+            Shape::Token(TokenType::FILE),
         ),
         (
             format!(r"((?:(?:[0-9]*|\.\.?|~){segment}|~{name}){suffix}*)"),
-            Shape::LITERAL,
+            Shape::Token(TokenType::FILE),
         ),
-        (r"(\.\.)(?:[\s/]|$)".into(), Shape::LITERAL),
+        (r"(\.\.)(?:[\s/]|$)".into(), Shape::Token(TokenType::FILE)),
         (format!("({word}(?:-{word})*)"), Shape::Words),
-        ("([0-9]+)".into(), Shape::NUMBER),
+        ("([0-9]+)".into(), Shape::Token(TokenType::UNSIGNED)),
     ];
     let compiled = |(pattern, shape): &(String, Shape)| {
         let regex = Regex::new(&format!("^{pattern}"));
@@ -140,10 +148,10 @@ fn is_alphanumeric(c: char) -> bool {
     c.is_alphabetic() || c.is_ascii_digit()
 }
 
-/// Calls `emit` with each token and its kind. Without the compounds, the tokens add up to the text.
+/// Calls `emit` with each token and its type. Without the compounds, the tokens add up to the text.
 pub(super) fn for_each<'a>(
     mut text: &'a str,
-    mut emit: impl FnMut(&'a str, TokenKind) -> Result<(), SqlError>,
+    mut emit: impl FnMut(&'a str, TokenType) -> Result<(), SqlError>,
 ) -> Result<(), SqlError> {
     while !text.is_empty() {
         interrupt::check()?;
@@ -169,36 +177,36 @@ fn separator_len(text: &str) -> usize {
 /// Consumes the leading token or separator; returns its length in bytes.
 fn consume_token<'a>(
     text: &'a str,
-    emit: &mut impl FnMut(&'a str, TokenKind) -> Result<(), SqlError>,
+    emit: &mut impl FnMut(&'a str, TokenType) -> Result<(), SqlError>,
 ) -> Result<usize, SqlError> {
     let separator = |text: &'a str| text.split_at(separator_len(text)).0;
     // Most of a document is plain words and blanks.
     let (plain, rest) = text.split_at(text.bytes().take_while(u8::is_ascii_alphabetic).count());
     if rest.is_empty() || rest.starts_with([' ', ',', '\n']) {
-        emit(plain, TokenKind::Word)?;
+        emit(plain, TokenType::ASCII_WORD)?;
         let separator = separator(rest);
-        return emit(separator, TokenKind::Separator).map(|()| plain.len() + separator.len());
+        return emit(separator, TokenType::BLANK).map(|()| plain.len() + separator.len());
     }
     let found = PATTERNS.iter().find(|(regex, _)| regex.is_match(text));
     let Some((groups, shape)) =
         found.and_then(|(regex, shape)| Some((regex.captures(text)?, shape)))
     else {
         let separator = separator(text);
-        return emit(separator, TokenKind::Separator).map(|()| separator.len());
+        return emit(separator, TokenType::BLANK).map(|()| separator.len());
     };
     let group = |n| groups.get(n).map_or("", |group| group.as_str());
     let token = group(1);
     let parts: &[_] = match shape {
         Shape::Token(kind) => &[(1, *kind)],
         Shape::Url => &[
-            (1, TokenKind::LiteralCompound),
-            (2, TokenKind::Literal),
-            (3, TokenKind::Literal),
+            (1, TokenType::URL),
+            (2, TokenType::HOST),
+            (3, TokenType::URL_PATH),
         ],
         Shape::Script => &[
-            (2, TokenKind::Tag),
-            (3, TokenKind::Separator),
-            (4, TokenKind::Tag),
+            (2, TokenType::TAG),
+            (3, TokenType::BLANK),
+            (4, TokenType::TAG),
         ],
         Shape::Words => return consume_words(text, token, emit),
     };
@@ -212,33 +220,38 @@ fn consume_token<'a>(
 fn consume_words<'a>(
     text: &'a str,
     words: &'a str,
-    emit: &mut impl FnMut(&'a str, TokenKind) -> Result<(), SqlError>,
+    emit: &mut impl FnMut(&'a str, TokenType) -> Result<(), SqlError>,
 ) -> Result<usize, SqlError> {
-    let has_digit = |word: &str| word.contains(|c: char| c.is_ascii_digit());
+    let type_of = |word: &str, [with_digits, ascii, other]: [TokenType; 3]| match word.is_ascii() {
+        _ if word.contains(|c: char| c.is_ascii_digit()) => with_digits,
+        true => ascii,
+        false => other,
+    };
     let is_compound = words.contains('-');
+    let mut types = [
+        TokenType::WORD_WITH_DIGITS,
+        TokenType::ASCII_WORD,
+        TokenType::WORD,
+    ];
     if is_compound {
-        emit(
-            words,
-            if has_digit(words) {
-                TokenKind::LiteralCompound
-            } else {
-                TokenKind::Compound
-            },
-        )?;
+        let of_whole = [
+            TokenType::COMPOUND_WITH_DIGITS,
+            TokenType::ASCII_COMPOUND,
+            TokenType::COMPOUND,
+        ];
+        emit(words, type_of(words, of_whole))?;
+        types = [
+            TokenType::PART_WITH_DIGITS,
+            TokenType::ASCII_PART,
+            TokenType::PART,
+        ];
     }
     for (index, word) in words.split('-').enumerate() {
-        emit(if index > 0 { "-" } else { "" }, TokenKind::Separator)?;
-        emit(
-            word,
-            if has_digit(word) {
-                TokenKind::Literal
-            } else {
-                TokenKind::Word
-            },
-        )?;
+        emit(if index > 0 { "-" } else { "" }, TokenType::BLANK)?;
+        emit(word, type_of(word, types))?;
     }
     // A hyphen after a compound is not a minus sign.
     let has_hyphen = is_compound && text.as_bytes().get(words.len()) == Some(&b'-');
-    emit(if has_hyphen { "-" } else { "" }, TokenKind::Separator)?;
+    emit(if has_hyphen { "-" } else { "" }, TokenType::BLANK)?;
     Ok(words.len() + usize::from(has_hyphen))
 }

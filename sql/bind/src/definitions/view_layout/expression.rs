@@ -8,6 +8,7 @@ use pontoon_parse::forms::NamedOperator;
 use pontoon_parse::lexer::lex_beginning;
 use pontoon_parse::{Clauses, Exclusion, NodeId, SyntaxNode};
 use pontoon_types::defined::catalog_text;
+use pontoon_types::registry::FunctionBody;
 use pontoon_types::{Datum, PgType};
 use sqlparser::ast::{
     Expr as Ast, Function, FunctionArguments, Ident, OrderByExpr, Query, WindowFrameBound,
@@ -356,13 +357,17 @@ impl QueryPrinter<'_> {
             .chain(windows)
             .chain(sets)
             .find(|(.., column)| column.id == id)?;
-        if let Some((name, args)) = as_user_call(function, args) {
-            if has_row(parts) {
-                return None;
+        let (mut out, args) = match as_user_call(function, args) {
+            Some(_) if has_row(parts) => return None,
+            Some((name, args)) if matches!(function.body, FunctionBody::Aggregate(_)) => {
+                (name.to_owned(), args)
             }
-            return Some(format!("{name}({})", self.arguments(args)?));
-        }
-        let mut out = catalog_text::built_in_name(function.oid, identifier(function.name));
+            Some((name, args)) => return Some(format!("{name}({})", self.arguments(args)?)),
+            None => (
+                catalog_text::built_in_name(function.oid, identifier(function.name)),
+                args.as_slice(),
+            ),
+        };
         out.push_str(if parts.distinct { "(DISTINCT " } else { "(" });
         append(
             &mut out,

@@ -11,4 +11,5 @@ mod expression;
 mod record;
 
 pub use record::laid_out;
+pub(crate) use record::outline;
 pub(crate) use record::{ViewLayout, laid_out_condition};

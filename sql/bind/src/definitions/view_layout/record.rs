@@ -277,7 +277,7 @@ pub(crate) fn laid_out_condition(cx: &BindContext<'_>, sql: &str) -> Option<Stri
 
 /// The type of each expression of a tree in turn, with its function, value or column. It omits what printing may
 /// change: the nesting of AND and OR, and the NULL of an ELSE.
-fn outline(rel: &Rel) -> Vec<(PgType, String)> {
+pub(crate) fn outline(rel: &Rel) -> Vec<(PgType, String)> {
     let (nodes, columns) = (RefCell::new(Vec::new()), RefCell::new(BTreeMap::new()));
     any_expr(rel, &|e| {
         let detail = match e {

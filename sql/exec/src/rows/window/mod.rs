@@ -17,7 +17,7 @@ use pontoon_types::Datum;
 use pontoon_types::registry::FunctionBody;
 
 use super::Values;
-use super::aggregate::{aggregate_impl, argument_types};
+use super::aggregate::{aggregate_impl, initial_state};
 use super::env::{Env, Slots};
 use super::executor::{Executor, Subqueries};
 use frame::{Frame, Frames};
@@ -263,9 +263,9 @@ impl Executor {
     ) -> Result<Vec<Datum>, SqlError> {
         let cx = self.cx.eval.as_ref();
         let aggregate = aggregate_impl(call.function)?;
-        let types = argument_types(&call.args);
+        let start = || initial_state(call.function, &call.args, &self.cx.eval);
         let mut out = Vec::with_capacity(partition.rows.len());
-        let mut state = (aggregate.start)(&types);
+        let mut state = start()?;
         let mut covered = 0..0;
         let mut last: Option<(Range<usize>, Datum)> = None;
         let mut frames = Frames::new(frame, partition);
@@ -281,7 +281,7 @@ impl Executor {
             }
             // A frame that only grows at its end reuses the aggregate state.
             if frame.start != covered.start || frame.end < covered.end || call.exclusion.is_some() {
-                state = (aggregate.start)(&types);
+                state = start()?;
                 covered = frame.start..frame.start;
             }
             for i in partition.remaining(covered.end..frame.end, at, call.exclusion) {

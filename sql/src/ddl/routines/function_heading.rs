@@ -2,14 +2,16 @@
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::parameter_mode::ParameterMode;
+use pontoon_bind::routines::component::FoundComponent;
 use pontoon_bind::routines::user_function::variadic_element;
 use pontoon_bind::routines::variable::DeclaredType;
 use pontoon_bind::{BindContext, StoredKind, canonical, is_polymorphic};
 use pontoon_parse::ddl::function::{CreateFunction, WrittenParameter, WrittenType};
+use pontoon_parse::statement::Name;
 use pontoon_types::defined::user_function::Language;
 use pontoon_types::format_type::without_typmod;
 use pontoon_types::registry::registry;
-use pontoon_types::{FunctionDesc, Oid};
+use pontoon_types::{FunctionDesc, Oid, PgType};
 
 use crate::ddl::execute::Ddl;
 
@@ -22,16 +24,23 @@ pub(crate) fn invalid(message: impl Into<String>) -> SqlError {
 
 /// Whether an argument for the type `input` determines the polymorphic type `output`.
 fn determines(input: Oid, output: Oid) -> bool {
-    let is_compatible = |ty| {
+    let is_range = |ty| {
         matches!(
             ty,
-            Oid::ANYCOMPATIBLE | Oid::ANYCOMPATIBLEARRAY | Oid::ANYCOMPATIBLENONARRAY
+            Oid::ANYRANGE
+                | Oid::ANYMULTIRANGE
+                | Oid::ANYCOMPATIBLERANGE
+                | Oid::ANYCOMPATIBLEMULTIRANGE
         )
     };
-    let is_range = |ty| matches!(ty, Oid::ANYRANGE | Oid::ANYMULTIRANGE);
     is_polymorphic(input)
-        && is_compatible(input) == is_compatible(output)
+        && input.is_compatible_family() == output.is_compatible_family()
         && (is_range(input) || !is_range(output))
+}
+
+/// Whether the arguments for these parameters determine a type.
+pub(super) fn is_determined(ty: Oid, inputs: &[Oid]) -> bool {
+    !is_polymorphic(ty) || inputs.iter().any(|input| determines(*input, ty))
 }
 
 /// Checks a parameter against those that `function` has so far.
@@ -87,16 +96,38 @@ impl Ddl {
             .with_bind_context(&self.catalog().clone().into(), bind)
     }
 
+    /// [`Binder::component`](pontoon_bind::Binder::component).
+    pub(super) fn component(
+        &self,
+        name: &Name,
+        types: &[Oid],
+        is_exact: bool,
+    ) -> Result<FoundComponent, SqlError> {
+        self.bind(|cx| cx.bind(|binder| binder.component(name, types, is_exact)))
+    }
+
+    pub(super) fn is_binary_coercible(&self, from: Oid, to: Oid) -> bool {
+        self.bind(|cx| cx.bind(|binder| Ok(binder.is_binary_coercible(from, to))))
+            .unwrap_or(false)
+    }
+
     pub(crate) fn written_type(&self, written: &WrittenType) -> Result<Oid, SqlError> {
         self.bind(|cx| cx.bind(|binder| binder.declared_type(written)))
             .map(DeclaredType::oid)
     }
 
-    /// The type of a parameter or of the result.
-    fn function_type(&self, written: &WrittenType) -> Result<Oid, SqlError> {
+    /// The type of a parameter or of the result. Only an aggregate `takes_any`.
+    pub(super) fn function_type(
+        &self,
+        written: &WrittenType,
+        takes_any: bool,
+    ) -> Result<Oid, SqlError> {
         let ty = self.written_type(written)?;
         let is_pseudo = registry().type_info(ty).is_none_or(|info| info.kind == 'p');
-        if is_pseudo && !is_polymorphic(ty) && !matches!(ty, Oid::VOID | Oid::RECORD) {
+        let is_usable = is_polymorphic(ty)
+            || matches!(ty, Oid::VOID | Oid::RECORD)
+            || takes_any && ty == Oid::ANY;
+        if is_pseudo && !is_usable {
             let name = without_typmod(ty, self);
             return Err(SqlError::unsupported(format!(
                 "a function that takes or returns type {name}"
@@ -110,7 +141,7 @@ impl Ddl {
   Oid::TRIGGER if function.language == Language::Sql => Err(invalid("SQL functions cannot return type trigger")),
   Oid::TRIGGER if function.parameters().next().is_some() => Err(invalid("trigger functions cannot have declared arguments").with_hint("The arguments of the trigger can be accessed through TG_NARGS and TG_ARGV instead.")),
   Oid::TRIGGER if !function.returns_set => Ok(Oid::TRIGGER),
-  _ => self.function_type(written) }
+  _ => self.function_type(written, false) }
     }
 
     fn add_parameter(
@@ -126,18 +157,20 @@ impl Ddl {
                 ..
             },
             ty,
-        ) = (written, self.function_type(&written.ty)?);
+        ) = (
+            written,
+            self.function_type(&written.ty, function.as_aggregate().is_some())?,
+        );
         check_order(function, written)?;
         if *mode == ParameterMode::Variadic && variadic_element(ty).is_none() {
             return Err(invalid("VARIADIC parameter must be an array"));
         }
         if let Some(default) = default {
-            if is_polymorphic(ty) {
-                return Err(SqlError::unsupported(
-                    "the default of a polymorphic parameter",
-                ));
-            }
-            let kind = StoredKind::Default(name, DeclaredType::of(ty, self).base);
+            // The default of a polymorphic parameter keeps its own type.
+            let kind = match is_polymorphic(ty) {
+                true => StoredKind::Transform(name, PgType::new(Oid::UNKNOWN)),
+                false => StoredKind::Default(name, DeclaredType::of(ty, self).base),
+            };
             function
                 .defaults
                 .push(self.bind(|cx| canonical(cx, default, kind, "", &[]))?.1);
@@ -153,19 +186,31 @@ impl Ddl {
         Ok(())
     }
 
-    /// Sets the parameters and the result.
-    pub(crate) fn set_heading(
+    pub(super) fn add_parameters(
         &self,
         function: &mut FunctionDesc,
-        create: &CreateFunction,
+        all: &[WrittenParameter],
     ) -> Result<(), SqlError> {
-        for written in create.signature.parameters.iter().flatten() {
+        for written in all {
             pontoon_base::interrupt::check()?;
             self.add_parameter(function, written)?;
         }
         if function.modes.iter().all(|mode| *mode == ParameterMode::In) {
             function.modes.clear();
         }
+        Ok(())
+    }
+
+    /// Sets the parameters and the result.
+    pub(crate) fn set_heading(
+        &self,
+        function: &mut FunctionDesc,
+        create: &CreateFunction,
+    ) -> Result<(), SqlError> {
+        self.add_parameters(
+            function,
+            create.signature.parameters.as_deref().unwrap_or_default(),
+        )?;
         let of_outputs = match function.outputs.as_slice() {
             [] => None,
             [(_, ty)] => Some(*ty),
@@ -186,14 +231,10 @@ impl Ddl {
                 "function result type must be {name} because of OUT parameters"
             )));
         }
-        let is_determined = |ty| {
-            !is_polymorphic(ty)
-                || function
-                    .parameter_types
-                    .iter()
-                    .any(|input| determines(*input, ty))
-        };
-        match function.types().all(is_determined) {
+        match function
+            .types()
+            .all(|ty| is_determined(ty, &function.parameter_types))
+        {
             true => Ok(()),
             false => Err(invalid("cannot determine result data type")),
         }

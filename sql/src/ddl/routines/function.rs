@@ -16,15 +16,17 @@ use pontoon_parse::ddl::function::{
     CreateFunction, FunctionChange, FunctionOption, FunctionSignature, RoutineKeyword, no_language,
 };
 use pontoon_parse::ddl::user_type::AlterType;
+use pontoon_parse::statement::Name;
+use pontoon_types::defined::text_search::SearchObject;
 use pontoon_types::defined::user_function::{DEFAULT_COST, DEFAULT_ROWS, Language};
 use pontoon_types::registry::{FunctionBody, registry};
 use pontoon_types::{FunctionDesc, Oid, UserTypes};
 
-use super::database::set_variable;
 use super::function_heading::invalid;
 use crate::ddl::change::{check_user_schema, creation_target};
+use crate::ddl::definitions::temporary_function;
 use crate::ddl::execute::Ddl;
-use crate::ddl::objects::database::store_variable;
+use crate::ddl::objects::database::{set_variable, store_variable};
 use crate::plpgsql::{Environment, Routine};
 
 /// The OIDs that every session reuses for its temporary functions. Sequelize creates one for each row that
@@ -41,8 +43,28 @@ fn positive(name: &str, number: f32) -> Result<f32, SqlError> {
     }
 }
 
+/// proparallel for the value of PARALLEL.
+pub(super) fn parallel_letter(mode: &str) -> Result<char, SqlError> {
+    let letter = mode
+        .chars()
+        .next()
+        .filter(|_| matches!(mode, "safe" | "restricted" | "unsafe"));
+    letter.ok_or_else(|| {
+        SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            "parameter \"parallel\" must be SAFE, RESTRICTED, or UNSAFE",
+        )
+    })
+}
+
 /// The language of a new function, which must have a body.
-fn language_of(options: &[FunctionOption]) -> Result<Language, SqlError> {
+fn language_of(
+    CreateFunction {
+        options,
+        unquoted_body,
+        ..
+    }: &CreateFunction,
+) -> Result<Language, SqlError> {
     let has_body = options
         .iter()
         .any(|option| matches!(option, FunctionOption::Body(_)));
@@ -50,7 +72,17 @@ fn language_of(options: &[FunctionOption]) -> Result<Language, SqlError> {
         FunctionOption::Language(name) => Some(name.as_str()),
         _ => None,
     });
-    match language.ok_or_else(|| invalid("no language specified"))? {
+    match language
+        .or(unquoted_body.as_ref().map(|_| "sql"))
+        .ok_or_else(|| invalid("no language specified"))?
+    {
+        _ if has_body && unquoted_body.is_some() => {
+            Err(invalid("duplicate function body specified"))
+        }
+        "sql" if unquoted_body.is_some() => Ok(Language::Sql),
+        "plpgsql" if unquoted_body.is_some() => Err(invalid(
+            "inline SQL function body only valid for language SQL",
+        )),
         "sql" | "plpgsql" if !has_body => Err(invalid("no function body specified")),
         "sql" => Ok(Language::Sql),
         "plpgsql" => Ok(Language::Plpgsql),
@@ -61,6 +93,25 @@ fn language_of(options: &[FunctionOption]) -> Result<Language, SqlError> {
     }
 }
 
+fn refuse_aggregate(function: &FunctionDesc) -> Result<(), SqlError> {
+    match function.as_aggregate() {
+        Some(_) => Err(SqlError::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("\"{}\" is an aggregate function", function.name),
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Whether the word before a signature can name a function.
+fn is_named_by(keyword: RoutineKeyword, function: &FunctionDesc) -> bool {
+    match keyword {
+        RoutineKeyword::Routine => true,
+        RoutineKeyword::Aggregate => function.as_aggregate().is_some(),
+        _ => function.is_procedure == (keyword == RoutineKeyword::Procedure),
+    }
+}
+
 impl Ddl {
     pub(crate) async fn change_function(
         &mut self,
@@ -68,9 +119,24 @@ impl Ddl {
     ) -> Result<(), SqlError> {
         match change {
             FunctionChange::Create(create) => self.create_function(create).await,
+            FunctionChange::CreateComposed(create) => match create.signature.keyword {
+                RoutineKeyword::Aggregate => self.create_aggregate(create).await,
+                RoutineKeyword::SearchConfiguration => {
+                    self.create_search_object(SearchObject::Configuration, create)
+                        .await
+                }
+                RoutineKeyword::SearchDictionary => {
+                    self.create_search_object(SearchObject::Dictionary, create)
+                        .await
+                }
+                _ => self.create_operator(create).await,
+            },
+            FunctionChange::CreateCast(create) => self.create_cast(create).await,
+            FunctionChange::AlterMapping(alter) => self.alter_mapping(alter).await,
             FunctionChange::Alter(signature, action) => self.alter_function(signature, action),
             FunctionChange::SetOptions(signature, options) => {
                 let mut function = self.owned_function(signature)?;
+                refuse_aggregate(&function)?;
                 self.set_function_options(&mut function, options)?;
                 self.change.put(function).map(drop)
             }
@@ -85,11 +151,37 @@ impl Ddl {
         }
     }
 
-    /// The function that a statement names.
+    /// The types of the input parameters in a signature.
+    pub(super) fn input_types(&self, signature: &FunctionSignature) -> Result<Vec<Oid>, SqlError> {
+        let inputs = signature
+            .parameters
+            .iter()
+            .flatten()
+            .filter(|own| own.mode.is_input());
+        inputs.map(|own| self.written_type(&own.ty)).collect()
+    }
+
+    /// The function, aggregate, operator or cast that a statement names.
     pub(crate) fn function(
         &self,
         signature: &FunctionSignature,
     ) -> Result<Arc<FunctionDesc>, SqlError> {
+        match signature.keyword {
+            RoutineKeyword::Operator => {
+                self.operator(&signature.name, self.input_types(signature)?)
+            }
+            RoutineKeyword::Cast => self.owned_cast(signature),
+            RoutineKeyword::SearchConfiguration => {
+                self.search_object(SearchObject::Configuration, &signature.name)
+            }
+            RoutineKeyword::SearchDictionary => {
+                self.search_object(SearchObject::Dictionary, &signature.name)
+            }
+            _ => self.routine(signature),
+        }
+    }
+
+    fn routine(&self, signature: &FunctionSignature) -> Result<Arc<FunctionDesc>, SqlError> {
         let (schema, name) = names::split(self.catalog(), &signature.name)?;
         self.rights().check_qualifier(&signature.name)?;
         if let Some(schema) = schema
@@ -98,54 +190,58 @@ impl Ddl {
         {
             self.schema(schema)?;
         }
-        let inputs = signature
-            .parameters
-            .iter()
-            .flatten()
-            .filter(|own| own.mode.is_input());
-        let types: Vec<Oid> = inputs
-            .map(|own| self.written_type(&own.ty))
-            .collect::<Result<_, _>>()?;
+        let types = self.input_types(signature)?;
         let fits = |own: &[Oid]| signature.parameters.is_none() || own == types;
         let mut built_in = registry()
             .functions_named(&name)
             .iter()
             .chain(registry().extension_functions_named(&name));
-        if built_in.any(|own| fits(own.args) && self.finds_built_in(own.oid, schema.as_deref())) {
+        if built_in.any(|own| {
+            fits(own.args)
+                && !own.is_of_later_version()
+                && self.finds_built_in(own.oid, schema.as_deref())
+        }) {
             return Err(SqlError::unsupported("changing a built-in function"));
         }
         let mut found =
             self.catalog()
                 .functions_named(self.search_path(), schema.as_deref(), &name);
         let (keyword, all) = (signature.keyword, found.clone());
-        let is_of_kind = |own: &FunctionDesc| {
-            keyword == RoutineKeyword::Routine
-                || own.is_procedure == (keyword == RoutineKeyword::Procedure)
-        };
+        let is_of_kind = |own: &FunctionDesc| is_named_by(keyword, own);
         found.retain(|own| {
-            fits(&own.parameter_types) && (signature.parameters.is_some() || is_of_kind(own))
+            own.is_routine()
+                && fits(&own.parameter_types)
+                && (signature.parameters.is_some() || is_of_kind(own))
         });
         // Without modes, the types of all parameters name a procedure too.
         let has_only_types = signature
             .parameters
             .as_ref()
             .is_some_and(|all| all.iter().all(|own| !own.is_mode_written));
-        if has_only_types && keyword != RoutineKeyword::Function {
+        if has_only_types && matches!(keyword, RoutineKeyword::Procedure | RoutineKeyword::Routine)
+        {
             found.extend(all.into_iter().filter(|own| {
                 own.is_procedure
                     && !fits(&own.parameter_types)
                     && fits(&own.with_outputs_as_inputs().parameter_types)
             }));
         }
-        let kind = if keyword == RoutineKeyword::Procedure {
-            "procedure"
-        } else {
+        let kind = if keyword == RoutineKeyword::Routine {
             "function"
+        } else {
+            keyword.word()
         };
         let shown = names::parts(&signature.name).join(".");
         let missing = |message: String| Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message));
         match found.as_slice() {
             [one] if is_of_kind(one) => Ok(Arc::clone(one)),
+            [_] if keyword == RoutineKeyword::Aggregate => Err(SqlError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!(
+                    "function {shown}({}) is not an aggregate",
+                    type_list(&types, self)
+                ),
+            )),
             [_] => Err(SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,
                 format!("{shown}({}) is not a {kind}", type_list(&types, self)),
@@ -173,17 +269,42 @@ impl Ddl {
         signature: &FunctionSignature,
     ) -> Result<FunctionDesc, SqlError> {
         let function = self.function(signature)?;
-        self.rights()
-            .check_owner(&Securable::Function(Arc::clone(&function)))?;
+        if function.as_cast().is_none() {
+            self.rights()
+                .check_owner(&Securable::Function(Arc::clone(&function)))?;
+        }
         Ok(Arc::unwrap_or_clone(function))
     }
 
     /// The function in the catalog that has the schema, name and parameter types of this one.
-    fn namesake(&self, function: &FunctionDesc) -> Option<Arc<FunctionDesc>> {
+    pub(super) fn namesake(&self, function: &FunctionDesc) -> Option<Arc<FunctionDesc>> {
         let mut overloads = self.catalog().functions_in(function.schema, &function.name);
         overloads
             .find(|own| own.parameter_types == function.parameter_types)
             .cloned()
+    }
+
+    /// Fails if a permanent object is made of a temporary one, which other sessions do not see.
+    pub(super) fn check_parts_outlive(&self, function: &FunctionDesc) -> Result<(), SqlError> {
+        let catalog = self.catalog();
+        let mut relations = function
+            .required_types()
+            .filter_map(|ty| catalog.tables.get(&ty.relation_of_row_type()?));
+        let mut components = function
+            .components()
+            .into_iter()
+            .filter_map(|oid| catalog.functions.get(&oid));
+        if components.any(|own| own.schema == TEMPORARY)
+            || function.schema == TEMPORARY && function.composition.is_some()
+        {
+            return Err(temporary_function());
+        }
+        match function.schema != TEMPORARY && relations.any(|own| own.schema == TEMPORARY) {
+            true => Err(SqlError::unsupported(
+                "the row type of a temporary table in a permanent object",
+            )),
+            false => Ok(()),
+        }
     }
 
     /// Adds a function, or stores it under a new name or schema.
@@ -191,26 +312,17 @@ impl Ddl {
         &mut self,
         function: FunctionDesc,
     ) -> Result<Arc<FunctionDesc>, SqlError> {
-        let catalog = self.catalog();
-        let mut relations = function
-            .required_types()
-            .filter_map(|ty| catalog.tables.get(&ty.relation_of_row_type()?));
-        if function.schema != TEMPORARY && relations.any(|own| own.schema == TEMPORARY) {
-            return Err(SqlError::unsupported(
-                "the row type of a temporary table in a permanent object",
-            ));
-        }
-        drop(relations);
+        self.check_parts_outlive(&function)?;
         self.rights()
             .check_schema(function.schema, Privileges::CREATE)?;
         let name = &function.name;
         if registry()
             .functions_named(name)
             .iter()
-            .any(|own| !matches!(own.body, FunctionBody::Scalar { .. }))
+            .any(|own| matches!(own.body, FunctionBody::Set { .. }))
         {
             return Err(SqlError::unsupported(
-                "overloading an aggregate, window or set-returning function",
+                "overloading a built-in set-returning function",
             ));
         }
         if self
@@ -222,6 +334,13 @@ impl Ddl {
                 .schemas
                 .get(&function.schema)
                 .map_or("", |schema| &schema.name);
+            if let Some(kind) = SearchObject::of(&function) {
+                let message = format!(
+                    "{} \"{name}\" already exists in schema \"{schema}\"",
+                    kind.kind_name()
+                );
+                return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+            }
             let types = type_list(&function.parameter_types, self);
             let message = format!("function {name}({types}) already exists in schema \"{schema}\"");
             return Err(SqlError::new(SqlState::DUPLICATE_FUNCTION, message));
@@ -285,15 +404,7 @@ impl Ddl {
                         self.rights().is_superuser(),
                     )?;
                 }
-                FunctionOption::Parallel(mode) => {
-                    let message = "parameter \"parallel\" must be SAFE, RESTRICTED, or UNSAFE";
-                    let letter = mode
-                        .chars()
-                        .next()
-                        .filter(|_| matches!(&**mode, "safe" | "restricted" | "unsafe"));
-                    function.parallel =
-                        letter.ok_or_else(|| SqlError::new(SqlState::SYNTAX_ERROR, message))?;
-                }
+                FunctionOption::Parallel(mode) => function.parallel = parallel_letter(mode)?,
                 FunctionOption::Language(_) => {}
             }
         }
@@ -309,7 +420,7 @@ impl Ddl {
             schema,
             owner: self.user(),
             grants: self.grants_of_new(schema, AclClass::Function),
-            language: language_of(&create.options)?,
+            language: language_of(create)?,
             returns_set: create.returns_set,
             is_procedure: create.signature.keyword == RoutineKeyword::Procedure,
             rows: if create.returns_set {
@@ -342,33 +453,72 @@ impl Ddl {
         }
     }
 
-    async fn create_function(&mut self, create: &CreateFunction) -> Result<(), SqlError> {
-        let new = self.defined_function(create)?;
-        let has_new_body = self
-            .namesake(&new)
-            .is_some_and(|old| (&old.body, old.is_strict) != (&new.body, new.is_strict));
+    /// The descriptor of a new aggregate or operator, without an OID, parameters and a result.
+    pub(super) fn new_composed(&self, name: &Name) -> Result<FunctionDesc, SqlError> {
+        self.require_server_code()?;
+        let (schema, _, name) = creation_target(self.catalog(), self.search_path(), name)?;
+        Ok(FunctionDesc {
+            name,
+            schema,
+            owner: self.user(),
+            grants: self.grants_of_new(schema, AclClass::Function),
+            volatility: 'i',
+            parallel: 'u',
+            cost: 1.0,
+            ..FunctionDesc::default()
+        })
+    }
+
+    /// Stores a descriptor under a new OID, or with `replace` under that of its namesake.
+    pub(super) async fn put_new_function(
+        &mut self,
+        new: FunctionDesc,
+        replace: bool,
+    ) -> Result<Arc<FunctionDesc>, SqlError> {
         let function = match self.namesake(&new) {
             None => FunctionDesc {
                 oid: self.function_oid(new.schema).await?,
                 ..new
             },
-            Some(old) if create.replace => self.replacement(&old, new)?,
+            Some(old) if replace => self.replacement(&old, new)?,
             Some(old) => {
-                let message = format!(
-                    "function \"{}\" already exists with same argument types",
-                    old.name
-                );
+                let message = match old.as_operator() {
+                    Some(_) => format!("operator {} already exists", old.name),
+                    None => format!(
+                        "function \"{}\" already exists with same argument types",
+                        old.name
+                    ),
+                };
                 return Err(SqlError::new(SqlState::DUPLICATE_FUNCTION, message));
             }
         };
-        let function = self.put_function(function)?;
+        self.put_function(function)
+    }
+
+    async fn create_function(&mut self, create: &CreateFunction) -> Result<(), SqlError> {
+        let mut new = self.defined_function(create)?;
+        if let Some((body, is_expression)) = &create.unquoted_body {
+            new.body.clone_from(body);
+            self.bind_body(&mut new, *is_expression)?;
+        }
+        let has_new_body = self
+            .namesake(&new)
+            .is_some_and(|old| (&old.body, old.is_strict) != (&new.body, new.is_strict));
+        let function = self.put_new_function(new, create.replace).await?;
         self.check_body(&function)?;
-        // A write finds the entries of a row by computing them again.
+        if has_new_body {
+            self.rebuild_indexes_that_use(function.oid).await?;
+        }
+        Ok(())
+    }
+
+    /// Follows a change of results, since a write finds the entries of a row by computing them again.
+    pub(super) async fn rebuild_indexes_that_use(&mut self, changed: Oid) -> Result<(), SqlError> {
         let indexes = self
             .catalog()
-            .users_of(function.oid)
-            .flat_map(|table| &table.indexes)
-            .filter(|own| has_new_body && own.required_types().any(|oid| oid == function.oid));
+            .users_of(changed)
+            .flat_map(|table| &table.indexes);
+        let indexes = indexes.filter(|own| own.required_types().any(|oid| oid == changed));
         self.rebuild_indexes(indexes.map(|own| own.oid).collect(), false)
             .await
     }
@@ -401,10 +551,14 @@ impl Ddl {
     ) -> Result<FunctionDesc, SqlError> {
         self.rights()
             .check_owner(&Securable::Function(Arc::clone(old)))?;
-        if old.is_procedure != new.is_procedure {
+        let kind = |own: &FunctionDesc| match own.as_aggregate() {
+            Some(_) => "an aggregate function".to_owned(),
+            None => format!("a {}", own.kind_name()),
+        };
+        if kind(old) != kind(&new) {
             return Err(
                 SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot change routine kind")
-                    .with_detail(format!("\"{}\" is a {}.", old.name, old.kind_name())),
+                    .with_detail(format!("\"{}\" is {}.", old.name, kind(old))),
             );
         }
         let hint = format!(
@@ -481,10 +635,17 @@ impl Ddl {
         for signature in signatures {
             match self.function(signature) {
                 Ok(function) => {
+                    if signature.keyword == RoutineKeyword::Function {
+                        refuse_aggregate(&function).map_err(|error| {
+                            error.with_hint("Use DROP AGGREGATE to drop aggregate functions.")
+                        })?;
+                    }
                     dropped.insert(function.oid);
                     let (rights, schema) =
                         (self.rights(), self.catalog().schemas.get(&function.schema));
-                    if !schema.is_some_and(|schema| rights.has_privileges_of(schema.owner)) {
+                    if function.as_cast().is_none()
+                        && !schema.is_some_and(|schema| rights.has_privileges_of(schema.owner))
+                    {
                         rights.check_owner(&Securable::Function(function))?;
                     }
                 }
