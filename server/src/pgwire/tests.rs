@@ -74,12 +74,14 @@ fn the_pgwire_crate_decodes_backend_messages() {
     let mut buffer = BytesMut::new();
     let columns = [
         OutputColumn {
+            domain: None,
             name: "a".into(),
             ty: PgType::new(Oid::INT4),
             origin: Some((Oid(7), 2)),
             collation: Default::default(),
         },
         OutputColumn {
+            domain: None,
             name: "b".into(),
             ty: PgType::with_typmod(Oid::VARCHAR, 14),
             origin: None,

@@ -198,6 +198,8 @@ pub struct BoundCheck {
     pub name: String,
     /// The condition.
     pub condition: Expr,
+    /// For the constraints of a domain, the position of its column.
+    pub column: Option<usize>,
 }
 
 /// Cached state derived from one version of a table.

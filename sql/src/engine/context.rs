@@ -31,7 +31,7 @@ use pontoon_types::defined::user_function::TriggerCall;
 use pontoon_types::encoding::Encoding;
 use pontoon_types::{Datum, Oid, UserTypes};
 use rand::SeedableRng;
-use rand::rngs::SmallRng;
+use rand_xoshiro::Xoroshiro128StarStar;
 
 use super::advisory::AdvisoryLocks;
 use super::catalog_view::SnapshotCatalog;
@@ -175,7 +175,14 @@ impl SharedSession {
         self.settings().assign(name, value, local, false)?;
         if name.eq_ignore_ascii_case("seed") {
             let seed: f64 = value.and_then(|v| v.trim().parse().ok()).unwrap_or(0.0);
-            self.state().seeded_random = Some(SmallRng::seed_from_u64(seed.to_bits()));
+            // The generator and the scale of the seed are PostgreSQL's, and so is the sequence.
+            #[expect(
+                clippy::cast_possible_truncation,
+                reason = "the seed is between -1 and 1"
+            )]
+            let scaled = (seed * ((1_u64 << 52) - 1) as f64) as i64;
+            self.state().seeded_random =
+                Some(Xoroshiro128StarStar::seed_from_u64(scaled.cast_unsigned()));
         }
         Ok(())
     }

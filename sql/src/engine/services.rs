@@ -32,7 +32,6 @@ use pontoon_types::context::stored::StoredObject;
 use pontoon_types::defined::user_function::TriggerCall;
 use pontoon_types::{Datum, Oid, PgType};
 use rand::RngCore;
-use rand::rngs::SmallRng;
 
 use super::advisory;
 use super::cancel::wait_blocking;
@@ -149,9 +148,7 @@ impl SessionAccess for StatementContext {
 
     fn random_u64(&self) -> u64 {
         let seeded = &mut self.shared.state().seeded_random;
-        seeded
-            .as_mut()
-            .map_or_else(rand::random, SmallRng::next_u64)
+        seeded.as_mut().map_or_else(rand::random, RngCore::next_u64)
     }
 
     fn sleep(&self, micros: i64) -> Result<(), SqlError> {

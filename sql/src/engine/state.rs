@@ -14,7 +14,7 @@ use pontoon_base::error::SqlError;
 use pontoon_catalog::settings::values::Settings;
 use pontoon_exec::integrity::DeferredMark;
 use pontoon_kv::ConflictReason;
-use rand::rngs::SmallRng;
+use rand_xoshiro::Xoroshiro128StarStar;
 
 use super::context::SharedSession;
 use super::sequence_calls::SequenceValues;
@@ -27,7 +27,7 @@ pub(crate) struct SessionState {
     /// `set_config` or the SET clause of a function has made the transaction read-only.
     pub(crate) is_made_read_only: bool,
     /// The generator of `random()` after `setseed`.
-    pub(super) seeded_random: Option<SmallRng>,
+    pub(super) seeded_random: Option<Xoroshiro128StarStar>,
     /// The sum of the hashes of the effects that a replay does not cause again.
     effects_digest: u64,
     sequences: Arc<SequenceValues>,

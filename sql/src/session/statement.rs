@@ -29,6 +29,7 @@ use crate::engine::run::ReadyRows;
 /// A text result column with no source table.
 pub(crate) fn text_column(name: &str) -> OutputColumn {
     OutputColumn {
+        domain: None,
         name: Arc::from(name),
         ty: PgType::new(Oid::TEXT),
         origin: None,

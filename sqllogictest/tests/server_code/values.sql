@@ -59,3 +59,17 @@ SELECT 'a\tb', 'it\'s', E'\\', $$\t$$, text'\101' AS "\t" /* '\ */
 RESET standard_conforming_strings
 SELECT '\t'
 ALTER PROCEDURAL LANGUAGE plpgsql OWNER TO CURRENT_USER
+-- Domains and whole rows keep their types
+CREATE DOMAIN positive AS int CHECK (VALUE > 0)
+CREATE FUNCTION kind(int) RETURNS text RETURN 'base'; CREATE FUNCTION kind(positive) RETURNS text RETURN 'domain'
+CREATE TABLE made AS SELECT 2::positive AS own, (SELECT 1) AS plain, below FROM (SELECT 3::positive AS below) rows
+SELECT kind(own), kind(plain), kind(below), kind(1::positive), kind(own + 1) FROM made
+INSERT INTO made VALUES (0, 1, 1)
+ALTER DOMAIN positive ADD CONSTRAINT large CHECK (VALUE > 5) NOT VALID
+UPDATE made SET plain = 2 RETURNING *
+UPDATE made SET own = own + 1
+CREATE FUNCTION total(point_of) RETURNS int LANGUAGE sql AS 'SELECT $1.x + $1.y'
+SELECT p.total, (ARRAY[p])[1].x, (coalesce(p, p)).y, (first_value(p) OVER ()).x FROM point_of p
+SELECT made.total FROM made
+-- A seed gives the same numbers
+SELECT setseed(0.5); SELECT random(), random(); SET seed = -0.25; SELECT random()

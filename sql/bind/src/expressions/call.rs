@@ -193,7 +193,7 @@ impl Binder<'_> {
         if unqualified {
             match parts.name.as_str() {
                 "coalesce" => {
-                    let args = self.bind_all(&parts.args, level)?;
+                    let args = self.bind_with_row_types(&parts.args, level)?;
                     refuse_set_returning(&args, "COALESCE", level, parts.position)?;
                     let (args, ty) = self.unify(args, "COALESCE", parts.position)?;
                     return Ok(Expr::Coalesce(args, ty));

@@ -145,6 +145,43 @@ impl Binder<'_> {
         Ok(row_of_type(fields, ty, context == Context::Explicit))
     }
 
+    /// `table.function`, which means `function(table)`. `missing` says that the table has no such column.
+    pub(crate) fn call_as_column(
+        &mut self,
+        parts: &[Ident],
+        level: &Level<'_>,
+        missing: SqlError,
+    ) -> Result<Expr, SqlError> {
+        let [.., table, name] = parts else {
+            return Err(missing);
+        };
+        if self.user_functions(&name.clone().into()).is_empty() {
+            return Err(missing);
+        }
+        let [name, table] = [name, table].map(|own| pontoon_base::keywords::quoted(&own.value));
+        let call = pontoon_parse::expression(&format!("{name}({table}.*)"))?;
+        match self.unrecorded(|binder| binder.expr(&call, level)) {
+            Err(error) if error.state == SqlState::UNDEFINED_FUNCTION => Err(missing),
+            Ok(_) if self.recording.has_edits() => Err(SqlError::unsupported(
+                "table.function in a view or a policy",
+            )
+            .with_hint(format!("Write {name}({table})."))),
+            bound => bound,
+        }
+    }
+
+    /// Binds values that a function passes on, so that whole rows keep their types.
+    pub(crate) fn bind_with_row_types(
+        &mut self,
+        values: &[&Ast],
+        level: &Level<'_>,
+    ) -> Result<Vec<Expr>, SqlError> {
+        let bound = self.bind_all(values, level)?.into_iter().zip(values);
+        bound
+            .map(|(value, written)| self.with_row_type(written, value, level))
+            .collect()
+    }
+
     /// Gives `value` the row type of a table, if it is the whole row that `written` names.
     pub(crate) fn with_row_type(
         &mut self,

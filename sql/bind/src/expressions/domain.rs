@@ -83,13 +83,14 @@ impl Binder<'_> {
         ))
     }
 
-    /// The domain of `expr`, if it is a cast to a domain or a table column whose declared type is a domain.
+    /// The domain of `expr`, if it is a cast to a domain, a subquery's column of one, or a table column whose declared type is a domain.
     pub(crate) fn domain_of(&self, expr: &Expr, level: &Level<'_>) -> Option<Oid> {
         match expr {
             Expr::Cast {
                 kind: CastKind::Domain(domain),
                 ..
             } => Some(domain.oid),
+            Expr::Column(id, _) if let Some(domain) = self.columns.domain(*id) => Some(domain),
             Expr::Column(id, _) => {
                 let mut columns = level.visible_tables().flat_map(|table| &table.columns);
                 let column = columns

@@ -216,7 +216,12 @@ impl Binder<'_> {
         if let Some(column) = self.referenced_column(parts, level) {
             return column;
         }
-        let bound = self.column_or_variable(parts, || level.qualified(parts))?;
+        let bound = match self.column_or_variable(parts, || level.qualified(parts)) {
+            Err(error) if error.state == SqlState::UNDEFINED_COLUMN => {
+                return self.call_as_column(parts, level, error);
+            }
+            other => other?,
+        };
         self.note_reference(parts, &bound, level);
         Ok(bound)
     }
@@ -534,7 +539,9 @@ impl Binder<'_> {
         for i in items {
             bound.push(match (i, element) {
                 (Ast::Array(a), _) => self.array(&a.elem, element, position_of(i), level)?,
-                (_, _) => self.expr(i, level)?,
+                (_, _) => self
+                    .expr(i, level)
+                    .and_then(|item| self.with_row_type(i, item, level))?,
             });
         }
         let types: Vec<Oid> = bound.iter().map(|e| e.ty().oid).collect();

@@ -232,6 +232,7 @@ impl Binder<'_> {
                 name: Arc::clone(&c.name),
                 ty: c.ty,
                 origin: *origin,
+                domain: self.columns.domain(c.id),
                 collation: c.collation,
             })
             .collect();

@@ -612,6 +612,7 @@ impl Binder<'_> {
                 self.require_equality(item.expr.ty(), item.position)?;
             }
             let column = self.output_column(item.name, item.expr.ty(), collation);
+            self.columns.declare_domain(column.id, &item.expr);
             self.name_fields(&item.expr, column.id);
             columns.push(column.clone());
             origins.push(item.origin);

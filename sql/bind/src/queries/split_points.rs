@@ -49,6 +49,7 @@ impl Binder<'_> {
             }
             let columns: Vec<_> = exprs.iter().map(|(_, column)| column.clone()).collect();
             let descriptions = columns.iter().map(|column| OutputColumn {
+                domain: None,
                 name: Arc::clone(&column.name),
                 ty: column.ty,
                 origin: None,

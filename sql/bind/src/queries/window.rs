@@ -93,7 +93,12 @@ impl Binder<'_> {
             .at(position));
         }
         let mut call = level.within(Clause::Window, || -> Result<WindowCall, SqlError> {
-            let args = self.bind_all(&parts.args, level)?;
+            let args = match parts.name.as_str() {
+                "lag" | "lead" | "first_value" | "last_value" | "nth_value" | "array_agg" => {
+                    self.bind_with_row_types(&parts.args, level)?
+                }
+                _ => self.bind_all(&parts.args, level)?,
+            };
             let filter =
                 level.within(Clause::Plain("FILTER"), || self.call_filter(parts, level))?;
             let (function, args, ty) = self.resolve_window_function(parts, args, level)?;

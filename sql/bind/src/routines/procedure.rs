@@ -120,6 +120,7 @@ impl Binder<'_> {
         let output = columns
             .iter()
             .map(|own| OutputColumn {
+                domain: None,
                 name: Arc::clone(&own.name),
                 ty: own.ty,
                 origin: None,

@@ -194,6 +194,35 @@ impl<'a> Binder<'a> {
         })
     }
 
+    /// Of overloads that differ only in domains, keeps those with the most parameters of the arguments' own types.
+    fn closest_by_domains<'f>(
+        &self,
+        matches: Vec<ArgumentMatch<'f>>,
+        args: &[Expr],
+        level: &Level<'_>,
+    ) -> Vec<ArgumentMatch<'f>> {
+        let types = Vec::from_iter(
+            args.iter()
+                .map(|arg| self.domain_of(arg, level).unwrap_or(arg.ty().oid)),
+        );
+        let exact = |own: &ArgumentMatch<'_>| {
+            let pairs = own.parameters.iter().zip(&types);
+            pairs
+                .filter(|(at, ty)| own.function.parameter_types.get(**at) == Some(ty))
+                .count()
+        };
+        let is_closest = Vec::from_iter(matches.iter().map(|own| {
+            matches.iter().all(|other| {
+                other.declared != own.declared
+                    || other.expands_variadic != own.expands_variadic
+                    || exact(other) <= exact(own)
+            })
+        }));
+        let kept = matches.into_iter().zip(is_closest);
+        kept.filter_map(|(own, is_closest)| is_closest.then_some(own))
+            .collect()
+    }
+
     /// The call of the user-defined function that `name` means, which takes the bound `args`. `None` if no such
     /// function takes them, or if a built-in one fits at least as well.
     pub(crate) fn user_call(
@@ -233,6 +262,7 @@ impl<'a> Binder<'a> {
         {
             *arg = self.with_row_type(written, arg.clone(), level)?;
         }
+        let matches = self.closest_by_domains(matches, args, level);
         let types = Vec::from_iter(args.iter().map(|arg| arg.ty().oid));
         let Some(found) = self.user_overload(parts, matches, &types)? else {
             return Ok(None);

@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use pontoon_types::Oid;
 use pontoon_types::PgType;
 
+use crate::tree::{CastKind, Expr};
 use crate::tree::{ColId, Column, Derivation};
 
 /// The names and types of the fields of a record.
@@ -15,6 +17,8 @@ pub(crate) type RecordFields = Arc<[(Arc<str>, PgType)]>;
 pub(crate) struct ColumnFacts {
     records: HashMap<ColId, RecordFields>,
     collations: HashMap<ColId, Derivation>,
+    /// The outputs that are casts to a domain.
+    domains: HashMap<ColId, Oid>,
     defined_names: BTreeMap<ColId, Option<Arc<str>>>,
 }
 
@@ -29,6 +33,22 @@ impl ColumnFacts {
     }
 
     /// Makes the references to a column have its collation.
+    pub(crate) fn declare_domain(&mut self, id: ColId, value: &Expr) {
+        let domain = match value {
+            Expr::Cast {
+                kind: CastKind::Domain(domain),
+                ..
+            } => Some(domain.oid),
+            Expr::Column(source, _) => self.domain(*source),
+            _ => None,
+        };
+        self.domains.extend(domain.map(|domain| (id, domain)));
+    }
+
+    pub(crate) fn domain(&self, id: ColId) -> Option<Oid> {
+        self.domains.get(&id).copied()
+    }
+
     pub(crate) fn declare_collation(&mut self, column: &Column) {
         if column.collation != Derivation::Default {
             self.collations.insert(column.id, column.collation);

@@ -91,6 +91,7 @@ impl Binder<'_> {
         let mut output = bound.output.to_vec();
         for key in output_keys(&mut bound.rel, false) {
             output.push(OutputColumn {
+                domain: None,
                 name: Arc::from(""),
                 ty: key.column.ty,
                 collation: key.column.collation,

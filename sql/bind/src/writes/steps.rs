@@ -49,6 +49,7 @@ impl BoundSteps {
 
 pub(super) fn output_of(columns: &[Column]) -> Arc<[OutputColumn]> {
     let output = |column: &Column| OutputColumn {
+        domain: None,
         name: Arc::clone(&column.name),
         ty: column.ty,
         origin: None,

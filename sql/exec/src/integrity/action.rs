@@ -14,7 +14,7 @@ use super::children::action_of;
 use super::events::{Cause, Event};
 use super::link::Link;
 use crate::context::{BoundCheck, ExecContext};
-use crate::write::{ByPosition, RowChange, check_row};
+use crate::write::{ByPosition, RowChange, check_change};
 
 /// A referential action, with its expressions and the child table's CHECK constraints bound.
 pub(super) struct ChildChange {
@@ -100,7 +100,7 @@ impl ChildChange {
                 }
             }
             if cx.triggers.is_none() {
-                check_row(link.child, &self.checks, row, cx)?;
+                check_change(link.child, &self.checks, (Some(&old), row), cx)?;
             }
         }
         Ok(RowChange {

@@ -16,7 +16,7 @@ use pontoon_types::Datum;
 use super::{PointPlan, PointRead};
 use crate::context::ExecContext;
 use crate::rows::{Env, Slots};
-use crate::write::{Returned, RowChange, apply, check_row, insert_all, outcome, rows_per_batch};
+use crate::write::{Returned, RowChange, apply, check_change, insert_all, outcome, rows_per_batch};
 
 /// The few rows of a point read.
 struct PointRows(Option<Vec<Vec<Datum>>>);
@@ -131,7 +131,7 @@ async fn update(
                 *place = eval(expr, env, cx.eval.as_ref(), &cx.params)?;
             }
         }
-        check_row(&read.table, &checks, &new, cx)?;
+        check_change(&read.table, &checks, (Some(&old), &new), cx)?;
         changes.push(RowChange {
             old: Some(old),
             new: Some(new),

@@ -373,6 +373,7 @@ pub(crate) fn query(rel: Rel, columns: &[Column]) -> BoundStatement {
         output: columns
             .iter()
             .map(|c| OutputColumn {
+                domain: None,
                 name: Arc::clone(&c.name),
                 ty: c.ty,
                 origin: None,

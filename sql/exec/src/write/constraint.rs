@@ -8,6 +8,7 @@ use pontoon_bind::definitions::stored::table_columns;
 use pontoon_bind::tree::{ColId, Expr};
 use pontoon_catalog::desc::TableDesc;
 use pontoon_plan::eval::{Row, eval};
+use pontoon_types::order::compare::are_identical;
 use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, record};
 
@@ -36,6 +37,7 @@ pub fn bind_checks(table: &Arc<TableDesc>, cx: &ExecContext) -> Result<Vec<Bound
             checks.push(BoundCheck {
                 name: String::new(),
                 condition: Expr::Row(vec![cast], None),
+                column: Some(position as usize),
             });
         }
     }
@@ -43,6 +45,7 @@ pub fn bind_checks(table: &Arc<TableDesc>, cx: &ExecContext) -> Result<Vec<Bound
         checks.push(BoundCheck {
             name: check.name.clone(),
             condition: bind_text(&check.expr, table, cx)?,
+            column: None,
         });
     }
     Ok(checks)
@@ -59,6 +62,17 @@ pub fn check_row(
     table: &Arc<TableDesc>,
     checks: &[BoundCheck],
     row: &[Datum],
+    cx: &ExecContext,
+) -> Result<(), SqlError> {
+    check_change(table, checks, (None, row), cx)
+}
+
+/// [`check_row`] for a row that may replace an `old` one. A value that stays need not satisfy its domain, which may
+/// have gained a NOT VALID constraint.
+pub(crate) fn check_change(
+    table: &Arc<TableDesc>,
+    checks: &[BoundCheck],
+    (old, row): (Option<&[Datum]>, &[Datum]),
     cx: &ExecContext,
 ) -> Result<(), SqlError> {
     for (value, column) in row.iter().zip(&table.columns) {
@@ -78,7 +92,14 @@ pub fn check_row(
             return Err(error);
         }
     }
-    for check in checks {
+    let stays = |at: usize| {
+        old.is_some_and(|old| {
+            old.get(at)
+                .zip(row.get(at))
+                .is_some_and(|(old, new)| are_identical(old, new))
+        })
+    };
+    for check in checks.iter().filter(|own| !own.column.is_some_and(stays)) {
         let holds = eval(&check.condition, &ByPosition(row), cx.eval.as_ref(), &[])?;
         if matches!(holds, Datum::Bool(false)) {
             return Err(SqlError::new(

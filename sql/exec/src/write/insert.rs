@@ -15,7 +15,7 @@ use pontoon_types::Datum;
 
 use super::batches::BatchedWrite;
 use super::change::{RowChange, apply, lock};
-use super::constraint::check_row;
+use super::constraint::{check_change, check_row};
 use super::entries::indexed_row;
 use super::partition::{all_or_nothing, is_within_bounds};
 use super::returning::Returned;
@@ -114,7 +114,7 @@ pub(super) async fn changes_of(
                     if !is_within_bounds(table, new, cx)? {
                         return Err(moving_update());
                     }
-                    check_row(table, &checks, new, cx)?;
+                    check_change(table, &checks, (change.old.as_deref(), new), cx)?;
                 }
             }
             Ok(changes)

@@ -35,6 +35,7 @@ pub(crate) mod update;
 pub use backfill::backfill_rows;
 pub use change::{RowChange, apply, lock, lock_wait, rows_per_batch};
 pub(crate) use change::{duplicate_key_error, index_values_text, values_at, values_text};
+pub(crate) use constraint::check_change;
 pub use constraint::{ByPosition, bind_checks, check_row};
 pub(crate) use entries::indexed_row;
 pub use insert::{insert, insert_all};

@@ -30,7 +30,7 @@ use super::partition::{is_within_bounds, route};
 use super::row_id::RowIds;
 use super::triggers::{BoundTrigger, Firing, TableWrite, TriggerState, record_of};
 use super::update::changes_unique_key;
-use super::{ByPosition, RowChange, apply, check_row};
+use super::{ByPosition, RowChange, apply, check_change};
 use crate::context::BoundCheck;
 use crate::integrity::Events;
 use crate::rows::{Env, Executor, Subqueries};
@@ -318,14 +318,14 @@ impl RowWriter {
     async fn check(
         &mut self,
         table: &WrittenTable,
-        row: &[Datum],
+        (old, row): (Option<&[Datum]>, &[Datum]),
         tests: Option<&RowTests>,
     ) -> Result<(), SqlError> {
         if let Some(tests) = tests {
             self.run_tests((tests, tests.policies.as_slice()), &table.desc, row)
                 .await?;
         }
-        check_row(&table.desc, &table.checks, row, &self.cx)
+        check_change(&table.desc, &table.checks, (old, row), &self.cx)
     }
 
     pub(super) async fn check_options(
@@ -359,7 +359,7 @@ impl RowWriter {
             return Ok(None);
         }
         self.generate(&table, &mut row)?;
-        self.check(&table, &row, tests).await?;
+        self.check(&table, (None, &row), tests).await?;
         Ok(Some((table, row)))
     }
 
@@ -440,7 +440,7 @@ impl RowWriter {
                 false => Box::pin(self.move_row((table, old), &new, reader, tests)).await,
             };
         }
-        self.check(&table, &new, tests).await?;
+        self.check(&table, (Some(&old), &new), tests).await?;
         self.check_unmodified(&table.desc, (reader, &old), "updated")?;
         self.write(
             &table,

@@ -19,7 +19,7 @@ use pontoon_types::Datum;
 
 use super::batches::{BatchedWrite, reads_once};
 use super::change::RowChange;
-use super::constraint::{ByPosition, check_row};
+use super::constraint::{ByPosition, check_change};
 use super::insert::{changes_of, return_inserted};
 use super::partition::{Routed, grouped, route};
 use super::returning::Returned;
@@ -193,7 +193,7 @@ async fn complete(
                 *place = value;
             }
         }
-        check_row(table, &checks, new, cx)?;
+        check_change(table, &checks, (change.old.as_deref(), new), cx)?;
     }
     Ok(())
 }

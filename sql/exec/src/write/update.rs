@@ -15,7 +15,7 @@ use pontoon_types::Datum;
 
 use super::batches::{BatchedWrite, reads_once};
 use super::change::RowChange;
-use super::constraint::check_row;
+use super::constraint::check_change;
 use super::partition::all_or_nothing;
 use super::returning::Returned;
 use crate::context::{BoundCheck, ExecContext};
@@ -153,7 +153,7 @@ fn changes_of(
         }
         let mut new = old.clone();
         assign(update, &mut new, slots, &source);
-        check_row(table, checks, &new, cx)?;
+        check_change(table, checks, (Some(&old), &new), cx)?;
         changes.push(RowChange {
             old: Some(old),
             new: Some(new),

@@ -334,7 +334,7 @@ fn pi(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
 
 fn random(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::Float8(
-        (cx.session()?.random_u64() >> 11) as f64 / (1u64 << 53) as f64,
+        (cx.session()?.random_u64() >> 12) as f64 / (1u64 << 52) as f64,
     ))
 }
 

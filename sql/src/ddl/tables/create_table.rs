@@ -424,6 +424,7 @@ impl Ddl {
             column.domain = source
                 .origin
                 .and_then(|origin| self.catalog().domain_of_column(origin))
+                .or(source.domain)
                 .filter(|domain| base_of(*domain, self) == Some(column.ty));
             if is_collatable(column.ty.oid) {
                 column.collation = source
