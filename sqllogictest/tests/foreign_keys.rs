@@ -103,6 +103,23 @@ fn a_child_insert_conflicts_with_concurrent_removal_of_its_parent() {
 }
 
 #[test]
+fn the_removal_of_a_parent_waits_for_the_removal_of_its_child() {
+    let mut sessions = Sessions::start();
+    for schema in SCHEMAS {
+        for (children, expected) in [("(1), (2)", "1"), ("(1), (1)", "23503")] {
+            sessions.begin(schema, "", "READ COMMITTED");
+            let setup = format!("ALTER TABLE c ADD id serial; INSERT INTO c VALUES {children}");
+            sessions.observer.query_all(&setup).unwrap();
+            let outcome = sessions.race(
+                "DELETE FROM c WHERE id = 1",
+                "DELETE FROM p WHERE id = 1 RETURNING id",
+            );
+            assert_eq!(outcome, expected);
+        }
+    }
+}
+
+#[test]
 fn child_inserts_do_not_conflict_with_non_key_updates_or_other_parents() {
     let mut sessions = Sessions::start();
     for schema in SCHEMAS {

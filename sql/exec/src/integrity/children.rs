@@ -124,14 +124,32 @@ pub(super) async fn handle(
     Ok(events)
 }
 
-/// Fails if a removed parent still has a child.
+/// Fails if a removed parent still has a child. Searches again if another transaction has changed that child.
 async fn refuse_children(link: &Link<'_>, removed: &Removed<'_>) -> Result<(), SqlError> {
+    for _ in 0..ATTEMPTS_MAX {
+        match refuse_children_once(link, removed).await {
+            Err(error) if is_rerun(&error) => {}
+            outcome => return outcome,
+        }
+    }
+    Err(conflict())
+}
+
+async fn refuse_children_once(link: &Link<'_>, removed: &Removed<'_>) -> Result<(), SqlError> {
     let mut search = ChildSearch::start(link, removed).await?;
     while let Some(children) = search.next().await? {
         if let Some((row, parent)) = children.first() {
+            // As in PostgreSQL, this waits for a transaction that is deleting the child.
+            let child = key::row_key(link.child, row)?;
+            lock_as(
+                link.cx,
+                std::slice::from_ref(&child),
+                LockStrength::KeyShare,
+            )
+            .await?;
             // The search is not in the read set, so add this row: the error reveals that it exists, and the
             // client may roll back to a savepoint and still commit.
-            link.cx.txn.get(&key::row_key(link.child, row)?).await?;
+            link.cx.txn.get(&child).await?;
             return Err(link.still_referenced(&parent.values));
         }
     }
