@@ -16,7 +16,7 @@ use super::frame::Frame;
 use super::integer::overwrite;
 
 /// A check reads the clock, which takes longer than a round of arithmetic.
-const ROUNDS_PER_CHECK: u8 = 16;
+const ROUNDS_PER_CHECK: u32 = 16;
 
 /// A loop's depth and steps.
 pub(super) type LoopBody<'p> = (ScopeDepth, &'p [Step]);
