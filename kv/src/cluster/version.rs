@@ -29,7 +29,8 @@ impl ClusterVersion {
             | Feature::BoundDefinitions
             | Feature::BatchedReads
             | Feature::Statistics
-            | Feature::ServerCode => Self(3),
+            | Feature::ServerCode
+            | Feature::Announcements => Self(3),
         }
     }
 
@@ -87,6 +88,8 @@ pub enum Feature {
     Statistics,
     /// The catalog holds triggers, procedures and cluster-wide defaults, and definitions call user-defined functions.
     ServerCode,
+    /// Transactions list each other's locks, to wait for the writers of rows that exclude theirs.
+    Announcements,
 }
 
 impl NodeRow {

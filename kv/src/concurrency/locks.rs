@@ -607,6 +607,27 @@ impl LockTable {
         owners
     }
 
+    /// The locks that other transactions than `txn` hold for writing on the keys with a prefix, without compressed ones.
+    pub fn of_other_writers(&self, txn: TxnId, prefix: &Bytes) -> Vec<LockInfo> {
+        let (rows, mut found) = (self.rows.lock(), Vec::new());
+        for (key, row) in rows
+            .rows
+            .range(prefix.clone()..)
+            .take_while(|(key, _)| key.starts_with(prefix))
+        {
+            let writers = row.held().filter(|(owner, strength)| {
+                owner.txn != txn && *strength >= LockStrength::NoKeyUpdate
+            });
+            found.extend(writers.map(|(owner, strength)| LockInfo {
+                key: key.clone(),
+                owner,
+                strength,
+                granted: true,
+            }));
+        }
+        found
+    }
+
     /// The locks on rows that have waiters, by row, for up to `rows_max` rows.
     pub fn contended(&self, rows_max: usize) -> Vec<LockInfo> {
         let rows = self.rows.lock();

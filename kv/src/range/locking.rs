@@ -138,7 +138,7 @@ impl Replica {
     }
 
     /// Like `row_locks`, if the range also serves `key`.
-    fn lock_table_for(&self, key: &Bytes) -> Option<&Arc<LockTable>> {
+    pub(crate) fn lock_table_for(&self, key: &Bytes) -> Option<&Arc<LockTable>> {
         self.row_locks().filter(|_| self.state().contains(key))
     }
 

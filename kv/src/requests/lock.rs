@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::concurrency::Owner;
+use crate::concurrency::{LockInfo, Owner};
 use crate::range::{LockRequest, Locked, PrefetchRequest, PrefetchedRow, Refusal, Unlock};
 use crate::requests::{Evaluate, Leader};
 use crate::timestamp::Timestamp;
@@ -53,5 +53,25 @@ impl Evaluate for ListBlockers {
 
     async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
         Ok(leader.replica.state().locks.blockers(self.txn, &self.key))
+    }
+}
+
+/// Lists the locks that other transactions hold for writing on the keys with a prefix. Needs
+/// [`crate::Feature::Announcements`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ListWriters {
+    pub(crate) txn: Timestamp,
+    pub(crate) prefix: Bytes,
+}
+
+impl Evaluate for ListWriters {
+    type Reply = Vec<LockInfo>;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        let locks = leader
+            .replica
+            .lock_table_for(&self.prefix)
+            .ok_or(Refusal::NotServed)?;
+        Ok(locks.of_other_writers(self.txn, &self.prefix))
     }
 }

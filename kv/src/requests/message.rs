@@ -5,7 +5,7 @@ use bytes::Bytes;
 use pontoon_raft::LogPosition;
 use serde::{Deserialize, Serialize};
 
-use crate::concurrency::Owner;
+use crate::concurrency::{LockInfo, Owner};
 use crate::mvcc::Outcome;
 use crate::oracle::TimestampSource;
 use crate::range::{
@@ -14,9 +14,9 @@ use crate::range::{
 };
 use crate::requests::{
     CloseTimestamp, CommitInRange, Decide, DecideMerge, FinishPrewrites, Freeze, Get, GetMany,
-    GetWriter, HeartbeatTxn, LastWritten, ListBlockers, MeasureSpan, ProbeKey, PushTxn,
-    RaiseMinCommit, ReadOrClose, ReleaseLocks, RemoveRecord, ResolveIntents, RowPage, SampleSpan,
-    ScanPage, ScanPages, SplitRange, Unfreeze, Validate,
+    GetWriter, HeartbeatTxn, LastWritten, ListBlockers, ListWriters, MeasureSpan, ProbeKey,
+    PushTxn, RaiseMinCommit, ReadOrClose, ReleaseLocks, RemoveRecord, ResolveIntents, RowPage,
+    SampleSpan, ScanPage, ScanPages, SplitRange, Unfreeze, Validate,
 };
 use crate::timestamp::Timestamp;
 
@@ -73,6 +73,7 @@ pub enum Request {
     ScanPages(ScanPages),
     SampleSpan(SampleSpan),
     ReadOrClose(ReadOrClose),
+    ListWriters(ListWriters),
 }
 
 /// Any reply of a range.
@@ -104,6 +105,7 @@ pub enum Response {
     Pages(Vec<RowPage>),
     Sample(SamplePage),
     Read(Option<Box<Response>>),
+    Writers(Vec<LockInfo>),
 }
 
 /// Pairs each variant of [`Request`] with the variant of [`Response`] that carries its reply.
@@ -165,6 +167,7 @@ replies! {
     ScanPages(ScanPages) -> Pages,
     SampleSpan(SampleSpan) -> Sample,
     ReadOrClose(ReadOrClose) -> Read,
+    ListWriters(ListWriters) -> Writers,
 }
 
 impl Request {

@@ -14,6 +14,7 @@
 //! * `DecideMerge`: returns the outcome of a merge, and aborts the merge if it is undecided.
 //! * `FinishPrewrites`: records that a transaction too large for memory has written all its intents.
 //! * `ListBlockers`: the transactions for which a lock request waits, for deadlock detection.
+//! * `ListWriters`: the locks of open writers under a prefix, for exclusion constraints.
 //! * `LastWritten`: the last commit timestamp of each key. `MeasureSpan`: estimates a span's storage size.
 
 mod commit;
@@ -26,7 +27,7 @@ pub use commit::{
     CommitInRange, Decide, FinishPrewrites, HeartbeatTxn, ProbeKey, PushTxn, RaiseMinCommit,
     RemoveRecord, ResolveIntents,
 };
-pub use lock::{ListBlockers, ReleaseLocks};
+pub use lock::{ListBlockers, ListWriters, ReleaseLocks};
 pub(crate) use message::{Evaluate, Leader, RangeRequest};
 pub use message::{Request, Response};
 pub(crate) use read::FollowerRead;

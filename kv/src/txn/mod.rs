@@ -18,6 +18,7 @@
 //! * `private`: the rows of temporary tables. `row_ids`: row ids for tables without a primary key.
 //! * `ForeignKeyMarkerPrefixes`, `ParentLookup`: enforce foreign keys between concurrent transactions.
 //! * `SpanGuard`: spans that a constraint check reads; they are validated at commit, not locked.
+//! * `announcement`: locks that show an uncommitted value to the writers of conflicting ones.
 //! * `SessionLock`: an advisory lock, which expires with the `NodeLease` when its node's heartbeats stop.
 //! * `ObjectLocks`: locks on tables and other objects, in the modes of LOCK TABLE.
 //! * `LongWait`: a long lock wait, reported to a `WaitObserver`.
@@ -29,6 +30,7 @@
 
 mod absent;
 mod active;
+mod announcement;
 mod api;
 mod backlog;
 mod buffer;

@@ -77,6 +77,8 @@ pub(super) struct State {
     pub(super) prefetched: Prefetched,
     /// Keys referenced by foreign keys, whose rows are locked and whose removal the commit validates.
     pub(super) referenced: BTreeSet<Key>,
+    /// The keys of its announcements that have waited for all conflicting ones.
+    pub(super) announced: BTreeSet<Key>,
     /// Unused row ids for tables without a primary key.
     pub(super) row_ids: UnusedRowIds,
     pub(super) finished: bool,

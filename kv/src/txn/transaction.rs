@@ -187,6 +187,7 @@ impl Txn {
             absent_keys: AbsentKeys::default(),
             prefetched: Prefetched::default(),
             referenced: BTreeSet::new(),
+            announced: BTreeSet::new(),
             row_ids: UnusedRowIds::of(start),
             finished: false,
         };
@@ -524,6 +525,7 @@ impl Txn {
         state.private.restore(&saved.private);
         state.reads.uncover(saved.covered_reads);
         state.referenced.clear();
+        state.announced.clear();
         state.locked_table_reads.roll_back_to(savepoint);
         let released = state.locks.split_off(saved.locks.min(state.locks.len()));
         drop(guard);

@@ -112,6 +112,17 @@ impl IndexedRow<'_> {
         keys.find(|(kind, _)| kind.query("&&").is_some())
     }
 
+    /// A key that all rows share which can conflict with this one under an exclusion constraint. It is only locked.
+    pub fn conflict_group(&self, table: &TableDesc) -> Result<Key, SqlError> {
+        let equal = match self.index.is_inverted() {
+            true => self.exclusion_prefix(table),
+            false => self.prefix(table)?,
+        };
+        let mut group = key_prefix(table, self.index, EXCLUSION);
+        group.extend(xxhash_rust::xxh3::xxh3_64(&equal).to_be_bytes());
+        Ok(group.into())
+    }
+
     /// Spans that have an entry of every row that conflicts with this one under an exclusion constraint.
     pub fn conflict_spans(
         &self,

@@ -6,6 +6,7 @@ use parking_lot::Mutex;
 use pontoon_parse::statement::Deferral;
 use pontoon_types::Oid;
 
+use super::exclusion::Recheck;
 use crate::integrity::events::Pending;
 
 /// The SET CONSTRAINTS modes: true for DEFERRED.
@@ -37,6 +38,8 @@ struct Postponed {
 #[derive(Default)]
 struct Backlog {
     lists: Vec<Postponed>,
+    /// A rollback to a savepoint keeps these, since the check reads each row again.
+    rechecks: Vec<Recheck>,
     /// Number of rounds of checks so far, one per [`Deferred::take_due`].
     rounds: u64,
     modes: Modes,
@@ -103,6 +106,14 @@ impl Deferred {
         due
     }
 
+    pub(super) fn recheck_at_commit(&self, rows: Vec<Recheck>) {
+        self.0.lock().rechecks.extend(rows);
+    }
+
+    pub(super) fn take_rechecks(&self) -> Vec<Recheck> {
+        std::mem::take(&mut self.0.lock().rechecks)
+    }
+
     /// Whether a trigger is among the pending events.
     pub fn has_triggers(&self) -> bool {
         self.0
@@ -121,6 +132,7 @@ impl Deferred {
             .rev()
             .filter(|l| l.checked_in.is_none());
         pending.any(|list| table.is_none_or(|table| list.written_table == table))
+            || (table.is_none() && !backlog.rechecks.is_empty())
     }
 
     /// SET CONSTRAINTS; `None` is ALL.
@@ -159,7 +171,9 @@ impl Deferred {
 
     /// Discards the events before a restart or replay of the transaction, whose statements record them again.
     pub fn forget_events(&self) {
-        self.0.lock().lists.clear();
+        let mut backlog = self.0.lock();
+        backlog.lists.clear();
+        backlog.rechecks.clear();
     }
 
     /// Resets the state at the end of a transaction.

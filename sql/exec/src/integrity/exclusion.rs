@@ -4,20 +4,72 @@
 //! constraint's index. The check searches the spans where a conflicting row would have an entry, and has the
 //! commit validate them at every isolation level. Of two transactions that write conflicting rows, the later
 //! one therefore sees the other's row or fails validation.
+//!
+//! A row is [announced](Txn::announce) before the search, so that the later writer waits instead. A span also holds
+//! rows that do not conflict, which must not fail a transaction at READ COMMITTED. That level therefore repeats the
+//! search at commit, under a lock, and validates only the second one ([`Recheck`]).
 
+use futures::FutureExt;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_catalog::desc::{IndexDesc, TableDesc};
 use pontoon_catalog::table::key::{self, IndexedRow};
-use pontoon_kv::{Key, Span, Txn};
-use pontoon_types::{Datum, call};
+use pontoon_kv::{IsolationLevel, Key, Span, Txn};
+use pontoon_types::{Datum, Oid, call};
 
 use super::events::Event;
 use crate::context::ExecContext;
 use crate::search::rows_in;
-use crate::write::{index_values_text, indexed_row};
+use crate::write::{index_values_text, indexed_row, lock_wait};
 
 /// Rows whose spans are registered for validation at once.
 const BATCH_ROWS: usize = 256;
+
+/// A written row whose check the commit repeats.
+pub(super) struct Recheck {
+    table: Oid,
+    index: Oid,
+    group: Key,
+    row_key: Key,
+}
+
+/// Checks these rows again, and has the commit validate the searches.
+pub(super) async fn recheck(rows: Vec<Recheck>, cx: &ExecContext) -> Result<(), SqlError> {
+    let groups = Vec::from_iter(rows.iter().map(|row| row.group.clone()));
+    cx.txn
+        .lock_groups(&groups, lock_wait(cx.eval.as_ref()))
+        .await?;
+    for row in rows {
+        // A rewrite of the table has checked and validated all its rows.
+        let table = cx
+            .catalog
+            .tables
+            .get(&row.table)
+            .filter(|table| key::table_span(table.storage).contains(&row.row_key));
+        let Some((table, index)) = table.and_then(|table| {
+            Some((
+                table,
+                table.indexes.iter().find(|own| own.oid == row.index)?,
+            ))
+        }) else {
+            continue;
+        };
+        let exclusion = Exclusion::new(table, index, cx);
+        if let Some(values) = exclusion.values_of(&row.row_key).await? {
+            let spans = exclusion.spans(&values)?;
+            cx.txn.guard(&spans).await?.validate_at_commit();
+            exclusion.refuse(
+                &values,
+                exclusion
+                    .find_conflict(&row.row_key, &values, &spans)
+                    .await?,
+            )?;
+        }
+    }
+    Ok(())
+}
+
+/// The key of a conflicting row, and its values.
+type Rival = (Key, Vec<Datum>);
 
 /// The check of one constraint.
 pub(crate) struct Exclusion<'a> {
@@ -72,21 +124,21 @@ impl<'a> Exclusion<'a> {
         Ok(true)
     }
 
-    /// The values of another row that conflicts with the row at `own_key`.
+    /// Another row that conflicts with the row at `own_key`.
     async fn find_conflict(
         &self,
         own_key: &[u8],
         values: &[Datum],
-        spans: Vec<Span>,
-    ) -> Result<Option<Vec<Datum>>, SqlError> {
-        for span in spans {
+        spans: &[Span],
+    ) -> Result<Option<Rival>, SqlError> {
+        for span in spans.iter().cloned() {
             let rows = rows_in(&self.reader, self.table.storage, span, usize::MAX).await?;
             for row_key in rows.unwrap_or_default() {
                 if row_key != own_key
                     && let Some(other) = self.values_of(&row_key).await?
                     && self.conflict(values, &other)?
                 {
-                    return Ok(Some(other));
+                    return Ok(Some((row_key, other)));
                 }
             }
         }
@@ -111,7 +163,84 @@ impl<'a> Exclusion<'a> {
         .with_constraint(&table.schema_name, &table.name, &index.name)
     }
 
-    /// Whether a written row conflicts with one that is not written yet. The commit validates the search.
+    fn refuse(&self, values: &[Datum], rival: Option<Rival>) -> Result<(), SqlError> {
+        rival.map_or(Ok(()), |(_, other)| {
+            Err(self.violation(
+                ("conflicting key value violates", "existing key"),
+                [values, &other],
+            ))
+        })
+    }
+
+    fn is_read_committed(&self) -> bool {
+        self.cx.txn.options().isolation == IsolationLevel::ReadCommitted
+    }
+
+    /// The group and the bytes under which a row is announced.
+    fn announcement(&self, values: &[Datum]) -> Result<(Key, Vec<u8>), SqlError> {
+        let group =
+            IndexedRow::of_values(self.index, values.to_vec()).conflict_group(self.table)?;
+        Ok((
+            group,
+            postcard::to_allocvec(values).map_err(SqlError::internal)?,
+        ))
+    }
+
+    /// Waits for the open transactions that have written a conflicting row. Returns the row's group, if the row is
+    /// announced.
+    async fn announce(&self, values: &[Datum]) -> Result<Option<Key>, SqlError> {
+        let (group, bytes) = self.announcement(values)?;
+        // The search reports an error of an operator, should the other row commit.
+        let conflicts = |other: &[u8]| {
+            postcard::from_bytes::<Vec<Datum>>(other)
+                .is_ok_and(|other| self.conflict(values, &other).unwrap_or(true))
+        };
+        let is_announced = self
+            .cx
+            .txn
+            .announce(
+                (&group, &bytes),
+                &conflicts,
+                lock_wait(self.cx.eval.as_ref()),
+            )
+            .boxed()
+            .await?;
+        Ok(is_announced.then_some(group))
+    }
+
+    /// [`Self::find_conflict`], but waits for a transaction that is changing or deleting the row that it finds.
+    async fn find_settled_conflict(
+        &self,
+        own_key: &[u8],
+        values: &[Datum],
+        spans: &[Span],
+    ) -> Result<Option<Rival>, SqlError> {
+        let txn = &self.cx.txn;
+        loop {
+            let Some(rival) = self.find_conflict(own_key, values, spans).await? else {
+                return Ok(None);
+            };
+            let before = txn.read_timestamp();
+            txn.wait_for_writer(&rival.0, lock_wait(self.cx.eval.as_ref()))
+                .boxed()
+                .await?;
+            drop(txn.guard(spans).await?);
+            if txn.read_timestamp() == before {
+                return Ok(Some(rival));
+            }
+        }
+    }
+
+    /// Has the commit validate the spans as they are now, unless it [repeats](Recheck) their search.
+    async fn guard(&self, spans: &[Span], is_repeated: bool) -> Result<(), SqlError> {
+        let guard = self.cx.txn.guard(spans).await?;
+        if !is_repeated {
+            guard.validate_at_commit();
+        }
+        Ok(())
+    }
+
+    /// Whether a written row conflicts with one that is not written yet.
     pub(crate) async fn excludes(&self, row: &[Datum]) -> Result<bool, SqlError> {
         let Some(indexed) =
             indexed_row(self.table, self.index, row, self.cx)?.filter(IndexedRow::can_conflict)
@@ -120,8 +249,19 @@ impl<'a> Exclusion<'a> {
         };
         let values = Vec::from_iter(indexed.values().cloned());
         let spans = self.spans(&values)?;
-        self.cx.txn.guard(&spans).await?.validate_at_commit();
-        Ok(self.find_conflict(&[], &values, spans).await?.is_some())
+        let (group, bytes) = self.announcement(&values)?;
+        let was_announced = self.cx.txn.has_announced(&group, &bytes);
+        self.announce(&values).await?;
+        self.guard(&spans, self.is_read_committed()).await?;
+        let is_excluded = self
+            .find_settled_conflict(&[], &values, &spans)
+            .boxed()
+            .await?
+            .is_some();
+        if is_excluded && !was_announced {
+            self.cx.txn.withdraw(&group, &bytes).boxed().await?;
+        }
+        Ok(is_excluded)
     }
 
     /// Checks a row of a table that gets the constraint. The schema change validates its scan of the table.
@@ -131,10 +271,10 @@ impl<'a> Exclusion<'a> {
         values: &[Datum],
     ) -> Result<(), SqlError> {
         match self
-            .find_conflict(row_key, values, self.spans(values)?)
+            .find_conflict(row_key, values, &self.spans(values)?)
             .await?
         {
-            Some(other) => Err(self.violation(("could not create", "key"), [&other, values])),
+            Some((_, other)) => Err(self.violation(("could not create", "key"), [&other, values])),
             None => Ok(()),
         }
     }
@@ -143,24 +283,35 @@ impl<'a> Exclusion<'a> {
     pub(super) async fn check_written(&self, events: &[Event]) -> Result<(), SqlError> {
         // Newest first, so that the error names the earlier of two new rows as the existing one.
         for batch in events.rchunks(BATCH_ROWS) {
-            let (mut rows, mut spans) = (Vec::new(), Vec::new());
+            let (mut rows, mut spans, mut rechecks) = (Vec::new(), Vec::new(), Vec::new());
             for event in batch.iter().rev() {
                 let row_key = key::row_start(self.table, &event.related_key)?;
                 if let Some(values) = self.values_of(&row_key).await? {
                     let own_spans = self.spans(&values)?;
                     spans.extend_from_slice(&own_spans);
+                    let group = self
+                        .announce(&values)
+                        .await?
+                        .filter(|_| self.is_read_committed());
+                    rechecks.extend(group.map(|group| Recheck {
+                        table: self.table.oid,
+                        index: self.index.oid,
+                        group,
+                        row_key: row_key.clone(),
+                    }));
                     rows.push((row_key, values, own_spans));
                 }
             }
-            self.cx.txn.guard(&spans).await?.validate_at_commit();
+            self.guard(&spans, rechecks.len() == rows.len()).await?;
             for (row_key, values, spans) in rows {
-                if let Some(other) = self.find_conflict(&row_key, &values, spans).await? {
-                    return Err(self.violation(
-                        ("conflicting key value violates", "existing key"),
-                        [&values, &other],
-                    ));
-                }
+                self.refuse(
+                    &values,
+                    self.find_settled_conflict(&row_key, &values, &spans)
+                        .boxed()
+                        .await?,
+                )?;
             }
+            self.cx.deferred.recheck_at_commit(rechecks);
         }
         Ok(())
     }

@@ -51,7 +51,14 @@ pub async fn check_deferred(commits: bool, cx: &ExecContext) -> Result<(), SqlEr
     loop {
         let due = cx.deferred.take_due(commits);
         if due.is_empty() {
-            return Ok(());
+            return match commits {
+                true => {
+                    super::exclusion::recheck(cx.deferred.take_rechecks(), cx)
+                        .boxed()
+                        .await
+                }
+                false => Ok(()),
+            };
         }
         handle(due.into(), false, cx).await?;
     }

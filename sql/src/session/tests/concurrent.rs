@@ -1,4 +1,4 @@
-//! Exclusion constraints, domains, table locks and statements of several steps under concurrent transactions.
+//! Domains, table locks and statements of several steps under concurrent transactions.
 
 use std::time::Duration;
 
@@ -6,53 +6,9 @@ use super::{connect, engine};
 
 const LEVELS: [&str; 3] = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"];
 
-/// Runs two overlapping transactions after `schema`, at each level and in both orders of their commits. Checks
-/// whether the later commit succeeds.
-async fn check_both_commit(schema: &str, [one, other]: [&str; 2], expected: bool) {
-    for (level, statements) in LEVELS
-        .iter()
-        .flat_map(|level| [(level, [one, other]), (level, [other, one])])
-    {
-        let engine = engine().await;
-        let mut clients = [connect(&engine), connect(&engine)];
-        clients[0].try_sql(schema, "").await.unwrap();
-        for (client, statement) in clients.iter_mut().zip(statements) {
-            client
-                .check(&format!("BEGIN ISOLATION LEVEL {level}"), "BEGIN")
-                .await;
-            client.try_sql(statement, "").await.unwrap();
-        }
-        clients[0].check("COMMIT", "COMMIT").await;
-        let later = clients[1].sql("COMMIT").await;
-        assert!(
-            later.starts_with(if expected { "COMMIT" } else { "23P01" }),
-            "{level}, {statements:?}: {later}"
-        );
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn only_one_of_two_overlapping_rows_commits() {
-    let schema = "CREATE EXTENSION btree_gist; \
-                  CREATE TABLE b (room int, during int4range, EXCLUDE USING gist (room WITH =, during WITH &&)); \
-                  INSERT INTO b VALUES (1, '[1,3)')";
-    for (other, expected) in [
-        ("INSERT INTO b VALUES (1, '[6,5000)')", false),
-        // The row keeps its index term.
-        ("UPDATE b SET during = '[1,6)'", false),
-        ("INSERT INTO b VALUES (2, '[5,7)')", true),
-    ] {
-        check_both_commit(
-            schema,
-            ["INSERT INTO b VALUES (1, '[5,7)')", other],
-            expected,
-        )
-        .await;
-    }
-}
-
-/// Like [`check_both_commit`], for statements of which the later may wait for the other's commit. Whether or not
-/// it then commits too, the query `holds` must return true. The data of a COPY is one 0.
+/// Runs two overlapping transactions after `schema`, at each level and in both orders. The later one may wait for
+/// the other's commit. Whether or not it then commits too, the query `holds` must return true.
+/// The data of a COPY is one 0.
 pub(super) async fn check_invariant(schema: &str, [one, other]: [&str; 2], holds: &str) {
     for (level, [first, second]) in LEVELS
         .iter()
