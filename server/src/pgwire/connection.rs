@@ -267,7 +267,8 @@ impl<S: Stream> Connection<S> {
                 scheduling::yield_if_long().await;
             }
             frame_count += 1;
-            if self.frame(&mut frame).await == Next::Close {
+            // Only `exit_on_error` ends a session from within.
+            if self.frame(&mut frame).await == Next::Close || (self.ending && !self.io.must_end()) {
                 return Next::Close;
             }
         }
@@ -355,7 +356,12 @@ impl<S: Stream> Connection<S> {
         self.ending |= is_interrupted && self.io.must_end();
         if !self.ending {
             self.write_notices_and_parameters();
-            out::error(&mut self.io.out, &self.session.redacted(error));
+            let error = self.session.redacted(error);
+            self.ending = self.session.exits_on_error();
+            match self.ending {
+                true => self.send_termination(error),
+                false => out::error(&mut self.io.out, &error),
+            }
         }
         self.session.fail();
         self.drop_portals();

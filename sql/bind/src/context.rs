@@ -18,6 +18,7 @@ use crate::analysis::size::TreeSize;
 use crate::definitions::spelling::Spelling;
 use crate::expressions::coerce::{Assignee, Context};
 use crate::expressions::composite::UntypedFields;
+use crate::expressions::declared::WrittenDomains;
 use crate::expressions::domain::BoundDomain;
 use crate::queries::cte::CteScope;
 use crate::queries::lock::LockState;
@@ -75,6 +76,7 @@ pub struct Binder<'a> {
     pub(crate) ids: IdAllocator,
     pub(crate) params: ParameterTypes,
     pub(crate) columns: ColumnFacts,
+    pub(crate) written_domains: WrittenDomains,
     pub(crate) table_oids: TableOids,
     pub(crate) match_markers: MatchMarkers,
     pub(crate) untyped_fields: UntypedFields,
@@ -120,6 +122,7 @@ impl<'a> Binder<'a> {
             variables: None,
             params: ParameterTypes::new(cx.params.iter().map(known)),
             text: TextOrigin::default(),
+            written_domains: WrittenDomains::default(),
             ctes: CteScope::default(),
             carried: CarriedColumns::default(),
             recording: Recording::default(),
@@ -365,9 +368,20 @@ impl<'a> Binder<'a> {
             Some(_) => None,
             None => self.params.reference(number),
         };
-        reference.ok_or_else(|| {
+        let reference = reference.ok_or_else(|| {
             let message = format!("there is no parameter {text}");
             SqlError::new(SqlState::UNDEFINED_PARAMETER, message).at(position)
-        })
+        })?;
+        match self
+            .cx
+            .params
+            .get(number - 1)
+            .and_then(|own| self.as_domain(*own))
+        {
+            Some(domain) => {
+                self.coerce_to_declared(reference, domain, Context::Assignment, position)
+            }
+            None => Ok(reference),
+        }
     }
 }

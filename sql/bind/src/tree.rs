@@ -544,7 +544,7 @@ pub struct OutputColumn {
     pub ty: PgType,
     /// The source table column, if any: table OID and attnum.
     pub origin: Option<(Oid, i16)>,
-    /// The domain to which it is cast, if any.
+    /// The domain that is its type, if any.
     pub domain: Option<Oid>,
     /// Its collation, for a table or view that is created from the query.
     pub collation: Derivation,

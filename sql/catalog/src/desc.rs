@@ -432,6 +432,9 @@ pub struct SequenceDesc {
     pub cache: i64,
     /// CYCLE.
     pub cycle: bool,
+    /// UNLOGGED, which only `pg_class` and dumps show.
+    #[serde(default)]
+    pub is_unlogged: bool,
     /// Table and position of the column that owns it.
     pub owned_by: Option<(Oid, usize)>,
     /// Role that owns it.

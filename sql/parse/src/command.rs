@@ -276,7 +276,7 @@ pub(crate) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
             p.unexpected()
         }
         "table" => table::create_table(p, unlogged),
-        "sequence" => object::create_sequence(p),
+        "sequence" => object::create_sequence(p, unlogged),
         "view" => object::create_view(p, replace, false),
         "recursive" if p.eat(&["view"]) => object::create_view(p, replace, true),
         "schema" => object::create_schema(p),

@@ -7,7 +7,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::error::{Severity, SqlError, SqlState};
 use pontoon_base::escape::push_code_point;
 use pontoon_base::interrupt::InterruptCounter;
 use pontoon_base::memory_limit;
@@ -81,8 +81,8 @@ pub fn lex(text: &str) -> Result<Vec<Lexed>, SqlError> {
 }
 
 /// A text that was written under `standard_conforming_strings = off`, with `E` before each plain string that has a
-/// backslash.
-pub fn with_escape_strings(text: &str) -> String {
+/// backslash. `warn` gets the warning of `escape_string_warning` for each.
+pub fn with_escape_strings(text: &str, mut warn: impl FnMut(SqlError)) -> String {
     let mut lexer = Lexer::of_short(text);
     let (mut out, mut copied) = (String::new(), 0);
     while lexer.skip().is_ok() {
@@ -96,6 +96,9 @@ pub fn with_escape_strings(text: &str) -> String {
         let is_whole = lexer.quoted(start, true).is_ok();
         if !is_whole || lexer.slice(start, lexer.at).contains('\\') {
             out.extend([lexer.slice(copied, start), " E"]);
+            if let Some((_, rest)) = lexer.slice(start, lexer.at).split_once('\\') {
+                warn(nonstandard_escape(rest).at(start + 1));
+            }
             copied = start;
         }
         if !is_whole {
@@ -103,6 +106,49 @@ pub fn with_escape_strings(text: &str) -> String {
         }
     }
     out + lexer.slice(copied, usize::MAX)
+}
+
+/// The warning for a backslash in a plain string, before `rest`.
+fn nonstandard_escape(rest: &str) -> SqlError {
+    let (what, hint) = match rest.chars().next() {
+        Some('\'') => (
+            r"\'",
+            "Use '' to write quotes in strings, or use the escape string syntax (E'...').",
+        ),
+        Some('\\') => (
+            r"\\",
+            r"Use the escape string syntax for backslashes, e.g., E'\\'.",
+        ),
+        _ => (
+            "escape",
+            r"Use the escape string syntax for escapes, e.g., E'\r\n'.",
+        ),
+    };
+    SqlError::notice(
+        Severity::Warning,
+        SqlState::NONSTANDARD_USE_OF_ESCAPE_CHARACTER,
+        format!("nonstandard use of {what} in a string literal"),
+    )
+    .with_hint(hint)
+}
+
+/// Fails if a string has a quote that a backslash escapes, which `backslash_quote` can forbid.
+pub fn refuse_escaped_quotes(text: &str) -> Result<(), SqlError> {
+    let has_escaped_quote = |own: &str| {
+        (own.starts_with("E'") || own.starts_with("e'")) && own.replace(r"\\", "").contains(r"\'")
+    };
+    match lex(text)?
+        .iter()
+        .filter_map(|own| text.get(own.start..own.end))
+        .any(has_escaped_quote)
+    {
+        true => Err(SqlError::new(
+            SqlState::NONSTANDARD_USE_OF_ESCAPE_CHARACTER,
+            r"unsafe use of \' in a string literal",
+        )
+        .with_hint(r"Use '' to write quotes in strings. \' is insecure in client-only encodings.")),
+        false => Ok(()),
+    }
 }
 
 /// The tokens of a short text up to the first that is malformed or cut off.

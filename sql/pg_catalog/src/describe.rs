@@ -24,6 +24,7 @@ use crate::definitions::{
     view_definition, writable_columns,
 };
 use crate::live::sizes::{SizeParts, database_size, relation_size, tablespace_size};
+use crate::quoted_names::with_all_quoted;
 use crate::rights::inquiry::{has_privilege, has_role};
 use crate::row::*;
 use crate::system::system_tables::system_indexes;
@@ -81,6 +82,44 @@ fn is_column_updatable(
 /// Evaluates a catalog information function. A missing object yields NULL wherever it does
 /// in PostgreSQL.
 pub fn describe(
+    s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+    search_path: &[String],
+    function: CatalogFunction,
+    args: &[Datum],
+) -> Result<Datum, SqlError> {
+    use CatalogFunction as F;
+    let value = evaluate(s, cx, search_path, function, args)?;
+    let is_definition = matches!(
+        function,
+        F::Expression
+            | F::IndexDefinition
+            | F::ConstraintDefinition
+            | F::ViewDefinition
+            | F::TriggerDefinition
+            | F::ArgumentDefault
+            | F::Function(_)
+            | F::Partition(_)
+    );
+    let quotes = |text: &&str| {
+        is_definition
+            && !text.starts_with("FOR VALUES ")
+            && cx.setting("quote_all_identifiers").as_deref() == Some("on")
+    };
+    let Some(text) = value.as_str().filter(quotes) else {
+        return Ok(value);
+    };
+    // A query in its written layout can have keywords in lower case.
+    let quoted = with_all_quoted(text);
+    let has_query =
+        matches!(function, F::ViewDefinition) || text.to_ascii_lowercase().contains("select ");
+    let is_valid = !has_query
+        || pontoon_parse::split(&quoted).is_ok()
+        || pontoon_parse::expression(&quoted).is_ok();
+    Ok(if is_valid { Datum::text(quoted) } else { value })
+}
+
+fn evaluate(
     s: &CatalogSnapshot,
     cx: &dyn EvalContext,
     search_path: &[String],

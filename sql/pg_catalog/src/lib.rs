@@ -40,6 +40,7 @@ mod live;
 mod object_names;
 mod objects;
 mod partitions;
+mod quoted_names;
 mod relations;
 mod rights;
 mod row;

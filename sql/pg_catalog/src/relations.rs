@@ -267,6 +267,7 @@ pub(crate) fn pg_class(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalCont
             schema: seq.schema,
             owner: seq.owner,
             kind: "S",
+            tuning: TableTuning::new(seq.is_unlogged),
             acl: acl_array(s, seq.grants.acl.as_ref()),
             columns: 3,
             ..Class::default()

@@ -213,6 +213,7 @@ fn sample() -> CatalogSnapshot {
         ..table.clone()
     };
     let sequence = SequenceDesc {
+        is_unlogged: false,
         grants: pontoon_types::acl::Grants::default(),
         oid: Oid(20_001),
         name: "thing_id_seq".to_owned(),

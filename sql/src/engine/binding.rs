@@ -15,6 +15,7 @@ struct CachedBinding {
     /// Versions of the shared catalog and of the session's temporary objects.
     versions: (u64, u64),
     search_path: Arc<[String]>,
+    is_read_committed: bool,
     bound: BoundExecutable,
 }
 
@@ -41,6 +42,7 @@ impl BindCache {
         let (mut cache, path) = (self.0.lock(), &runner.values.search_path);
         if let Some(cached) = cache.as_ref()
             && cached.versions == catalog.versions()
+            && cached.is_read_committed == runner.is_read_committed()
             && (Arc::ptr_eq(&cached.search_path, path) || cached.search_path == *path)
             && cached
                 .bound
@@ -53,6 +55,7 @@ impl BindCache {
         *cache = Some(CachedBinding {
             versions: catalog.versions(),
             search_path: Arc::clone(path),
+            is_read_committed: runner.is_read_committed(),
             bound: bound.clone(),
         });
         Ok(bound)

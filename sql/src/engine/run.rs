@@ -19,7 +19,7 @@ use pontoon_catalog::settings::values::SettingValues;
 use pontoon_catalog::stored_sql::defined_names::StoredQuery;
 use pontoon_exec::write::table_lock::NoteOutcome;
 use pontoon_exec::{self as exec, ExecContext, Executable};
-use pontoon_kv::{LockMode, LockWait, Timestamp, Txn};
+use pontoon_kv::{IsolationLevel, LockMode, LockWait, Timestamp, Txn};
 use pontoon_parse::{self as parse, Statement};
 use pontoon_plan::result::{Outcome, RowBatch, RowSource};
 use pontoon_types::registry::EvalContext;
@@ -119,6 +119,11 @@ impl Runner {
         self.bind_as_of(catalog, statement, None, params)
     }
 
+    /// A binding is valid only while this stays the same.
+    pub(crate) fn is_read_committed(&self) -> bool {
+        self.txn.options().isolation == IsolationLevel::ReadCommitted
+    }
+
     /// Binds a query or a write together with its AS OF SYSTEM TIME expression.
     pub(crate) fn bind_as_of(
         &self,
@@ -131,6 +136,9 @@ impl Runner {
         let bind = |excludes_readers| {
             self.bind_with(catalog, params, |binder| {
                 binder.set_variables(self.variables.clone());
+                if self.is_read_committed() {
+                    binder.exclude_volatile_readers();
+                }
                 if excludes_readers {
                     binder.exclude_inlined_readers();
                 }

@@ -392,6 +392,7 @@ mod tests {
 
     fn sequence(increment: i64, min: i64, max: i64, cycle: bool) -> SequenceDesc {
         SequenceDesc {
+            is_unlogged: false,
             grants: pontoon_types::acl::Grants::default(),
             oid: Oid(1),
             name: "s".into(),

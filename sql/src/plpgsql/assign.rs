@@ -6,11 +6,12 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::routines::variable::{DeclaredType, VariableType};
 use pontoon_bind::tree::{Expr, OutputColumn};
 use pontoon_catalog::desc::FIRST_USER_OID;
+use pontoon_parse::plpgsql::settings::ExtraCheck;
 use pontoon_parse::plpgsql::tree::{Embedded, Slot, Target};
 use pontoon_plan::eval::{NoRow, eval};
 use pontoon_types::defined::composite::attributes;
 use pontoon_types::record::field;
-use pontoon_types::{Datum, KEEPS_BLANKS_TYPMOD, Oid, PgType, RecordValue};
+use pontoon_types::{Datum, Oid, PgType, RecordValue};
 
 use super::frame::Frame;
 use super::host::Environment;
@@ -44,7 +45,11 @@ impl Variable {
         };
         Self {
             declared,
-            actual: VariableType { ty, fields },
+            actual: VariableType {
+                ty,
+                domain: declared.domain,
+                fields,
+            },
             value,
         }
     }
@@ -56,15 +61,8 @@ impl Variable {
 
 /// The fields of a row. One of the type `char(n)` carries its padding.
 pub(super) fn fields_of(row: &RecordValue) -> impl Iterator<Item = TypedValue> {
-    let typmod = |ty| {
-        if ty == Oid::BPCHAR {
-            KEEPS_BLANKS_TYPMOD
-        } else {
-            -1
-        }
-    };
     row.iter()
-        .map(move |(ty, value)| (value.clone(), PgType::with_typmod(*ty, typmod(*ty))))
+        .map(|(ty, value)| (value.clone(), PgType::new(*ty)))
 }
 
 /// A row of a statement as one value. NULL fills an empty row.
@@ -82,6 +80,14 @@ pub(super) fn row_value(columns: &[OutputColumn], mut row: Vec<Datum>) -> TypedV
         ))),
         PgType::new(Oid::RECORD),
     )
+}
+
+fn unequal_widths() -> SqlError {
+    SqlError::new(
+        SqlState::DATATYPE_MISMATCH,
+        "number of source and target fields in assignment does not match",
+    )
+    .with_hint("Make sure the query returns the exact list of columns.")
 }
 
 /// A loop can nest rows without end, and all code that handles values recurses over them.
@@ -251,6 +257,14 @@ impl Frame<'_> {
         }
     }
 
+    /// `strict_multi_assignment`, which reports each target without a source, and the surplus once.
+    fn check_widths(&self, sources: usize, targets: usize) -> Result<(), SqlError> {
+        (0..targets.checked_sub(sources).unwrap_or(1)).try_for_each(|_| {
+            self.routine
+                .report(ExtraCheck::StrictMultiAssignment, &self.env, unequal_widths)
+        })
+    }
+
     /// Assigns a row to one record, or its fields to several variables.
     pub(super) fn assign_row(
         &mut self,
@@ -261,10 +275,22 @@ impl Frame<'_> {
             && path.is_empty()
             && self.variable(*slot)?.declared.base.oid.is_record()
         {
+            if let (Datum::Record(source), Some(fields)) = (
+                &row.0,
+                attributes(
+                    self.variable(*slot)?.declared.base.oid,
+                    self.env.eval.types(),
+                ),
+            ) {
+                self.check_widths(source.len(), fields.len())?;
+            }
             return self.store(*slot, row);
         }
         let fields = match &row.0 {
-            Datum::Record(row) => Some(fields_of(row)),
+            Datum::Record(row) => {
+                self.check_widths(row.len(), targets.len())?;
+                Some(fields_of(row))
+            }
             Datum::Null => None,
             _ => {
                 return Err(SqlError::new(

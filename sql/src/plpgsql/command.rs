@@ -1,5 +1,6 @@
 //! Evaluates the expressions of a body and runs its SQL statements.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
@@ -7,6 +8,7 @@ use pontoon_bind::routines::variable::DeclaredType;
 use pontoon_bind::tree::OutputColumn;
 use pontoon_parse::Statement;
 use pontoon_parse::plpgsql::dynamic_statements;
+use pontoon_parse::plpgsql::settings::ExtraCheck;
 use pontoon_parse::plpgsql::tree::{Command, Embedded, IntoClause, Slot, VariableDef};
 use pontoon_parse::statement::StatementClass;
 use pontoon_types::defined::user_function::Language;
@@ -80,9 +82,13 @@ impl Frame<'_> {
         rows_max: usize,
     ) -> Result<StatementResult, SqlError> {
         values.extend_from_slice(&self.tables);
-        let result = self
-            .host
-            .run((&sql.parsed.statement, binding), values.into(), rows_max);
+        let site = self.site_of(sql);
+        let result = self.host.run(
+            (&sql.parsed.statement, binding),
+            site,
+            values.into(),
+            rows_max,
+        );
         let result = result.map_err(|error| self.failure_of(sql, error))?;
         self.renew_environment().map(|()| result)
     }
@@ -202,6 +208,7 @@ impl Frame<'_> {
             let binding = EmbeddedBinding::new(self.routine.variables(sql, types));
             result = self.run_with(sql, &binding, values(sql, &given), rows_max)?;
         }
+        self.using = given;
         Ok(result)
     }
 
@@ -238,6 +245,44 @@ impl Frame<'_> {
             .into_iter()
             .zip(values)
             .try_for_each(|(slot, value)| self.store(slot, value))
+    }
+
+    /// Adds the values that a command has used to its error, under `print_strict_params`.
+    fn with_parameters(&self, command: &Command, error: SqlError) -> SqlError {
+        let named: Vec<_> = match command {
+            _ if !self.routine.program.settings.prints_strict_params => return error,
+            Command::Static(sql) => BTreeSet::from_iter(&sql.slots)
+                .into_iter()
+                .filter_map(|slot| {
+                    Some((
+                        self.definition(*slot).ok()?.name.clone(),
+                        self.variables.get(*slot)?,
+                    ))
+                })
+                .collect(),
+            Command::Dynamic(..) => (1..)
+                .map(|number| format!("${number}"))
+                .zip(&self.using)
+                .collect(),
+        };
+        let shown = Vec::from_iter(named.into_iter().map(|(name, own)| {
+            let mut text = String::new();
+            io::output(&own.value, own.actual.ty, &*self.env.eval, &mut text);
+            match own.value {
+                Datum::Null => format!("{name} = NULL"),
+                _ => format!("{name} = '{}'", text.replace('\'', "''")),
+            }
+        }));
+        match shown.is_empty() {
+            true => error,
+            false => error.with_detail(format!("parameters: {}", shown.join(", "))),
+        }
+    }
+
+    fn too_many_rows(&self, command: &Command) -> SqlError {
+        let error = SqlError::new(SqlState::TOO_MANY_ROWS, "query returned more than one row")
+            .with_hint("Make sure the query returns a single row, or use LIMIT 1.");
+        self.with_parameters(command, error)
     }
 
     /// A step that is an SQL statement or EXECUTE.
@@ -282,19 +327,25 @@ impl Frame<'_> {
             .with_hint("If you want to discard the results of a SELECT, use PERFORM instead.")),
             (None, _) => Ok(()),
             (Some(_), None) => Err(syntax("INTO used with a command that cannot return data")),
-            (Some(into), _) if count == 0 && into.is_strict => Err(SqlError::new(
-                SqlState::NO_DATA_FOUND,
-                "query returned no rows",
+            (Some(into), _) if count == 0 && into.is_strict => Err(self.with_parameters(
+                command,
+                SqlError::new(SqlState::NO_DATA_FOUND, "query returned no rows"),
             )),
-            (Some(into), _) if count > 1 && (into.is_strict || is_write) => Err(SqlError::new(
-                SqlState::TOO_MANY_ROWS,
-                "query returned more than one row",
-            )
-            .with_hint("Make sure the query returns a single row, or use LIMIT 1.")),
-            (Some(into), Some(columns)) => self.assign_row(
-                &into.targets,
-                row_value(&columns, rows.pop().unwrap_or_default()),
-            ),
+            (Some(into), _) if count > 1 && (into.is_strict || is_write) => {
+                Err(self.too_many_rows(command))
+            }
+            (Some(into), Some(columns)) => {
+                if count > 1 && written.is_some() {
+                    self.routine
+                        .report(ExtraCheck::TooManyRows, &self.env, || {
+                            self.too_many_rows(command)
+                        })?;
+                }
+                self.assign_row(
+                    &into.targets,
+                    row_value(&columns, rows.pop().unwrap_or_default()),
+                )
+            }
         }
     }
 }

@@ -6,7 +6,7 @@ use pontoon_bind::routines::variable::DeclaredType;
 use pontoon_catalog::settings::variables::option_flag;
 use pontoon_parse::plpgsql::condition_state;
 use pontoon_parse::plpgsql::tree::{
-    Block, Embedded, ErrorField, Flow, Handler, Raise, Slot, Target,
+    Block, DiagnosticsItem, Embedded, ErrorField, Flow, Handler, Raise, Slot, Target,
 };
 use pontoon_types::{Datum, Oid, PgType};
 
@@ -159,11 +159,9 @@ impl Frame<'_> {
             return Err(error);
         }
         // Notices stay in memory until the statement ends.
-        memory_limit::track_retained(size_of_val(&*error) + error.message.len())?;
-        self.env
-            .runner
-            .shared
-            .raise(error.with_context(self.context_at(self.place)));
+        let context = self.stack_at(self.place);
+        memory_limit::track_retained(size_of_val(&*error) + error.message.len() + context.len())?;
+        self.env.runner.shared.raise(error.with_context(context));
         Ok(())
     }
 
@@ -193,7 +191,7 @@ impl Frame<'_> {
             .handled
             .clone()
             .ok_or_else(|| outside_handler("GET STACKED DIAGNOSTICS"))?;
-        let mut error = error.called_from(self.context_at(place));
+        let mut error = error.called_from(self.stack_at(place));
         Ok(match optional_field(&mut error, field) {
             Some(text) => text.take().unwrap_or_default(),
             None if field == ErrorField::State => error.state.code().to_owned(),
@@ -203,12 +201,13 @@ impl Frame<'_> {
 
     pub(super) fn diagnostics(
         &mut self,
-        items: &[(Target, Option<ErrorField>)],
+        items: &[(Target, DiagnosticsItem)],
     ) -> Result<(), SqlError> {
         for (target, field) in items {
             let (value, ty) = match field {
-                Some(field) => (Datum::text(self.stacked(*field)?), Oid::TEXT),
-                None => (
+                DiagnosticsItem::Stacked(field) => (Datum::text(self.stacked(*field)?), Oid::TEXT),
+                DiagnosticsItem::Context => (Datum::text(self.stack_at(self.place)), Oid::TEXT),
+                DiagnosticsItem::RowCount => (
                     Datum::Int8(i64::try_from(self.row_count).map_err(SqlError::internal)?),
                     Oid::INT8,
                 ),

@@ -6,7 +6,7 @@ use pontoon_base::error::SqlError;
 use pontoon_bind::routines::variable::DeclaredType;
 use pontoon_parse::plpgsql::tree::{Embedded, Slot, TypeOfVariable, VariableDef};
 use pontoon_types::defined::composite::attributes;
-use pontoon_types::defined::user_function::{CallSignature, Language, TriggerCall};
+use pontoon_types::defined::user_function::{CallSignature, TriggerCall};
 use pontoon_types::{Datum, Oid, UserTypes};
 
 use super::assign::{TypedValue, Variable};
@@ -29,6 +29,8 @@ pub(super) struct Frame<'a> {
     pub(super) outputs: Vec<Slot>,
     found: Slot,
     pub(super) row_count: usize,
+    /// The values of USING in the last EXECUTE.
+    pub(super) using: Vec<Variable>,
     pub(super) result_type: ResultType,
     pub(super) results: Vec<Datum>,
     /// The running step. Line 0 is outside the body.
@@ -106,6 +108,7 @@ impl<'a> Frame<'a> {
             outputs,
             found,
             row_count: 0,
+            using: Vec::new(),
             result_type,
             results: Vec::new(),
             place: (0, ""),
@@ -166,20 +169,6 @@ impl<'a> Frame<'a> {
         self.env = new;
         self.integers.clear();
         Ok(())
-    }
-
-    /// This call's line in the context of an error.
-    pub(super) fn context_at(&self, (line, step): StepPlace) -> String {
-        let function = &self.routine.function;
-        let name = match function.oid {
-            Oid::INVALID => function.name.clone(),
-            _ => function.signature(self.env.eval.types()),
-        };
-        match (function.language, line) {
-            (Language::Sql, _) => format!("SQL function \"{}\" statement {line}", function.name),
-            (Language::Plpgsql, 0) => format!("PL/pgSQL function {name}"),
-            (Language::Plpgsql, _) => format!("PL/pgSQL function {name} line {line} {step}"),
-        }
     }
 
     pub(super) fn definition(&self, slot: Slot) -> Result<&'a VariableDef, SqlError> {

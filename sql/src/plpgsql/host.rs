@@ -10,6 +10,7 @@ use pontoon_parse::Statement;
 use pontoon_types::Datum;
 use pontoon_types::registry::EvalContext;
 
+use super::CallSite;
 use crate::engine::binding::EmbeddedBinding;
 use crate::engine::node::virtual_table;
 use crate::engine::run::Runner;
@@ -66,9 +67,13 @@ pub(crate) trait Host {
     fn run(
         &mut self,
         statement: (&Statement, &EmbeddedBinding),
+        site: CallSite,
         values: Arc<[Datum]>,
         rows_max: usize,
     ) -> Result<StatementResult, SqlError>;
+
+    /// The statement of another function that has made this call.
+    fn caller(&self) -> Option<Arc<CallSite>>;
 
     /// COMMIT or ROLLBACK.
     fn end_transaction(&mut self, commits: bool, chain: bool) -> Result<(), SqlError>;

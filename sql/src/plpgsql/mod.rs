@@ -10,6 +10,7 @@
 //! * `simple`: the expressions that need no statement.
 
 mod assign;
+mod call_stack;
 mod command;
 mod control;
 mod cursor;
@@ -22,5 +23,6 @@ mod result;
 mod routine;
 mod simple;
 
+pub(crate) use call_stack::CallSite;
 pub(crate) use host::{Environment, Host, StatementResult};
 pub(crate) use routine::{Routine, Routines};

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use pontoon_base::error::SqlError;
+use pontoon_base::error::{Severity, SqlError, SqlState};
 use pontoon_base::stack::with_ample_stack;
 use pontoon_bind::definitions::meaning::stored_statement;
 use pontoon_bind::is_polymorphic;
 use pontoon_bind::routines::variable::{DeclaredType, VariableType, Variables};
 use pontoon_bind::tree::Expr;
+use pontoon_parse::plpgsql::settings::{BodySettings, ExtraCheck};
 use pontoon_parse::plpgsql::tree::{Embedded, Program, StepKind, TypeOfVariable};
 use pontoon_parse::plpgsql::{Heading, parse_plpgsql, parse_sql};
 use pontoon_parse::statement::StatementClass;
@@ -43,6 +44,7 @@ impl Routines {
         function: &Arc<FunctionDesc>,
         trigger: Option<&TriggerCall<'_>>,
         collation: Option<Oid>,
+        settings: BodySettings,
     ) -> Result<Arc<Routine>, SqlError> {
         let (mut all, id) = (
             self.parsed.lock(),
@@ -59,10 +61,11 @@ impl Routines {
                 .iter()
                 .map(|(name, _)| ((*name).to_owned(), own.row_type))
         }));
-        if let Some(known) = all
-            .get(&id)
-            .filter(|known| Arc::ptr_eq(&known.function, function) && known.tables == tables)
-        {
+        if let Some(known) = all.get(&id).filter(|known| {
+            Arc::ptr_eq(&known.function, function)
+                && known.tables == tables
+                && known.settings == settings
+        }) {
             return Ok(Arc::clone(known));
         }
         if all.len() == ROUTINES_MAX {
@@ -71,7 +74,7 @@ impl Routines {
         let parsed = Arc::new(Routine {
             collation,
             tables,
-            ..Routine::parse(Arc::clone(function))?
+            ..Routine::parse(Arc::clone(function), settings)?
         });
         all.insert(id, Arc::clone(&parsed));
         Ok(parsed)
@@ -81,6 +84,8 @@ impl Routines {
 pub(crate) struct Routine {
     pub(crate) function: Arc<FunctionDesc>,
     pub(super) program: Program,
+    /// Those of the session that has parsed it.
+    settings: BodySettings,
     /// By the id of the statement.
     bindings: Mutex<Vec<Option<Arc<EmbeddedBinding>>>>,
     pub(super) simple: Mutex<Vec<Option<Arc<SimpleExpression>>>>,
@@ -91,7 +96,10 @@ pub(crate) struct Routine {
 }
 
 impl Routine {
-    pub(crate) fn parse(function: Arc<FunctionDesc>) -> Result<Self, SqlError> {
+    pub(crate) fn parse(
+        function: Arc<FunctionDesc>,
+        settings: BodySettings,
+    ) -> Result<Self, SqlError> {
         let heading = Heading {
             name: &function.name,
             parameters: function.variables().map(|own| own.name).collect(),
@@ -99,6 +107,12 @@ impl Routine {
             returns_set: function.returns_set,
             is_trigger: function.result == Oid::TRIGGER,
             is_procedure: function.is_procedure,
+            settings: function
+                .settings
+                .iter()
+                .fold(settings, |all, (name, value)| {
+                    all.with(name, value).unwrap_or(all)
+                }),
             returns_void: function.result == Oid::VOID,
         };
         let program = match function.language {
@@ -111,6 +125,7 @@ impl Routine {
             tables: Vec::new(),
             collation: None,
             function,
+            settings,
             program,
         })
     }
@@ -148,7 +163,7 @@ impl Routine {
         Variables {
             references: Arc::clone(&sql.references),
             types,
-            conflict: self.program.conflict,
+            conflict: self.program.settings.conflict,
             tables: self.tables.clone(),
             constants: None,
             collation: self.collation,
@@ -174,9 +189,36 @@ impl Routine {
         Ok(Arc::clone(known.get_or_insert_with(new)))
     }
 
+    /// Reports the finding of a check as an error or a warning, if the check is on.
+    pub(super) fn report(
+        &self,
+        check: ExtraCheck,
+        env: &Environment,
+        finding: impl FnOnce() -> SqlError,
+    ) -> Result<(), SqlError> {
+        match self.program.settings.severity(check) {
+            None => {}
+            Some(Severity::Error) => return Err(finding()),
+            Some(severity) => {
+                let mut warning = finding();
+                warning.0.severity = severity;
+                env.runner.shared.raise(warning);
+            }
+        }
+        Ok(())
+    }
+
     /// Checks what PostgreSQL does for a new function: the types of variables, and the statements of a body in SQL.
     pub(crate) fn check(&self, env: &Environment) -> Result<(), SqlError> {
         let function = &self.function;
+        for name in &self.program.shadowing {
+            self.report(ExtraCheck::ShadowedVariables, env, || {
+                SqlError::new(
+                    SqlState::DUPLICATE_ALIAS,
+                    format!("variable \"{name}\" shadows a previously defined variable"),
+                )
+            })?;
+        }
         for variable in &self.program.variables {
             if let Some(TypeOfVariable::Written(ty)) = &variable.ty {
                 env.bind_context()
@@ -202,10 +244,13 @@ impl Routine {
             .slots
             .iter()
             .filter_map(|slot| self.function.parameter_types.get(*slot));
-        let types = types.map(|ty| VariableType {
-            ty: DeclaredType::of(*ty, env.eval.types()).base,
-            fields: None,
-        });
+        let types = types
+            .map(|ty| DeclaredType::of(*ty, env.eval.types()))
+            .map(|own| VariableType {
+                ty: own.base,
+                domain: own.domain,
+                fields: None,
+            });
         Arc::new(self.variables(sql, types.collect()))
     }
 

@@ -31,7 +31,7 @@ use super::transaction::Transaction;
 use crate::engine::context::{FunctionRunner, StatementContext};
 use crate::engine::dependencies::Dependencies;
 use crate::engine::run::{BoundExecutable, Runner};
-use crate::plpgsql::{Routine, Routines};
+use crate::plpgsql::{CallSite, Routine, Routines};
 use crate::session::procedure::TransactionControl;
 
 /// How deep calls may nest.
@@ -69,6 +69,8 @@ pub(super) struct Nesting {
     pub(super) depth: usize,
     pub(super) access: WriteAccess,
     trigger_depth: i32,
+    /// The statement of a function that has made the call.
+    pub(super) site: Option<Arc<CallSite>>,
     /// The innermost one that writes.
     write: Option<Arc<EnclosingWrite>>,
     /// One of them cannot take over a changed catalog: COPY or TRUNCATE.
@@ -214,9 +216,14 @@ impl Caller {
         cx: &StatementContext,
     ) -> Result<Arc<Routine>, SqlError> {
         match (cx.catalog.functions.get(&function), name.as_str()) {
-            (Some(function), _) => self.nesting.routines.of(function, None, collation),
+            (Some(function), _) => {
+                self.nesting
+                    .routines
+                    .of(function, None, collation, cx.values.plpgsql)
+            }
             (None, Some(body)) if function == Oid::INVALID => {
-                Routine::parse(FunctionDesc::code_block(body).into()).map(Arc::new)
+                Routine::parse(FunctionDesc::code_block(body).into(), cx.values.plpgsql)
+                    .map(Arc::new)
             }
             _ => Err(SqlError::internal("a bound function is missing")),
         }
@@ -326,7 +333,10 @@ impl FunctionRunner for Caller {
             .functions
             .get(&call.function)
             .ok_or_else(|| SqlError::internal("the function of a trigger is missing"))?;
-        let routine = self.nesting.routines.of(function, Some(call), None)?;
+        let routine = self
+            .nesting
+            .routines
+            .of(function, Some(call), None, cx.values.plpgsql)?;
         check_backslashes(function, cx)?;
         self.run(function, cx, |host| routine.call_trigger(call, host))
     }
@@ -402,6 +412,7 @@ impl Session {
     ) -> Nesting {
         let mut nesting = Nesting {
             control: None,
+            site: self.call_site.clone(),
             ..self.caller.nesting.clone()
         };
         if let Some((used, catalog)) = statement.filter(|(used, _)| used.is_write) {

@@ -283,14 +283,7 @@ impl Session {
             .filter(|_| is_query_or_dml(&parsed.statement));
         let columns = columns
             .ok_or_else(|| SqlError::unsupported("FETCH or MOVE in a portal of this statement"))?;
-        let listed = ListedCursor {
-            name: name.to_owned(),
-            text: Arc::clone(&parsed.text),
-            created: self.statement_time,
-            is_holdable: false,
-            is_binary: false,
-            is_scrollable: false,
-        };
+        let listed = super::extended::listed_portal(name, &parsed);
         let (mut rows, mut sent) = (Vec::new(), 0);
         let source = match portal.suspended.take() {
             Some(rest) => {

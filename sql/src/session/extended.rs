@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::scheduling;
 use pontoon_bind::tree::OutputColumn;
 use pontoon_parse::{Parsed, Statement};
 use pontoon_plan::result::{Format, Outcome, ResultStream, StatementDescription, WireValue};
+use pontoon_types::context::backend::ListedCursor;
 use pontoon_types::encoding::binary_is_text;
 use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, Oid, PgType, io};
@@ -15,6 +17,7 @@ use pontoon_types::{Datum, Oid, PgType, io};
 use super::prepared::{Prepared, explained_or_declared_statement, is_query_or_dml};
 use super::state::{Session, StatementToRun};
 use crate::engine::context::now_micros;
+use crate::engine::cursor_keys::CursorKey;
 use crate::session::prefetch::PipelinedStatement;
 
 /// The columns of a portal and the format of each.
@@ -26,6 +29,8 @@ pub(crate) struct Portal {
     params: Arc<[Datum]>,
     pub(super) formats: Vec<Format>,
     started: bool,
+    /// Keeps a portal with a name in `pg_cursors`.
+    _listed: Option<Arc<Mutex<CursorKey>>>,
     /// The rest of its result, after it has reached a row limit.
     pub(super) suspended: Option<Box<ResultStream>>,
 }
@@ -39,6 +44,18 @@ impl Portal {
     /// Whether execution has started.
     pub(super) fn is_started(&self) -> bool {
         self.started
+    }
+}
+
+/// The row of `pg_cursors` for a portal.
+pub(super) fn listed_portal(name: &str, parsed: &Parsed) -> ListedCursor {
+    ListedCursor {
+        name: name.to_owned(),
+        text: Arc::clone(&parsed.text),
+        created: now_micros(),
+        is_holdable: false,
+        is_binary: false,
+        is_scrollable: false,
     }
 }
 
@@ -174,7 +191,7 @@ impl Session {
             .clone()
             .or_else(|| self.utility_columns(&prepared.parsed.statement));
         Ok(StatementDescription {
-            parameters: prepared.params.clone(),
+            parameters: prepared.declared_params(),
             columns,
         })
     }
@@ -260,6 +277,11 @@ impl Session {
             }
         };
         let bound = Portal {
+            _listed: (!portal.is_empty()).then(|| {
+                self.shared
+                    .cursor_keys
+                    .declare(listed_portal(portal, &prepared.parsed), Vec::new())
+            }),
             prepared,
             params,
             formats,

@@ -21,7 +21,7 @@ use crate::engine::binding::EmbeddedBinding;
 use crate::engine::cancel::{finish_blocking, wait_blocking};
 use crate::engine::context::{SharedSession, StatementContext};
 use crate::engine::run::rows_of;
-use crate::plpgsql::{Environment, Host, StatementResult};
+use crate::plpgsql::{CallSite, Environment, Host, StatementResult};
 
 /// The name of every savepoint of a block. The latest one hides the others.
 const BLOCK: &str = "block";
@@ -144,6 +144,10 @@ impl Host for NestedSession {
         ))
     }
 
+    fn caller(&self) -> Option<Arc<CallSite>> {
+        self.session.caller.nesting.site.clone()
+    }
+
     fn end_transaction(&mut self, commits: bool, chain: bool) -> Result<(), SqlError> {
         wait_blocking(self.session.end_in_procedure(commits, chain).boxed())
     }
@@ -151,12 +155,14 @@ impl Host for NestedSession {
     fn run(
         &mut self,
         (statement, binding): (&Statement, &EmbeddedBinding),
+        site: CallSite,
         values: Arc<[Datum]>,
         rows_max: usize,
     ) -> Result<StatementResult, SqlError> {
         let (interrupts, session) = (self.session.interrupts(), &mut self.session);
         let work = StatementToRun::Embedded(statement, binding);
         session.transaction().statements = 1;
+        session.call_site = Some(Arc::new(site));
         let running = if is_query_or_dml(statement) {
             session.run_with_retries(&work, values, false).boxed()
         } else {

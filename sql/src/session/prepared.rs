@@ -23,6 +23,8 @@ pub(crate) struct Prepared {
     pub(crate) parsed: Arc<Parsed>,
     /// Types of the parameters.
     pub(crate) params: Vec<Oid>,
+    /// The types that the client has declared, if one of them is user-defined. `params` has the base of a domain.
+    declared: Vec<Oid>,
     /// Columns of the result.
     pub(crate) output: Option<Arc<[OutputColumn]>>,
     /// The statement inside DECLARE or EXPLAIN, which takes the parameters.
@@ -79,6 +81,7 @@ impl Prepared {
                 .map_or_else(Vec::new, |inner| inner.params.clone()),
             output,
             inner: inner.map(Arc::new),
+            declared: Vec::new(),
             cache: BindCache::default(),
             executions: Arc::default(),
         }
@@ -99,14 +102,36 @@ impl Prepared {
             None => runner.bind_as_of(catalog, &parsed.statement, as_of, declared),
         })?;
         let (output, params) = (described(&parsed.statement, &bound), bound.params);
+        let has_user_type = declared
+            .iter()
+            .any(|ty| ty.underlying_user_type().is_some());
         Ok(Self {
             parsed,
             params,
+            declared: if has_user_type {
+                declared.to_vec()
+            } else {
+                Vec::new()
+            },
             output,
             inner: None,
             cache,
             executions: Arc::default(),
         })
+    }
+
+    /// The types of the parameters, with the domains that the client has declared.
+    pub(crate) fn declared_params(&self) -> Vec<Oid> {
+        let declared = |at: usize| {
+            self.declared
+                .get(at)
+                .filter(|ty| ty.underlying_user_type().is_some())
+        };
+        self.params
+            .iter()
+            .enumerate()
+            .map(|(at, base)| *declared(at).unwrap_or(base))
+            .collect()
     }
 
     /// Whether it contains a potentially slow function call.
@@ -131,7 +156,12 @@ impl Prepared {
         catalog: &Arc<CatalogSnapshot>,
     ) -> Result<BoundExecutable, SqlError> {
         let as_of = self.parsed.as_of.as_ref();
-        let bound = runner.bind_as_of(catalog, &self.parsed.statement, as_of, &self.params)?;
+        let bound = runner.bind_as_of(
+            catalog,
+            &self.parsed.statement,
+            as_of,
+            &self.declared_params(),
+        )?;
         let same = match (&self.output, described(&self.parsed.statement, &bound)) {
             (None, None) => true,
             (Some(a), Some(b)) => {
@@ -158,7 +188,7 @@ impl Session {
                 is_from_sql: sql.is_some(),
                 text: sql.unwrap_or_else(|| Arc::clone(&prepared.parsed.text)),
                 created: now_micros(),
-                parameters: prepared.params.clone(),
+                parameters: prepared.declared_params(),
                 executions: Arc::clone(&prepared.executions),
             };
             self.shared

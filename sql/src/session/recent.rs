@@ -30,6 +30,7 @@ struct KeptBinding {
     catalog: Weak<CatalogSnapshot>,
     settings: Arc<SettingValues>,
     declared: Vec<Oid>,
+    is_read_committed: bool,
     bound: BoundExecutable,
 }
 
@@ -52,6 +53,7 @@ impl RecentStatement {
         if let Some(kept) = &*binding
             && kept.catalog.as_ptr() == Arc::as_ptr(catalog)
             && kept.declared == declared
+            && kept.is_read_committed == runner.is_read_committed()
             && kept.settings.is_same_as(&runner.values)
         {
             return Ok(kept.bound.clone());
@@ -65,6 +67,7 @@ impl RecentStatement {
                 catalog: Arc::downgrade(catalog),
                 settings: Arc::clone(&runner.values),
                 declared: declared.to_vec(),
+                is_read_committed: runner.is_read_committed(),
                 bound: bound.clone(),
             }
         });

@@ -30,6 +30,7 @@ use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_catalog::settings::modes::DeclaredModes;
 use pontoon_exec as exec;
 use pontoon_kv::Timestamp;
+use pontoon_parse::lexer;
 use pontoon_parse::statement::StatementClass;
 use pontoon_parse::{Parsed, Statement};
 use pontoon_plan::result::{Outcome, RowsTag, SideMessage, TransactionStatus};
@@ -53,6 +54,7 @@ use crate::engine::run::{BoundExecutable, BoundedRows, Runner};
 use crate::engine::set_config::SettingsChanged;
 use crate::engine::state::SessionState;
 use crate::engine::termination::Termination;
+use crate::plpgsql::CallSite;
 use crate::session::prefetch::PipelinedStatement;
 use crate::session::replay::is_conflict;
 
@@ -123,6 +125,8 @@ pub struct Session {
     pub(crate) statements: HashMap<String, Arc<Prepared>>,
     pub(super) recent: RecentStatements,
     pub(crate) portals: HashMap<String, Portal>,
+    /// In a function, the place of the running statement.
+    pub(super) call_site: Option<Arc<CallSite>>,
     pub(crate) cursors: HashMap<String, Cursor>,
     /// The text of the latest statement that is not a prepared query or write. A replay parses it again.
     pub(super) text: Arc<str>,
@@ -189,6 +193,7 @@ impl Session {
             statements: HashMap::new(),
             recent: RecentStatements::default(),
             portals: HashMap::new(),
+            call_site: None,
             cursors: HashMap::new(),
             text: Arc::from(""),
             has_open_readers: false,
@@ -215,12 +220,21 @@ impl Session {
 
     /// Parses a client's text by the session's rule for backslashes.
     pub(super) fn parse(&mut self, sql: &str) -> Result<Vec<Arc<Parsed>>, SqlError> {
-        match self.shared.settings().current().escapes_plain_strings && sql.contains('\\') {
-            true => self
-                .recent
-                .split(&pontoon_parse::lexer::with_escape_strings(sql)),
-            false => self.recent.split(sql),
+        if !sql.contains('\\') {
+            return self.recent.split(sql);
         }
+        let (values, mut warnings) = (self.shared.values(), Vec::new());
+        let escaped = values
+            .escapes_plain_strings
+            .then(|| lexer::with_escape_strings(sql, |own| warnings.push(own)));
+        let sql = escaped.as_deref().unwrap_or(sql);
+        if values.value("backslash_quote") == Some("off") {
+            lexer::refuse_escaped_quotes(sql)?;
+        }
+        if values.value("escape_string_warning") == Some("on") {
+            self.shared.notice_all(&warnings);
+        }
+        self.recent.split(sql)
     }
 
     /// Runs one statement of a query string; `last` says that it is the only or last one.
@@ -318,6 +332,11 @@ impl Session {
             .filter(|v| v.reported)
             .map(|v| (v.name, values.show(v.name).unwrap_or_default()))
             .collect()
+    }
+
+    /// `exit_on_error`.
+    pub fn exits_on_error(&self) -> bool {
+        self.shared.values().value("exit_on_error") == Some("on")
     }
 
     /// `client_encoding`, unless that needs no conversion.

@@ -277,11 +277,8 @@ impl Session {
         let (runner, catalog) = self.newest_for_lookup().await?;
         let scope = runner.eval(&catalog);
         for ty in &prepare.types {
-            let (ty, None) = pontoon_bind::resolve_with_domain(ty, scope.types())? else {
-                return Err(SqlError::unsupported("a domain as the type of a parameter")
-                    .with_hint("Cast the parameter in the statement."));
-            };
-            types.push(ty.oid);
+            let (ty, domain) = pontoon_bind::resolve_with_domain(ty, scope.types())?;
+            types.push(domain.unwrap_or(ty.oid));
         }
         let parsed = Arc::new(Parsed {
             text: Arc::from(prepare.text.as_str()),

@@ -163,3 +163,68 @@ fn xml_cubes_and_whole_rows() {
 fn text_search_configurations() {
     compare_script(include_str!("text_search.sql"));
 }
+
+#[test]
+fn domains_as_the_types_of_expressions() {
+    compare_script(include_str!("domains.sql"));
+}
+
+#[test]
+fn settings_that_change_an_answer() {
+    compare_script(include_str!("settings.sql"));
+}
+
+#[test]
+fn a_volatile_function_sees_later_commits_only_at_read_committed() {
+    let server = Server::start(Engine::under_test()).unwrap();
+    let [mut reader, mut writer] = [(); 2].map(|()| server.session().unwrap());
+    writer.query_all("CREATE TABLE t (); CREATE FUNCTION size(text) RETURNS bigint LANGUAGE sql AS 'SELECT count(*) FROM t WHERE $1 IS NOT NULL'").unwrap();
+    reader
+        .query_all("PREPARE late AS SELECT size(pg_advisory_xact_lock(1)::text)")
+        .unwrap();
+    for (level, expected) in [("REPEATABLE READ", "0"), ("READ COMMITTED", "2")] {
+        writer
+            .query_all("BEGIN; SELECT pg_advisory_xact_lock(1); INSERT INTO t DEFAULT VALUES")
+            .unwrap();
+        reader
+            .query_all(&format!("BEGIN ISOLATION LEVEL {level}"))
+            .unwrap();
+        let blocked = format!("SELECT pg_blocking_pids({})", reader.pid());
+        std::thread::scope(|scope| {
+            let waiting = scope.spawn(|| reader.scalar("EXECUTE late").unwrap().unwrap());
+            while writer.scalar(&blocked).unwrap().unwrap() == "{}" {
+                assert!(!waiting.is_finished());
+            }
+            writer.query_all("COMMIT").unwrap();
+            assert_eq!(waiting.join().unwrap(), expected, "{level}");
+        });
+        reader.query_all("COMMIT").unwrap();
+    }
+}
+
+#[test]
+fn a_named_portal_is_listed_and_exit_on_error_ends_the_session() {
+    let server = Server::start(Engine::under_test()).unwrap();
+    let mut client = server.session().unwrap();
+    client.query_all("SET exit_on_error = on; BEGIN").unwrap();
+    client
+        .send(
+            &[
+                message(b'P', b"\0SELECT 1\0\0\0"),
+                message(b'B', b"own\0\0\0\0\0\0\0\0"),
+            ]
+            .concat(),
+        )
+        .unwrap();
+    assert_eq!(
+        transcript(&mut client, "SELECT name, statement FROM pg_cursors"),
+        ["own | SELECT 1", "SELECT 1"]
+    );
+    client.send(&message(b'Q', b"SELECT 1 / 0\0")).unwrap();
+    let last = std::iter::from_fn(|| client.next_frame().ok())
+        .inspect(|frame| assert_ne!(frame.kind, b'Z'))
+        .last()
+        .unwrap();
+    assert!(last.body.starts_with(b"SFATAL"));
+    assert_eq!(ServerError::parse(&last.body).code, "22012");
+}

@@ -93,3 +93,14 @@ DO $$ DECLARE n int := 0; BEGIN FOR i IN REVERSE 3..0 LOOP n := n + -7 / i + -7 
 DO $$ DECLARE n int := 0; other int := 1; BEGIN FOR i IN 1..4 LOOP n := i + other; other := nullif(i, 2); RAISE NOTICE '% %', n, i; i := NULL; END LOOP; END $$
 DO $$ DECLARE n small := 0; BEGIN LOOP n := n + 1; END LOOP; END $$
 DO $$ DECLARE n int := 0; flag bool := false; shown text; BEGIN FOR i IN 0..2 LOOP flag := i % 2; shown := i + 1; IF i - i THEN n := 9; END IF; RAISE NOTICE '% % %', flag, shown, n; END LOOP; END $$
+-- The stack of calls.
+CREATE FUNCTION deepest() RETURNS text LANGUAGE plpgsql AS $$DECLARE c text; BEGIN GET DIAGNOSTICS c = PG_CONTEXT; RAISE NOTICE '%', c; RAISE 'x'; EXCEPTION WHEN others THEN GET STACKED DIAGNOSTICS c = PG_EXCEPTION_CONTEXT; RAISE NOTICE '%', c; RETURN c; END$$
+CREATE FUNCTION deeper() RETURNS text LANGUAGE plpgsql AS $$BEGIN RETURN deepest(); END$$
+DO $$BEGIN PERFORM deeper(); END$$
+-- How often a volatile function runs.
+CREATE SEQUENCE runs; CREATE TABLE thrice AS SELECT generate_series(1, 3) AS n; CREATE FUNCTION ignores(bigint) RETURNS int LANGUAGE sql AS 'SELECT 1'
+SELECT EXISTS (SELECT nextval('runs') FROM thrice), EXISTS (SELECT nextval('runs') FROM thrice LIMIT 2), ignores(nextval('runs')); SELECT nextval('runs')
+SELECT EXISTS (SELECT nextval('runs'), count(*) FROM thrice); SELECT nextval('runs')
+DO $$DECLARE x int; BEGIN EXECUTE $q$SELECT nextval('runs') FROM thrice$q$ INTO x; END$$; SELECT nextval('runs')
+CREATE TABLE merged (id serial, n int UNIQUE); MERGE INTO merged USING thrice t ON false WHEN NOT MATCHED AND t.n = 2 THEN INSERT (n) VALUES (2) WHEN NOT MATCHED THEN INSERT (n) VALUES (t.n); TABLE merged ORDER BY id
+MERGE INTO merged m USING thrice t ON m.id = t.n WHEN MATCHED AND t.n = 2 THEN UPDATE SET n = 1 WHEN MATCHED THEN UPDATE SET n = m.n - 1; TABLE merged ORDER BY id

@@ -285,7 +285,10 @@ impl Binder<'_> {
     ) -> Result<Expr, SqlError> {
         let mut args = self.call_arguments(&mut parts, level)?;
         if let ("pg_typeof", [one]) = (parts.name.as_str(), args.as_slice()) {
-            return Ok(type_of(one, self.domain_of(one, level)));
+            return Ok(type_of(
+                one,
+                parts.args.first().and_then(|own| self.domain_of(own)),
+            ));
         }
         if let ("pg_collation_for", [one]) = (parts.name.as_str(), args.as_slice()) {
             return self.collation_for(one);

@@ -328,13 +328,15 @@ impl Binder<'_> {
 
     /// A new column for the values of a table's column.
     pub(crate) fn table_column(&mut self, column: &ColumnDesc) -> Column {
-        match column.collation {
+        let own = match column.collation {
             None => self.new_column(column.name.as_str(), column.ty),
             declared => self.collated_column(
                 column.name.as_str(),
                 column.ty,
                 Derivation::declared(declared),
             ),
-        }
+        };
+        self.columns.declare_domain(own.id, column.domain);
+        own
     }
 }

@@ -264,6 +264,8 @@ impl Binder<'_> {
         let mut exprs = Vec::with_capacity(values.len());
         for (value, name) in values {
             let column = self.output_column(Arc::clone(&name), value.ty(), self.derivation(&value));
+            self.columns
+                .declare_domain(column.id, self.domain_of_reference(&value));
             let expr = Expr::Column(column.id, column.ty);
             columns.push(NamedColumn::computed(name, expr));
             exprs.push((value, column));

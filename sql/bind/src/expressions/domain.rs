@@ -8,7 +8,6 @@ use pontoon_types::Oid;
 use pontoon_types::defined::composite::has_domain;
 
 use crate::context::Binder;
-use crate::scope::names::Level;
 use crate::tree::{CastKind, Derivation, Expr};
 
 /// The name of the tested value in a domain's checks.
@@ -81,23 +80,5 @@ impl Binder<'_> {
         Ok(Arc::clone(
             self.domains.entry(oid).or_insert(Arc::new(bound)),
         ))
-    }
-
-    /// The domain of `expr`, if it is a cast to a domain, a subquery's column of one, or a table column whose declared type is a domain.
-    pub(crate) fn domain_of(&self, expr: &Expr, level: &Level<'_>) -> Option<Oid> {
-        match expr {
-            Expr::Cast {
-                kind: CastKind::Domain(domain),
-                ..
-            } => Some(domain.oid),
-            Expr::Column(id, _) if let Some(domain) = self.columns.domain(*id) => Some(domain),
-            Expr::Column(id, _) => {
-                let mut columns = level.visible_tables().flat_map(|table| &table.columns);
-                let column = columns
-                    .find(|column| matches!(column.expr, Expr::Column(own, _) if own == *id))?;
-                self.cx.catalog.domain_of_column(column.origin?)
-            }
-            _ => None,
-        }
     }
 }

@@ -22,9 +22,11 @@ impl Binder<'_> {
     /// Binds an expression.
     pub(crate) fn expr(&mut self, e: &Ast, level: &Level<'_>) -> Result<Expr, SqlError> {
         self.steps.step()?;
+        self.written_domains.of_call = None;
         let bound = with_stack(|| self.expr_inner(e, level))?;
         self.count_expression()?;
         self.note_spelling(e, &bound)?;
+        self.note_domain(e, &bound);
         self.record_expression(e, &bound, level);
         Ok(bound)
     }

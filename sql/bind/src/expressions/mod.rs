@@ -11,6 +11,7 @@ pub(crate) mod coerce;
 pub(crate) mod collated;
 pub mod collation;
 pub(crate) mod composite;
+pub(crate) mod declared;
 pub mod domain;
 pub(crate) mod expansion;
 pub(crate) mod expr;

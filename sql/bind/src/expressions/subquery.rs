@@ -33,6 +33,30 @@ fn check_yields_bool(op: &Operator, at: usize) -> Result<(), SqlError> {
     .at(at))
 }
 
+/// EXISTS does not compute the select list of a query without aggregates, windows, sets or an offset.
+fn drop_volatile_outputs(rel: &mut Rel) {
+    match rel {
+        Rel::Limit {
+            input,
+            offset: None,
+            ..
+        }
+        | Rel::Sort { input, .. }
+        | Rel::Distinct { input, .. } => drop_volatile_outputs(input),
+        Rel::Project { input, exprs }
+            if !matches!(
+                **input,
+                Rel::Aggregate { .. } | Rel::Window { .. } | Rel::ProjectSet { .. }
+            ) =>
+        {
+            for (value, column) in exprs.iter_mut().filter(|(value, _)| is_volatile(value)) {
+                *value = Expr::Const(Datum::Null, column.ty);
+            }
+        }
+        _ => {}
+    }
+}
+
 fn wrong_width(columns: usize, wanted: usize) -> SqlError {
     let message = if columns < wanted {
         "subquery has too few columns"
@@ -50,7 +74,10 @@ impl Binder<'_> {
         negated: bool,
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
-        let bound = self.nested_query(q, level, true)?;
+        let mut bound = self.nested_query(q, level, true)?;
+        if self.folds() {
+            drop_volatile_outputs(&mut bound.rel);
+        }
         let e = Expr::Subquery(Box::new(Subquery {
             id: self.ids.subquery(),
             rel: bound.rel,

@@ -103,6 +103,7 @@ impl Binder<'_> {
         };
         let (id, hidden) = (entry.id, entry.hidden);
         let collations = Vec::from_iter(entry.query_columns.iter().map(|c| c.collation));
+        let sources = Vec::from_iter(entry.query_columns.iter().map(|c| c.id));
         let Some(columns) = entry.columns.clone() else {
             if entry.is_write {
                 let message = format!("WITH query \"{name}\" does not have a RETURNING clause");
@@ -122,6 +123,9 @@ impl Binder<'_> {
                 self.output_column(n, t, collations.get(at).copied().unwrap_or_default())
             })
             .collect();
+        for (column, source) in columns.iter().zip(sources) {
+            self.columns.inherit_domain(column.id, &[source]);
+        }
         let (visible, carried) = columns.split_at(columns.len().saturating_sub(hidden));
         if hidden > 0 {
             self.carried.set(carried);
@@ -172,7 +176,11 @@ impl Binder<'_> {
     ) -> Result<(), SqlError> {
         let output = returning.into_iter().flat_map(|output| output.iter());
         let query_columns: Vec<_> = output
-            .map(|c| self.output_column(Arc::clone(&c.name), c.ty, c.collation))
+            .map(|c| {
+                let column = self.output_column(Arc::clone(&c.name), c.ty, c.collation);
+                self.columns.declare_domain(column.id, c.domain);
+                column
+            })
             .collect();
         let named = returning.map(|_| named_columns(alias, &query_columns));
         self.ctes.entries.push(CteEntry {

@@ -78,6 +78,11 @@ impl Binder<'_> {
         let label = alias_name(alias).unwrap_or(function).to_owned();
         let column = self.output_column(label.as_str(), value.ty(), self.derivation(&value));
         self.name_fields(&value, column.id);
+        self.columns.declare_domain(
+            column.id,
+            self.domain_of_reference(&value)
+                .filter(|_| matches!(value, Expr::Cast { .. })),
+        );
         let mut columns = vec![NamedColumn::computed(
             Arc::clone(&column.name),
             Expr::Column(column.id, column.ty),

@@ -18,6 +18,7 @@ use crate::context::Binder;
 use crate::expressions::coerce::Context;
 use crate::position_of;
 use crate::scope::names::{Clause, Level, Namespace};
+use crate::state::columns::common_domain;
 use crate::syntax::position::strip_parens;
 use crate::tree::{BoundQuery, Column, Expr, OutputColumn, Rel, SetOp, SortKey};
 
@@ -563,7 +564,9 @@ impl Binder<'_> {
                 PgType::with_typmod(common, typmod),
                 l.collation.merged(r.collation),
             );
-            columns.push(self.output_column(l.name, ty, collation));
+            let column = self.output_column(l.name, ty, collation);
+            self.columns.inherit_domain(column.id, &[l.id, r.id]);
+            columns.push(column);
         }
         self.record_set_operands(written, [&left, &right]);
         let rel = Rel::SetOp {
@@ -629,7 +632,10 @@ impl Binder<'_> {
                 }
                 row.push(e);
             }
-            columns.push(self.output_column(format!("column{}", i + 1), ty, collation));
+            let column = self.output_column(format!("column{}", i + 1), ty, collation);
+            let domain = common_domain(rows.iter().map(|row| self.domain_of(row.content.get(i)?)));
+            self.columns.declare_domain(column.id, domain);
+            columns.push(column);
         }
         let origins = vec![None; columns.len()];
         Ok(BoundSubquery {

@@ -34,6 +34,7 @@ pub(crate) struct TargetEntry {
     pub(crate) name: Arc<str>,
     /// The source table column: table OID and attnum.
     pub(crate) origin: Option<(Oid, i16)>,
+    pub(crate) domain: Option<Oid>,
     /// Its position in the statement's text, for errors; 0 if unknown.
     pub(crate) position: usize,
 }
@@ -327,6 +328,7 @@ impl Binder<'_> {
                                 .push((id, c.name.to_string(), 0));
                         }
                         out.push(TargetEntry {
+                            domain: self.domain_of_reference(&c.expr),
                             expr: c.expr.clone(),
                             name: Arc::clone(&c.name),
                             origin: c.origin,
@@ -342,6 +344,7 @@ impl Binder<'_> {
                     self.note_star(&options.wildcard_token.0, &columns, level);
                     for c in columns {
                         out.push(TargetEntry {
+                            domain: self.domain_of_reference(&c.expr),
                             expr: c.expr,
                             name: c.name,
                             origin: c.origin,
@@ -408,6 +411,7 @@ impl Binder<'_> {
             self.note_star(star, &columns, level);
             for c in columns {
                 out.push(TargetEntry {
+                    domain: self.domain_of_reference(&c.expr),
                     expr: c.expr,
                     name: c.name,
                     origin: c.origin,
@@ -421,6 +425,7 @@ impl Binder<'_> {
             for (i, expr) in items.into_iter().enumerate() {
                 let name = field_name(names.as_ref(), i);
                 out.push(TargetEntry {
+                    domain: self.domain_of_reference(&expr),
                     expr,
                     name,
                     origin: None,
@@ -453,6 +458,7 @@ impl Binder<'_> {
                 ty,
             };
             out.push(TargetEntry {
+                domain: self.domain_of_reference(&expr),
                 expr,
                 name,
                 origin: None,
@@ -486,6 +492,7 @@ impl Binder<'_> {
             _ => None,
         };
         Ok(TargetEntry {
+            domain: self.domain_of(e),
             name: output_name::after_binding(name, &expr),
             expr,
             origin,
@@ -612,7 +619,7 @@ impl Binder<'_> {
                 self.require_equality(item.expr.ty(), item.position)?;
             }
             let column = self.output_column(item.name, item.expr.ty(), collation);
-            self.columns.declare_domain(column.id, &item.expr);
+            self.columns.declare_domain(column.id, item.domain);
             self.name_fields(&item.expr, column.id);
             columns.push(column.clone());
             origins.push(item.origin);

@@ -39,7 +39,8 @@ pub(crate) struct InliningState {
     excludes_readers: bool,
     has_inlined_reader: bool,
     calls_set_config: Cell<bool>,
-    is_in_write: bool,
+    /// A volatile function can see other rows than the statement, so one that reads a table is not inlined.
+    excludes_volatile_readers: bool,
     /// Set within [`Binder::without_inlining`].
     is_suspended: bool,
 }
@@ -52,7 +53,7 @@ impl InliningState {
 
     /// Records that the statement writes rows.
     pub(crate) fn note_write(&mut self) {
-        self.is_in_write = true;
+        self.excludes_volatile_readers = true;
     }
 
     fn is_within(&self, function: &FunctionDesc) -> bool {
@@ -96,6 +97,11 @@ impl Binder<'_> {
     /// Makes the functions that read tables run as statements of their own.
     pub fn exclude_inlined_readers(&mut self) {
         self.inlining.excludes_readers = true;
+    }
+
+    /// For READ COMMITTED, where each statement of a volatile function takes a new snapshot.
+    pub fn exclude_volatile_readers(&mut self) {
+        self.inlining.excludes_volatile_readers = true;
     }
 
     /// Whether the statement may change the role before an inlined body reads a table with the old role's rights
@@ -231,6 +237,11 @@ impl Binder<'_> {
                 ty,
             };
         }
+        // PostgreSQL inlines only such a body, and then drops an argument that it does not use.
+        if !value.has_subquery() {
+            let used = value.columns();
+            computed.retain(|(_, column)| used.contains(&column.id));
+        }
         if !computed.is_empty() {
             let input = Rel::Project {
                 input: Box::new(Rel::Unit),
@@ -265,8 +276,7 @@ impl Binder<'_> {
         });
         let value = self.in_written_text(bind);
         self.inlining.calls.pop();
-        // Such a function sees the rows that the statement has written so far.
-        if self.inlining.is_in_write
+        if self.inlining.excludes_volatile_readers
             && function.volatility == 'v'
             && self.requirements.uses_relation_since(earlier)
             && value.is_ok()

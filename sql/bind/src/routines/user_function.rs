@@ -199,11 +199,12 @@ impl<'a> Binder<'a> {
         &self,
         matches: Vec<ArgumentMatch<'f>>,
         args: &[Expr],
-        level: &Level<'_>,
+        parts: &CallParts<'_>,
     ) -> Vec<ArgumentMatch<'f>> {
         let types = Vec::from_iter(
             args.iter()
-                .map(|arg| self.domain_of(arg, level).unwrap_or(arg.ty().oid)),
+                .zip(&parts.args)
+                .map(|(arg, written)| self.domain_of(written).unwrap_or(arg.ty().oid)),
         );
         let exact = |own: &ArgumentMatch<'_>| {
             let pairs = own.parameters.iter().zip(&types);
@@ -262,7 +263,7 @@ impl<'a> Binder<'a> {
         {
             *arg = self.with_row_type(written, arg.clone(), level)?;
         }
-        let matches = self.closest_by_domains(matches, args, level);
+        let matches = self.closest_by_domains(matches, args, parts);
         let types = Vec::from_iter(args.iter().map(|arg| arg.ty().oid));
         let Some(found) = self.user_overload(parts, matches, &types)? else {
             return Ok(None);
@@ -515,7 +516,9 @@ impl<'a> Binder<'a> {
         position: usize,
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
-        if let Some(value) = self.inlined(&call.function, &call.arguments)? {
+        let inlined = self.inlined(&call.function, &call.arguments)?;
+        self.written_domains.of_call = Some(call.signature.result);
+        if let Some(value) = inlined {
             return Ok(value);
         }
         let (own, ty) = (
@@ -584,6 +587,8 @@ impl<'a> Binder<'a> {
             _ => alias_name(alias).unwrap_or(label),
         };
         let column = self.new_column(name, self.base_type(call.signature.result));
+        self.columns
+            .declare_domain(column.id, self.as_domain(call.signature.result));
         // A call tests the constraints of the domains in its result.
         let is_plain = !ordinality && defined.is_none() && !self.returns_domain(&call.function);
         let inlinable = is_plain.then(|| (Arc::clone(&call.function), call.arguments.clone()));

@@ -52,6 +52,7 @@ impl DeclaredType {
 #[derive(Clone, PartialEq)]
 pub struct VariableType {
     pub ty: PgType,
+    pub domain: Option<Oid>,
     /// For the type `record`, the fields of the assigned row.
     pub fields: Option<RecordFields>,
 }

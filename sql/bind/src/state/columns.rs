@@ -3,10 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use pontoon_types::Oid;
-use pontoon_types::PgType;
+use pontoon_types::{Oid, PgType};
 
-use crate::tree::{CastKind, Expr};
 use crate::tree::{ColId, Column, Derivation};
 
 /// The names and types of the fields of a record.
@@ -17,7 +15,6 @@ pub(crate) type RecordFields = Arc<[(Arc<str>, PgType)]>;
 pub(crate) struct ColumnFacts {
     records: HashMap<ColId, RecordFields>,
     collations: HashMap<ColId, Derivation>,
-    /// The outputs that are casts to a domain.
     domains: HashMap<ColId, Oid>,
     defined_names: BTreeMap<ColId, Option<Arc<str>>>,
 }
@@ -32,16 +29,7 @@ impl ColumnFacts {
         self.records.get(&id).cloned()
     }
 
-    /// Makes the references to a column have its collation.
-    pub(crate) fn declare_domain(&mut self, id: ColId, value: &Expr) {
-        let domain = match value {
-            Expr::Cast {
-                kind: CastKind::Domain(domain),
-                ..
-            } => Some(domain.oid),
-            Expr::Column(source, _) => self.domain(*source),
-            _ => None,
-        };
+    pub(crate) fn declare_domain(&mut self, id: ColId, domain: Option<Oid>) {
         self.domains.extend(domain.map(|domain| (id, domain)));
     }
 
@@ -49,6 +37,15 @@ impl ColumnFacts {
         self.domains.get(&id).copied()
     }
 
+    /// Gives a column the domain that all of its sources have.
+    pub(crate) fn inherit_domain(&mut self, id: ColId, sources: &[ColId]) {
+        self.declare_domain(
+            id,
+            common_domain(sources.iter().map(|own| self.domain(*own))),
+        );
+    }
+
+    /// Makes the references to a column have its collation.
     pub(crate) fn declare_collation(&mut self, column: &Column) {
         if column.collation != Derivation::Default {
             self.collations.insert(column.id, column.collation);
@@ -71,4 +68,10 @@ impl ColumnFacts {
             .map_or(Some(current), Option::as_ref)
             .cloned()
     }
+}
+
+/// The domain of a result that passes on one of several values: as in PostgreSQL, only one that all of them have.
+pub(crate) fn common_domain(mut all: impl Iterator<Item = Option<Oid>>) -> Option<Oid> {
+    all.next()?
+        .filter(|first| all.all(|own| own == Some(*first)))
 }

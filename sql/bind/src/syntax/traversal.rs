@@ -112,6 +112,7 @@ impl CarriedColumns {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         let item = |column: &Column| TargetEntry {
+            domain: None,
             expr: reference(column),
             name: Arc::clone(&column.name),
             origin: None,

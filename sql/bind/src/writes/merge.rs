@@ -2,8 +2,8 @@
 //! source with the target, and gives each row the number of the WHEN clause that applies to it. Each action
 //! is then an ordinary write of the rows with its number.
 //!
-//! With RETURNING, the actions run row by row and return the target's row. The executor appends that to the joined
-//! row, and a last step computes the list from both.
+//! The actions run row by row if their order shows. With RETURNING they return the target's row. The executor appends
+//! that to the joined row, and a last step computes the list from both.
 
 use std::sync::Arc;
 
@@ -20,6 +20,7 @@ use super::insert::supplied_attnums;
 use super::steps::{BoundSteps, Step, output_of};
 use super::update::Target;
 use super::write::scope_entry;
+use crate::analysis::walk::is_volatile_rel;
 use crate::context::Binder;
 use crate::position_of;
 use crate::rights::access::{assigned_names, attnums};
@@ -62,6 +63,25 @@ fn whole_row(table: &TableDesc, row: &[(usize, Column)]) -> Option<Returning> {
     })
 }
 
+/// Whether running one action after the other could give another result than taking the rows in turn: actions can
+/// draw from one sequence, or hand a unique key to each other.
+fn depends_on_row_order(merge: &Merge, table: &TableDesc, actions: &mut [Step]) -> bool {
+    let is_unique = |name: &str| {
+        table.live_columns().any(|(at, own)| {
+            own.name == name
+                && table
+                    .indexes
+                    .iter()
+                    .any(|index| index.is_unique() && index.depends_on(at))
+        })
+    };
+    let changes_key = merge.clauses.iter().any(|clause| matches!(&clause.action, Some(MergeAction::Update(set)) if assigned_names(set).any(|name| is_unique(&name.value))));
+    let sources = actions
+        .iter_mut()
+        .filter_map(|step| step.statement.source_mut());
+    sources.filter(|own| is_volatile_rel(own)).count() > 1 || (changes_key && actions.len() > 1)
+}
+
 fn number(value: i32) -> Expr {
     Expr::Const(Datum::Int4(value), PgType::new(Oid::INT4))
 }
@@ -99,6 +119,9 @@ impl Binder<'_> {
                 cte: None,
                 statement: self.merge_action(action, rows, &scope)?,
             });
+        }
+        if depends_on_row_order(merge, &scope.target.table, &mut steps) {
+            self.uses.add_user_call(FunctionCalls::Volatile);
         }
         // Deletes run first, then updates, then inserts, so that a row can take a unique key that is freed.
         steps.sort_by_key(|step| match step.statement {

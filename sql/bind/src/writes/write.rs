@@ -206,7 +206,7 @@ impl Binder<'_> {
         let mut output = Vec::with_capacity(items.len());
         for item in items {
             output.push(OutputColumn {
-                domain: None,
+                domain: item.domain,
                 name: item.name,
                 ty: item.expr.ty(),
                 origin: item.origin,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_base::error::{SqlError, SqlState};
+use pontoon_parse::plpgsql::settings::BodySettings;
 use pontoon_types::Oid;
 use pontoon_types::acl::POSTGRES_ROLE;
 use pontoon_types::datetime::{DateStyle, IntervalStyle, Zone};
@@ -109,6 +110,8 @@ pub struct SettingValues {
     pub allows_full_scans: bool,
     /// `pontoon.force_replay`.
     pub forces_replay: bool,
+    /// `plpgsql.*`.
+    pub plpgsql: BodySettings,
     /// Whether `client_min_messages` admits notices.
     pub notices: bool,
     /// Whether `client_min_messages` admits warnings.
@@ -153,6 +156,7 @@ impl Default for SettingValues {
             fast_path: true,
             allows_full_scans: true,
             forces_replay: false,
+            plpgsql: BodySettings::default(),
             notices: true,
             warnings: true,
         };
@@ -384,6 +388,14 @@ impl Settings {
         starting: bool,
     ) -> Result<(), SqlError> {
         let Some(variable) = variables::find(name) else {
+            if let Some(value) =
+                value.filter(|own| !starting && self.current.plpgsql.with(name, own).is_none())
+            {
+                return Err(SqlError::new(
+                    SqlState::INVALID_PARAMETER_VALUE,
+                    format!("invalid value for parameter \"{name}\": \"{value}\""),
+                ));
+            }
             return self.assign_custom(name, value, local);
         };
         let cannot_be = |what: &str| {
@@ -455,8 +467,12 @@ impl Settings {
             .or_else(|| self.start.value(&folded))
             .unwrap_or_default();
         let put = |values: &mut Arc<SettingValues>| {
-            let changed = &mut Arc::make_mut(values).changed;
-            changed.insert(folded.clone(), value.to_owned());
+            let values = Arc::make_mut(values);
+            values.plpgsql = values
+                .plpgsql
+                .with(&folded, value)
+                .unwrap_or(values.plpgsql);
+            values.changed.insert(folded.clone(), value.to_owned());
         };
         put(&mut self.current);
         if !local {

@@ -81,16 +81,6 @@ impl CatalogSnapshot {
             .filter_map(|ty| Some((&**ty, ty.as_domain()?)))
     }
 
-    /// The domain of a column, given by its table and attnum.
-    pub fn domain_of_column(&self, (table, attnum): (Oid, i16)) -> Option<Oid> {
-        self.tables
-            .get(&table)?
-            .columns
-            .iter()
-            .find(|column| column.attnum == attnum)?
-            .domain
-    }
-
     /// The column's own default, or else that of its domain.
     pub fn default_of<'a>(&'a self, column: &'a ColumnDesc) -> Option<&'a String> {
         let of_domain = || {

@@ -73,6 +73,10 @@ pub struct LikeClause {
     pub generated: bool,
     /// INCLUDING COMMENTS.
     pub comments: bool,
+    /// INCLUDING STORAGE.
+    pub storage: bool,
+    /// INCLUDING COMPRESSION.
+    pub compression: bool,
 }
 
 /// A column.
@@ -468,6 +472,8 @@ pub struct SequenceOptions {
     pub cache: Option<i64>,
     /// CYCLE.
     pub cycle: Option<bool>,
+    /// UNLOGGED or LOGGED.
+    pub is_unlogged: Option<bool>,
     /// OWNED BY table.column; `Some(None)` for NONE.
     pub owned_by: Option<Option<Name>>,
     /// SEQUENCE NAME (identity columns).

@@ -75,6 +75,10 @@ pub(crate) fn sequence_option(p: &mut Parser<'_>, out: &mut SequenceOptions) -> 
             p.advance();
             out.cycle = Some(true);
         }
+        Some(word @ ("logged" | "unlogged")) => {
+            out.is_unlogged = Some(word == "unlogged");
+            p.advance();
+        }
         Some("owned") => {
             p.expect_words(&["owned", "by"])?;
             let name = p.qualified()?;
@@ -99,10 +103,13 @@ pub(crate) fn sequence_options(p: &mut Parser<'_>) -> Parse<SequenceOptions> {
 }
 
 /// Parses the rest of CREATE SEQUENCE.
-pub(crate) fn create_sequence(p: &mut Parser<'_>) -> Parse<Statement> {
+pub(crate) fn create_sequence(p: &mut Parser<'_>, is_unlogged: bool) -> Parse<Statement> {
     let if_not_exists = p.eat(&["if", "not", "exists"]);
     let name = p.qualified()?;
-    let options = sequence_options(p)?;
+    let options = SequenceOptions {
+        is_unlogged: Some(is_unlogged),
+        ..sequence_options(p)?
+    };
     Ok(Statement::Ddl(SchemaChange::CreateSequence(Box::new(
         CreateSequence {
             name,
@@ -122,8 +129,6 @@ pub(crate) fn alter_sequence(p: &mut Parser<'_>) -> Parse<Statement> {
         Some(AlterAction::SetSchema(p.column_id()?))
     } else if p.eat(&["owner", "to"]) {
         Some(AlterAction::Owner(super::role::role_name(p)?))
-    } else if p.eat(&["set", "logged"]) || p.eat(&["set", "unlogged"]) {
-        Some(AlterAction::Ignored)
     } else {
         None
     };
@@ -138,7 +143,14 @@ pub(crate) fn alter_sequence(p: &mut Parser<'_>) -> Parse<Statement> {
             },
         ))));
     }
-    let options = sequence_options(p)?;
+    let is_unlogged = p.eat(&["set", "unlogged"]);
+    let options = match is_unlogged || p.eat(&["set", "logged"]) {
+        true => SequenceOptions {
+            is_unlogged: Some(is_unlogged),
+            ..SequenceOptions::default()
+        },
+        false => sequence_options(p)?,
+    };
     Ok(Statement::Ddl(SchemaChange::AlterSequence(Box::new(
         AlterSequence {
             name,

@@ -159,6 +159,8 @@ fn like(p: &mut Parser<'_>) -> Parse<LikeClause> {
         identity: false,
         generated: false,
         comments: false,
+        storage: false,
+        compression: false,
     };
     loop {
         let on = if p.eat(&["including"]) {
@@ -185,6 +187,8 @@ fn like(p: &mut Parser<'_>) -> Parse<LikeClause> {
             ("identity", &mut out.identity),
             ("generated", &mut out.generated),
             ("comments", &mut out.comments),
+            ("storage", &mut out.storage),
+            ("compression", &mut out.compression),
         ] {
             if all || what == name {
                 *flag = on;

@@ -4,6 +4,7 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::stack::{too_deep, with_stack};
 use sqlparser::tokenizer::Token;
 
+use super::settings::BodySettings;
 use super::tree::{Embedded, NameConflict, Program, ScopeDepth, Slot, Step, StepKind, VariableDef};
 use crate::cursor::{Parse, Parser};
 use crate::lexer::{Lexed, lex};
@@ -23,6 +24,7 @@ pub struct Heading<'a> {
     pub returns_void: bool,
     pub is_trigger: bool,
     pub is_procedure: bool,
+    pub settings: BodySettings,
 }
 
 /// The function, a block or a loop.
@@ -100,7 +102,7 @@ pub fn parse_sql(text: &str, heading: &Heading<'_>) -> Result<Program, SqlError>
             kind,
         });
     }
-    program.conflict = NameConflict::UseColumn;
+    program.settings.conflict = NameConflict::UseColumn;
     Ok(program)
 }
 
@@ -128,7 +130,8 @@ fn parse<T>(
             variables: Vec::new(),
             steps: Vec::new(),
             embedded_count: 0,
-            conflict: NameConflict::Error,
+            settings: heading.settings,
+            shadowing: Vec::new(),
         },
         scopes: Vec::new(),
         line_ends: text.match_indices('\n').map(|(at, _)| at).collect(),
@@ -158,18 +161,26 @@ impl BodyParser<'_> {
 
     fn directives(&mut self) -> Parse<()> {
         while self.eat_operator("#") {
-            if matches!(self.p.word(), Some("option" | "print_strict_params")) {
+            if self.p.word() == Some("option") {
                 return Err(SqlError::unsupported("this option of PL/pgSQL")
                     .at(self.p.position())
                     .into());
             }
-            self.p.expect_words(&["variable_conflict"])?;
-            self.program.conflict = match self.p.word() {
-                Some("error") => NameConflict::Error,
-                Some("use_variable") => NameConflict::UseVariable,
-                Some("use_column") => NameConflict::UseColumn,
-                _ => return self.p.unexpected(),
+            let name = match self.p.eat(&["print_strict_params"]) {
+                true => "plpgsql.print_strict_params",
+                false => self
+                    .p
+                    .expect_words(&["variable_conflict"])
+                    .map(|()| "plpgsql.variable_conflict")?,
             };
+            match self
+                .p
+                .word()
+                .and_then(|value| self.program.settings.with(name, value))
+            {
+                Some(changed) => self.program.settings = changed,
+                None => return self.p.unexpected(),
+            }
             self.p.advance();
         }
         Ok(())
@@ -279,6 +290,14 @@ impl BodyParser<'_> {
 
     /// Adds a variable to the innermost scope.
     pub(super) fn define(&mut self, variable: VariableDef) -> Slot {
+        if variable.ty.is_some()
+            && self
+                .scopes
+                .iter()
+                .any(|scope| scope.find(&variable.name).is_some())
+        {
+            self.program.shadowing.push(variable.name.clone());
+        }
         let slot = self.program.variables.len();
         self.add_name(variable.name.clone(), slot);
         self.program.variables.push(variable);

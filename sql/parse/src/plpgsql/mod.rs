@@ -10,6 +10,7 @@ mod control;
 mod cursor;
 mod embedded;
 mod raise;
+pub mod settings;
 mod step;
 pub mod tree;
 

@@ -6,7 +6,7 @@ use pontoon_base::error::{Severity, SqlError, SqlState};
 
 use super::body::BodyParser;
 use super::step::NamedStep;
-use super::tree::{Embedded, ErrorField, Raise, StepKind};
+use super::tree::{DiagnosticsItem, Embedded, ErrorField, Raise, StepKind};
 use crate::cursor::Parse;
 
 const LEVELS: [(&str, Severity); 6] = [
@@ -156,19 +156,15 @@ impl BodyParser<'_> {
         Ok((name, StepKind::Diagnostics(items)))
     }
 
-    fn diagnostics_item(&mut self, is_stacked: bool) -> Parse<Option<ErrorField>> {
+    fn diagnostics_item(&mut self, is_stacked: bool) -> Parse<DiagnosticsItem> {
         let item = self.p.word().unwrap_or_default();
         let field = match FIELDS.into_iter().find(|(.., name)| *name == item) {
-            Some((field, ..)) => Some(field),
-            None if item == "row_count" => None,
-            None if item == "pg_context" => {
-                return Err(SqlError::unsupported("PG_CONTEXT")
-                    .at(self.p.position())
-                    .into());
-            }
+            Some((field, ..)) => DiagnosticsItem::Stacked(field),
+            None if item == "row_count" => DiagnosticsItem::RowCount,
+            None if item == "pg_context" => DiagnosticsItem::Context,
             None => return self.p.unexpected(),
         };
-        if field.is_some() != is_stacked {
+        if matches!(field, DiagnosticsItem::Stacked(_)) != is_stacked {
             let (item, area) = (
                 item.to_uppercase(),
                 if is_stacked { "STACKED" } else { "CURRENT" },

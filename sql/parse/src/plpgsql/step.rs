@@ -5,6 +5,7 @@ use pontoon_base::stack::too_deep;
 use sqlparser::tokenizer::Token;
 
 use super::body::{BodyParser, name_in};
+use super::settings::ExtraCheck;
 use super::tree::{Command, Embedded, IntoClause, Step, StepKind, Target, TargetPart};
 use crate::cursor::{Parse, text_of};
 
@@ -118,7 +119,12 @@ impl BodyParser<'_> {
         }
         let mut statement = self.statement(&text)?;
         if let Some(into) = &into {
-            statement.stop_after(if into.is_strict { 2 } else { 1 });
+            let counts = self
+                .program
+                .settings
+                .severity(ExtraCheck::TooManyRows)
+                .is_some();
+            statement.stop_after(if into.is_strict || counts { 2 } else { 1 });
         }
         Ok(StepKind::Run(Command::Static(statement).into(), into))
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use pontoon_base::error::{Severity, SqlState};
 
+use super::settings::BodySettings;
 use crate::Parsed;
 use crate::ddl::function::WrittenType;
 use crate::statement::FetchDirection;
@@ -36,12 +37,16 @@ pub struct Program {
     pub steps: Vec<Step>,
     /// The number of [`Embedded`]s.
     pub embedded_count: usize,
-    pub conflict: NameConflict,
+    /// With the changes that the body's directives make.
+    pub settings: BodySettings,
+    /// The declared variables that hide an outer one.
+    pub shadowing: Vec<String>,
 }
 
 /// What a name means that is both a variable and a column.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum NameConflict {
+    #[default]
     Error,
     UseVariable,
     UseColumn,
@@ -115,7 +120,7 @@ pub enum StepKind {
     /// The condition and the message.
     Assert(Box<(Embedded, Option<Embedded>)>),
     /// GET DIAGNOSTICS; `None` is ROW_COUNT.
-    Diagnostics(Vec<(Target, Option<ErrorField>)>),
+    Diagnostics(Vec<(Target, DiagnosticsItem)>),
     Null,
     Open(Box<OpenCursor>),
     Fetch(Box<FetchCursor>),
@@ -232,6 +237,14 @@ pub struct Raise {
     pub pieces: Vec<String>,
     pub arguments: Vec<Embedded>,
     pub options: Vec<(&'static str, ErrorField, Embedded)>,
+}
+
+/// What GET DIAGNOSTICS reads.
+#[derive(Clone, Copy)]
+pub enum DiagnosticsItem {
+    RowCount,
+    Context,
+    Stacked(ErrorField),
 }
 
 /// A field of an error that RAISE sets or GET STACKED DIAGNOSTICS reads.

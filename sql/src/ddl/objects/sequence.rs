@@ -73,6 +73,7 @@ fn apply(
     if let Some(cycle) = options.cycle {
         sequence.cycle = cycle;
     }
+    sequence.is_unlogged = options.is_unlogged.unwrap_or(sequence.is_unlogged);
     Ok(())
 }
 
@@ -156,6 +157,7 @@ impl Ddl {
             max: i64::MAX,
             cache: 1,
             cycle: false,
+            is_unlogged: false,
             owned_by: None,
             owner: self.user(),
             grants: self.grants_of_new(schema, AclClass::Sequence),
@@ -316,6 +318,7 @@ impl Ddl {
         }
         let keeps_values = SequenceDesc {
             owned_by: old.owned_by,
+            is_unlogged: old.is_unlogged,
             ..new.clone()
         } == *old;
         let position = match options.restart {

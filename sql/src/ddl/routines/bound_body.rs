@@ -29,7 +29,7 @@ impl Ddl {
             self.change.snapshot_so_far(),
             Arc::default(),
         );
-        Routine::parse(Arc::new(function.clone()))?.stored_body(&env)
+        Routine::parse(Arc::new(function.clone()), self.runner.values.plpgsql)?.stored_body(&env)
     }
 
     /// Gives a new function the stored form of its written body.

@@ -524,7 +524,7 @@ impl Ddl {
     }
 
     fn check_body(&mut self, function: &Arc<FunctionDesc>) -> Result<(), SqlError> {
-        let routine = Routine::parse(Arc::clone(function));
+        let routine = Routine::parse(Arc::clone(function), self.runner.values.plpgsql);
         if self.runner.values.value("check_function_bodies") == Some("off") {
             // A dump turns the check off. A body that can never run is refused all the same.
             return routine

@@ -412,8 +412,8 @@ impl Ddl {
         self.new_column(name, columns, &bare, wanted).await
     }
 
-    /// Gives the columns of [`query_columns`] their collations, and the domains of the columns that they are
-    /// copies of. `conflict` gives the message for a column whose collations conflict.
+    /// Gives the columns of [`query_columns`] their collations and domains.
+    /// `conflict` gives the message for a column whose collations conflict.
     pub(crate) fn inherit_from_query(
         &self,
         columns: &mut [ColumnDesc],
@@ -422,9 +422,7 @@ impl Ddl {
     ) -> Result<(), SqlError> {
         for (column, source) in columns.iter_mut().zip(output) {
             column.domain = source
-                .origin
-                .and_then(|origin| self.catalog().domain_of_column(origin))
-                .or(source.domain)
+                .domain
                 .filter(|domain| base_of(*domain, self) == Some(column.ty));
             if is_collatable(column.ty.oid) {
                 column.collation = source
@@ -531,7 +529,7 @@ impl Ddl {
                     &want.options,
                 )
                 .await?;
-            sequence.owned_by = Some((table.oid, want.column));
+            sequence.owned_by = Some((table.oid, want.column)); sequence.is_unlogged = want.options.is_unlogged.unwrap_or(table.tuning.is_unlogged);
             sequence.grants.change_owner(
                 std::mem::replace(&mut sequence.owner, table.owner),
                 table.owner,
@@ -573,7 +571,11 @@ impl Ddl {
                 identity: None,
                 sequence: None,
                 missing: None,
-                tuning: ColumnTuning::default(),
+                tuning: ColumnTuning {
+                    storage: column.tuning.storage.filter(|_| like.storage),
+                    compression: column.tuning.compression.filter(|_| like.compression),
+                    ..ColumnTuning::default()
+                },
                 ..column.clone()
             };
             if !like.defaults {

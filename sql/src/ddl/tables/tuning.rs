@@ -1,7 +1,7 @@
 //! Validates and stores the properties of tables that only PostgreSQL acts on, such as CLUSTER ON.
 
 use pontoon_base::error::{SqlError, SqlState};
-use pontoon_catalog::desc::{IndexDesc, Relation, TableDesc};
+use pontoon_catalog::desc::{IndexDesc, Relation, SequenceDesc, TableDesc};
 use pontoon_catalog::relations::tuning::ColumnTuning;
 use pontoon_parse::ddl::tuning::{Tune, TuneColumn};
 use pontoon_parse::statement::Name;
@@ -126,7 +126,20 @@ impl Ddl {
     pub(crate) fn tune(&mut self, table: &TableDesc, action: &Tune) -> Result<(), SqlError> {
         let mut new = table.clone();
         match action {
-            Tune::Unlogged(is_unlogged) => new.tuning.is_unlogged = *is_unlogged,
+            Tune::Unlogged(is_unlogged) => {
+                new.tuning.is_unlogged = *is_unlogged;
+                let owned = self
+                    .catalog()
+                    .sequences
+                    .values()
+                    .filter(|own| own.owned_by.is_some_and(|(oid, _)| oid == table.oid));
+                for sequence in Vec::from_iter(owned.map(|own| SequenceDesc::clone(own))) {
+                    self.change.put_sequence(SequenceDesc {
+                        is_unlogged: *is_unlogged,
+                        ..sequence
+                    })?;
+                }
+            }
             Tune::Cluster(None) => new.tuning.clustered_index = None,
             Tune::Cluster(Some(name)) => {
                 new.tuning.clustered_index = Some(index_named(table, name)?.oid)

@@ -96,7 +96,8 @@ async fn an_error_names_each_enclosing_function_and_notices_follow_their_level()
         "P0001 c / d / PL/pgSQL function f() line 3 at RAISE",
         "SQL statement \"SELECT f()\"",
         "PL/pgSQL function inline_code_block line 1 at PERFORM",
-        "Info: 00000 b / PL/pgSQL function f() line 2 at RAISE",
+        "Info: 00000 b / PL/pgSQL function f() line 2 at RAISE\nSQL statement \"SELECT f()\"\n\
+         PL/pgSQL function inline_code_block line 1 at PERFORM",
     ];
     client
         .check("DO 'BEGIN PERFORM f(); END'", &expected.join("\n"))

@@ -168,11 +168,11 @@ impl ParsedFields {
                     }
                     self.month = Some(m);
                     self.text_month = true;
-                } else if let Some(offset) = abbreviation(word) {
+                } else if let Some(zone) = abbreviation(word) {
                     if self.zone.is_some() {
                         return Err(ParseFailure::Format);
                     }
-                    self.zone = Some(Zone::Fixed(offset));
+                    self.zone = Some(zone);
                 } else if word.contains('/') || word.len() > 2 {
                     if self.zone.is_some() {
                         return Err(ParseFailure::Format);
@@ -210,7 +210,9 @@ impl ParsedFields {
         let seconds = seconds.ok_or(ParseFailure::Displacement)?;
         match self.zone {
             // "UTC+3" is a zone of POSIX style: its offset counts westwards
-            Some(Zone::Fixed(_)) => self.zone = Some(Zone::Fixed(-sign * seconds)),
+            Some(Zone::Fixed(_) | Zone::Abbreviated(..)) => {
+                self.zone = Some(Zone::Fixed(-sign * seconds))
+            }
             Some(Zone::Named(_)) => return Err(ParseFailure::Format),
             None => self.zone = Some(Zone::Fixed(sign * seconds)),
         }
@@ -671,6 +673,9 @@ fn parse_time_and_offset(
     let offset = match parsed.zone.or(parsed.has_date().then(|| cx.time_zone())) {
         None => None,
         Some(Zone::Fixed(seconds)) => Some(seconds),
+        Some(zone @ Zone::Abbreviated(..)) if !parsed.has_date() => {
+            Some(zone.offset_at(cx.clock().transaction_time()))
+        }
         Some(zone) => {
             let days = parsed.days().map_err(bad)?;
             let local = days_to_timestamp(days, time)?;

@@ -19,6 +19,8 @@ pub enum Zone {
     Named(chrono_tz::Tz),
     /// Seconds east of UTC.
     Fixed(i32),
+    /// An abbreviation whose offset has changed with this zone, and its usual seconds east of UTC.
+    Abbreviated(chrono_tz::Tz, i32),
 }
 
 /// chrono-tz lists daylight saving transitions for some years only; its tables are used up to this one.
@@ -62,8 +64,8 @@ impl Zone {
     /// The zone of a name, if there is one.
     pub fn lookup(name: &str) -> Option<Self> {
         let name = name.trim();
-        if let Some(offset) = abbreviation(name) {
-            return Some(Self::Fixed(offset));
+        if let Some(zone) = abbreviation(name) {
+            return Some(zone);
         }
         Self::from_full_name(name).map(|zone| match zone {
             Self::Named(chrono_tz::Tz::UTC | chrono_tz::Tz::Etc__UTC) => Self::UTC,
@@ -82,7 +84,7 @@ impl Zone {
     /// The name reported to clients and by SHOW TimeZone.
     pub fn name(&self) -> String {
         match self {
-            Self::Named(tz) => tz.name().to_owned(),
+            Self::Named(tz) | Self::Abbreviated(tz, _) => tz.name().to_owned(),
             Self::Fixed(0) => "UTC".to_owned(),
             Self::Fixed(seconds) => {
                 let mut offset = String::new();
@@ -98,7 +100,13 @@ impl Zone {
     pub fn offset_at(&self, utc_micros: i64) -> i32 {
         match self {
             Self::Fixed(seconds) => *seconds,
-            Self::Named(tz) => naive(utc_micros).map_or(0, |t| {
+            // Of these zones only Moscow's has names for its times, and `MSK` means none but its own.
+            Self::Abbreviated(chrono_tz::Tz::Europe__Moscow, usual)
+                if self.abbreviation_at(utc_micros) != "MSK" =>
+            {
+                *usual
+            }
+            Self::Named(tz) | Self::Abbreviated(tz, _) => naive(utc_micros).map_or(0, |t| {
                 tz.offset_from_utc_datetime(&t).fix().local_minus_utc()
             }),
         }
@@ -108,7 +116,7 @@ impl Zone {
     fn is_dst_at(&self, utc_micros: i64) -> bool {
         match self {
             Self::Fixed(_) => false,
-            Self::Named(tz) => naive(utc_micros)
+            Self::Named(tz) | Self::Abbreviated(tz, _) => naive(utc_micros)
                 .is_some_and(|t| !tz.offset_from_utc_datetime(&t).dst_offset().is_zero()),
         }
     }
@@ -122,7 +130,7 @@ impl Zone {
                 write_offset(*seconds, &mut out);
                 out
             }
-            Self::Named(tz) => naive(utc_micros)
+            Self::Named(tz) | Self::Abbreviated(tz, _) => naive(utc_micros)
                 .map_or_else(String::new, |t| tz.offset_from_utc_datetime(&t).to_string()),
         }
     }
@@ -144,7 +152,7 @@ impl Zone {
     /// The rows of `pg_timezone_abbrevs`.
     pub fn abbreviation_rows() -> Vec<Vec<Datum>> {
         let all = ABBREVIATIONS.iter();
-        all.map(|(name, (offset, is_dst))| {
+        all.map(|(name, (offset, is_dst, _))| {
             vec![
                 Datum::text(*name),
                 offset_interval(*offset),
@@ -157,8 +165,13 @@ impl Zone {
     /// Seconds east of UTC for a local time. A time that a clock change skips gets the offset before the
     /// change; a time that occurs twice gets the offset after it.
     pub fn offset_of_local(&self, local_micros: i64) -> i32 {
-        let Self::Named(tz) = self else {
-            return self.offset_at(local_micros);
+        let tz = match self {
+            Self::Named(tz) => tz,
+            Self::Fixed(seconds) => return *seconds,
+            Self::Abbreviated(tz, _) => {
+                let offset = Self::Named(*tz).offset_of_local(local_micros);
+                return self.offset_at(local_micros.saturating_sub(i64::from(offset) * SECOND));
+            }
         };
         let seconds = |t: &NaiveDateTime| match tz.offset_from_local_datetime(t) {
             chrono::LocalResult::Single(o) => Some(o.fix().local_minus_utc()),
@@ -269,16 +282,22 @@ pub fn parse_hms(text: &str) -> Option<i32> {
 }
 
 /// PostgreSQL's default abbreviations, each with its seconds east of UTC and whether that is summer time.
-static ABBREVIATIONS: LazyLock<BTreeMap<&'static str, (i32, bool)>> = LazyLock::new(|| {
+static ABBREVIATIONS: LazyLock<BTreeMap<&'static str, (i32, bool, Zone)>> = LazyLock::new(|| {
     let all = rows(include_str!("abbreviations.tsv"));
-    all.filter_map(|[name, offset, is_dst]| Some((name, (offset.parse().ok()?, is_dst == "t"))))
-        .collect()
+    all.filter_map(|[name, offset, is_dst, zone]| {
+        let offset = offset.parse().ok()?;
+        let zone = zone
+            .parse()
+            .map_or(Zone::Fixed(offset), |tz| Zone::Abbreviated(tz, offset));
+        Some((name, (offset, is_dst == "t", zone)))
+    })
+    .collect()
 });
 
-/// The seconds east of UTC that an abbreviation means.
-pub fn abbreviation(name: &str) -> Option<i32> {
+/// The zone that an abbreviation means.
+pub fn abbreviation(name: &str) -> Option<Zone> {
     let found = ABBREVIATIONS.get(name.to_ascii_uppercase().as_str());
-    found.map(|(offset, _)| *offset)
+    found.map(|(.., zone)| *zone)
 }
 
 fn offset_interval(seconds: i32) -> Datum {
