@@ -372,7 +372,9 @@ pub(crate) const SCALARS: &[Scalar] = &[
     ("int4_bool", int_bool),
     ("bool_int4", to_int4),
     ("booltext", bool_text),
-    ("bpchar_name", to_name),
+    ("bpchar_name", |cx, a| {
+        to_name(cx, &[a.datum(0).without_blanks()])
+    }),
     ("text_name", to_name),
     ("name_text", same),
     ("name_bpchar", same),

@@ -16,10 +16,7 @@ fn order(cx: &dyn EvalContext, args: &[Datum]) -> Result<Ordering, SqlError> {
 
 /// Compares two `bpchar` values, ignoring trailing blanks.
 fn char_order(args: &[Datum]) -> Ordering {
-    fn trimmed(value: &Datum) -> &str {
-        value.as_str().unwrap_or_default().trim_end_matches(' ')
-    }
-    trimmed(args.datum(0)).cmp(trimmed(args.datum(1)))
+    compare_as(Oid::BPCHAR, args.datum(0), args.datum(1))
 }
 
 /// Compares two `tsvector` values.
@@ -145,7 +142,9 @@ pub(crate) const SCALARS: &[Scalar] = &[
     ("timestamp_cmp", three_way),
     ("interval_cmp", three_way),
     ("btarraycmp", three_way),
-    ("bpcharcmp", three_way),
+    ("bpcharcmp", |_, args| {
+        Ok(Datum::Int4(char_order(args) as i32))
+    }),
     ("enum_cmp", three_way),
     ("enum_larger", larger),
     ("enum_smaller", smaller),

@@ -38,8 +38,12 @@ pub(crate) const SCALARS: &[Scalar] = &[
     ("hashtextextended", seeded_hash),
     ("hashname", short_hash),
     ("hashnameextended", seeded_hash),
-    ("hashbpchar", short_hash),
-    ("hashbpcharextended", seeded_hash),
+    ("hashbpchar", |cx, a| {
+        short_hash(cx, &[a.datum(0).without_blanks()])
+    }),
+    ("hashbpcharextended", |cx, a| {
+        seeded_hash(cx, &[a.datum(0).without_blanks(), a.datum(1).clone()])
+    }),
     ("hash_numeric", short_hash),
     ("hash_numeric_extended", seeded_hash),
     ("uuid_hash", short_hash),

@@ -5,7 +5,7 @@ use pontoon_base::error::SqlError;
 use pontoon_base::interrupt;
 use pontoon_base::stack::with_stack;
 use pontoon_bind::tree::{Column, Expr, Rel, SetOp};
-use pontoon_types::{Datum, Oid};
+use pontoon_types::Datum;
 
 use crate::access::{ScannedTable, catalog_key};
 use crate::node::{Op, Plan};
@@ -320,16 +320,11 @@ impl Planner<'_> {
         let (input, on) = match (goal.order, on) {
             ([], []) => (self.build(input, below, None), on),
             ([], _) => (self.build(input, below, goal.before(KEPT_SHARE).rows), on),
-            // DISTINCT ON keeps the order in both engines, but compares the trailing blanks of some `bpchar`.
-            (_, [])
-                if goal.rows.is_some()
-                    && all.iter().all(|column| column.ty().oid != Oid::BPCHAR) =>
-            {
-                (
-                    self.build_for(input, below, goal.before(KEPT_SHARE))?,
-                    all.as_slice(),
-                )
-            }
+            // DISTINCT ON keeps the order in both engines.
+            (_, []) if goal.rows.is_some() => (
+                self.build_for(input, below, goal.before(KEPT_SHARE))?,
+                all.as_slice(),
+            ),
             _ => return None,
         };
         let rows = self.groups(if on.is_empty() { &all } else { on }, input.rows);

@@ -105,7 +105,7 @@ pub enum Datum {
     Float8(f64),
     /// numeric
     Numeric(Numeric),
-    /// text, varchar, bpchar (without padding), name, "char", unknown; also xml, tsvector, tsquery, aclitem
+    /// text, varchar, bpchar (without padding, if it has a width), name, "char", unknown; also xml, tsvector, tsquery, aclitem
     Text(Arc<str>),
     /// json, jsonb (canonical text); functions take [`Datum::Text`] in its place too
     Json(Arc<str>),
@@ -182,6 +182,15 @@ impl Datum {
     pub fn is_null(&self) -> bool {
         matches!(self, Self::Null)
     }
+    /// A `bpchar` as it is compared: without trailing blanks.
+    #[must_use]
+    pub fn without_blanks(&self) -> Self {
+        match self {
+            Self::Text(text) if text.ends_with(' ') => Self::text(text.trim_end_matches(' ')),
+            other => other.clone(),
+        }
+    }
+
     /// The text of a textual value.
     pub fn as_str(&self) -> Option<&str> {
         match self {

@@ -34,8 +34,8 @@ pub struct PgType {
 }
 
 /// The typmod of a `bpchar` expression whose values have different widths, such as a UNION of `char(2)` and
-/// `char(5)`. No one width can pad them, so these datums include their trailing blanks. The blanks are for
-/// output only: comparison and storage trim them.
+/// `char(5)`. No one width can pad them, so these datums include their trailing blanks. A coercion to it
+/// pads each value to its own width.
 pub const KEEPS_BLANKS_TYPMOD: i32 = -2;
 
 impl PgType {
@@ -53,6 +53,11 @@ impl PgType {
     pub fn padded_width(self) -> Option<usize> {
         let width = usize::try_from(self.typmod.saturating_abs() - 4).ok()?;
         (matches!(self.oid, Oid::BPCHAR | Oid::BPCHAR_ARRAY) && width > 0).then_some(width)
+    }
+
+    /// Whether it is `bpchar` without a width. Its datums hold their trailing blanks, which comparisons ignore.
+    pub fn has_blanks(self) -> bool {
+        self.oid == Oid::BPCHAR && self.padded_width().is_none()
     }
 
     /// The type `oid` for a result that is computed from `values` and declares no typmod. A `bpchar` result,

@@ -8,7 +8,7 @@ use pontoon_base::error::SqlError;
 use serde::{Deserialize, Serialize};
 
 use crate::datum::Datum;
-use crate::oid::{KEEPS_BLANKS_TYPMOD, Oid, PgType};
+use crate::oid::{Oid, PgType};
 
 pub use crate::context::eval::EvalContext;
 pub use crate::load::{Registry, registry};
@@ -199,7 +199,7 @@ impl Function {
     /// text form and the datum alone does not determine it (object names, `char(n)` padding).
     pub fn wants_text_of(&self, ty: PgType) -> bool {
         let depends_on_type = match ty.oid {
-            Oid::BPCHAR => ty.padded_width().is_some() || ty.typmod == KEEPS_BLANKS_TYPMOD,
+            Oid::BPCHAR => ty.padded_width().is_some(),
             Oid::REGCLASS
             | Oid::REGTYPE
             | Oid::REGPROC

@@ -228,3 +228,11 @@ fn a_named_portal_is_listed_and_exit_on_error_ends_the_session() {
     assert!(last.body.starts_with(b"SFATAL"));
     assert_eq!(ServerError::parse(&last.body).code, "22012");
 }
+
+/// The larger tables run on the vectorized engine.
+#[test]
+fn bpchar_keeps_trailing_blanks_and_compares_without_them() {
+    for rows in ["0", "30000"] {
+        compare_script(&include_str!("blanks.sql").replace(":rows", rows));
+    }
+}

@@ -7,9 +7,7 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_parse::lexer::char_position;
 use pontoon_parse::{NodeId, SyntaxNode};
 use pontoon_types::registry::{Function, FunctionBody};
-use pontoon_types::{
-    Datum, FunctionDesc, KEEPS_BLANKS_TYPMOD, Oid, PgType, format_type, is_unordered,
-};
+use pontoon_types::{Datum, FunctionDesc, Oid, PgType, format_type, is_unordered};
 use sqlparser::ast::{
     Expr as Ast, Function as AstFunction, FunctionArg, FunctionArgExpr, FunctionArgOperator,
     FunctionArgumentClause, FunctionArgumentList, FunctionArguments, ObjectName, OrderByExpr,
@@ -562,12 +560,6 @@ impl Binder<'_> {
         let value = match &test {
             _ if is_user_defined => self.resolve_unknown(left)?,
             Expr::Call { args, .. } => match args.first() {
-                // Trailing blanks are trimmed for the comparison only.
-                Some(input)
-                    if left_ty.typmod == KEEPS_BLANKS_TYPMOD && input.ty().oid == left_ty.oid =>
-                {
-                    left
-                }
                 Some(input) => input.clone(),
                 None => left,
             },

@@ -1,8 +1,7 @@
 //! Casts and common types, by the rules of PostgreSQL's parse_coerce.c.
 //!
 //! Unlike in PostgreSQL, a `char(n)` datum has no trailing blanks: it is padded on output, by its typmod.
-//! Where the values of an expression have no common width, the datums include their trailing blanks, and the
-//! typmod is `KEEPS_BLANKS_TYPMOD`.
+//! A `bpchar` without a width holds its blanks, so a `char(n)` is padded when it becomes one.
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_types::defined::composition::Conversion;
@@ -139,16 +138,6 @@ fn pathway(from: Oid, to: Oid, context: Context) -> Option<CastKind> {
     None
 }
 
-/// Makes a binary-coercible cast to `bpchar` remove trailing blanks, by using the function of the cast from
-/// `bpchar` to `text`. Comparisons, hashes and index keys use the bytes, so the blanks would count.
-fn trimming_cast(kind: CastKind) -> CastKind {
-    match kind {
-        CastKind::Binary => pathway(Oid::BPCHAR, Oid::TEXT, Context::Implicit).unwrap_or(kind),
-        CastKind::Array(element) => CastKind::Array(Box::new(trimming_cast(*element))),
-        other => other,
-    }
-}
-
 fn has_text_io(oid: Oid) -> bool {
     matches!(oid, Oid::RECORD | Oid::RECORD_ARRAY | Oid::VOID)
         || registry().type_info(oid).is_some_and(|t| t.kind != 'p')
@@ -203,13 +192,12 @@ impl Binder<'_> {
         }
         let from = e.ty();
         let explicit = context == Context::Explicit;
-        if target.typmod == KEEPS_BLANKS_TYPMOD && from.oid == target.oid {
-            return Ok(match from.padded_width() {
-                Some(_) => io_cast(e, target),
-                None => e,
-            });
+        let loses_width = target.typmod == KEEPS_BLANKS_TYPMOD
+            || (context == Context::Assignment && target.typmod == -1 && self.folds());
+        if loses_width && from.oid == target.oid && from.padded_width().is_some() {
+            return Ok(with_own_blanks(e));
         }
-        let typed = match trimmed_for_comparison(e) {
+        let typed = match e {
             Expr::Const(datum, ty) if ty.oid == Oid::UNKNOWN => {
                 return self.literal(datum, target, explicit, position);
             }
@@ -262,40 +250,11 @@ impl Binder<'_> {
         self.apply_typmod(typed, target, explicit)
     }
 
-    /// Trims the elements of an array that has kept their blanks in a written cast to `bpchar[]`, for comparison.
-    pub(crate) fn trimmed_elements(&mut self, array: Expr) -> Expr {
-        match array {
-            _ if array.ty() != PgType::new(Oid::BPCHAR_ARRAY) => array,
-            Expr::Cast {
-                arg,
-                kind,
-                ty,
-                explicit,
-            } => Expr::Cast {
-                arg,
-                kind: trimming_cast(kind),
-                ty,
-                explicit,
-            },
-            Expr::Const(..) if self.folds() => {
-                let kind = trimming_cast(CastKind::Array(Box::new(CastKind::Binary)));
-                self.cast(array, kind, Oid::BPCHAR_ARRAY, false)
-            }
-            _ => array,
-        }
-    }
-
     /// Casts an expression to the type of `target`. The result has a typmod only if the cast depends on it.
     fn cast_towards(&mut self, e: Expr, kind: CastKind, target: PgType, context: Context) -> Expr {
         let explicit = context == Context::Explicit;
         let from = e.ty().oid;
         let ty = match (target.oid, target.typmod) {
-            (Oid::BPCHAR, -1) if explicit && matches!(kind, CastKind::Binary) => {
-                PgType::with_typmod(Oid::BPCHAR, KEEPS_BLANKS_TYPMOD)
-            }
-            (Oid::BPCHAR | Oid::BPCHAR_ARRAY, -1) if !explicit => {
-                return self.cast(e, trimming_cast(kind), target.oid, explicit);
-            }
             // The function that casts an integer takes the length: it keeps the rightmost bits.
             (Oid::BIT | Oid::BIT_ARRAY, 1..)
                 if category(element_of(from).unwrap_or(from)) == 'N' =>
@@ -546,20 +505,16 @@ impl Binder<'_> {
     }
 }
 
-fn io_cast(e: Expr, ty: PgType) -> Expr {
+/// Pads a `char(n)`, or an array of it, for a place that has no width.
+pub(crate) fn with_own_blanks(e: Expr) -> Expr {
+    if e.ty().padded_width().is_none() {
+        return e;
+    }
     Expr::Cast {
+        ty: PgType::with_typmod(e.ty().oid, KEEPS_BLANKS_TYPMOD),
         arg: Box::new(e),
         kind: CastKind::InOut,
-        ty,
         explicit: true,
-    }
-}
-
-/// Trims a `bpchar` value that carries trailing blanks for output (`KEEPS_BLANKS_TYPMOD`), for comparison.
-pub(crate) fn trimmed_for_comparison(e: Expr) -> Expr {
-    match e.ty() {
-        ty if ty.typmod == KEEPS_BLANKS_TYPMOD => io_cast(e, PgType::new(ty.oid)),
-        _ => e,
     }
 }
 

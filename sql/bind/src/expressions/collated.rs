@@ -3,14 +3,14 @@
 //! `bytea`. Under a collation of byte order the tree stays as it is.
 
 use pontoon_base::error::SqlError;
-use pontoon_types::registry::{Function, Operator, registry};
+use pontoon_types::registry::{CastMethod, Function, Operator, registry};
 use pontoon_types::{Datum, Oid, PgType, format_type};
 
 use super::coerce::element_of;
 use super::collation::{Derivation, is_collatable, marked};
 use crate::context::Binder;
 use crate::queries::query::BoundSubquery;
-use crate::tree::{Column, Expr, Rel, SortKey};
+use crate::tree::{CastKind, Column, Expr, Rel, SortKey};
 
 const KEY: &str = "pontoon_collation_key";
 const TEXT_OF_KEY: &str = "pontoon_text_of_key";
@@ -76,6 +76,15 @@ impl<'a> Binder<'a> {
             ))
             .with_hint("Order by values of type text."));
         }
+        let value = match registry().cast(ty.oid, Oid::TEXT).map(|own| &own.method) {
+            Some(CastMethod::Function(trim)) if ty.has_blanks() => Expr::Cast {
+                arg: Box::new(value),
+                kind: CastKind::Function(trim),
+                ty: PgType::new(Oid::TEXT),
+                explicit: false,
+            },
+            _ => value,
+        };
         let key_type = element.map_or(Oid::BYTEA, |_| Oid::BYTEA_ARRAY);
         self.internal_call(
             KEY,

@@ -9,7 +9,7 @@ use sqlparser::ast::{
     self, AccessExpr, BinaryOperator, Expr as Ast, UnaryOperator, Value, ValueWithSpan,
 };
 
-use super::coerce::{Context, array_of, category, trimmed_for_comparison};
+use super::coerce::{Context, array_of, category};
 use crate::analysis::same::same;
 use crate::context::Binder;
 use crate::position_of;
@@ -583,10 +583,7 @@ impl Binder<'_> {
             }
             None => {
                 let (out, ty) = self.unify(bound, "ARRAY", at)?;
-                (
-                    out.into_iter().map(trimmed_for_comparison).collect(),
-                    ty.oid,
-                )
+                (out, ty.oid)
             }
         };
         match array_of(element) {

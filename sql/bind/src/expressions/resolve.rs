@@ -9,7 +9,9 @@ use pontoon_types::registry::{Function, FunctionBody, Operator, Volatility, regi
 use pontoon_types::{Datum, Oid, PgType, RangeType, UserTypes, call, format_type};
 
 use super::call::CallParts;
-use super::coerce::{Context, array_of, category, element_of, is_polymorphic, preferred};
+use super::coerce::{
+    Context, array_of, category, element_of, is_polymorphic, preferred, with_own_blanks,
+};
 use crate::context::Binder;
 use crate::routines::operator::OperatorUse;
 use crate::routines::user_function::ArgumentMatch;
@@ -473,6 +475,12 @@ impl Binder<'_> {
             out.push(arg);
         }
         let result = PgType::with_padding_of(result, out.iter().map(Expr::ty));
+        if self.folds()
+            && matches!(result.oid, Oid::BPCHAR | Oid::BPCHAR_ARRAY)
+            && result.padded_width().is_none()
+        {
+            out = out.into_iter().map(with_own_blanks).collect();
+        }
         if let Some(ty) = targets
             .first()
             .filter(|_| found.function.has_type_argument())

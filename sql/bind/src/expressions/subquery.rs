@@ -4,7 +4,7 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_parse::forms::NamedOperator;
 use pontoon_types::order::elements::ElementSetCache;
 use pontoon_types::registry::Operator;
-use pontoon_types::{Datum, KEEPS_BLANKS_TYPMOD, Oid, PgType};
+use pontoon_types::{Datum, Oid, PgType};
 use sqlparser::ast::{BinaryOperator, Expr as Ast, Query};
 
 use super::coerce::{Context, array_of, element_of};
@@ -199,7 +199,7 @@ impl Binder<'_> {
                 return Err(SqlError::internal("operator types"));
             };
             let l = self.coerce(l, PgType::new(*lt), Context::Implicit, at)?;
-            if column.ty.oid != *rt || column.ty.typmod == KEEPS_BLANKS_TYPMOD {
+            if column.ty.oid != *rt {
                 self.coerce_output(&mut bound, i, PgType::new(*rt), at)?;
             }
             let (op, l) = self.collate_subquery_operator(op, l, (&mut bound, i))?;
@@ -350,7 +350,7 @@ impl Binder<'_> {
                 array_at,
             )?
         };
-        let mut operands = vec![left, self.trimmed_elements(array)];
+        let mut operands = vec![left, array];
         let op = self.collate_operator(op, &mut operands)?;
         let (array, left) = (operands.remove(1), operands.remove(0));
         Ok(Expr::ArrayCompare {

@@ -10,7 +10,6 @@ use crate::analysis::same::same;
 use crate::analysis::walk::{is_volatile, used_columns};
 use crate::context::Binder;
 use crate::expressions::call::CallParts;
-use crate::expressions::coerce::trimmed_for_comparison;
 use crate::expressions::resolve::{ResolvedCall, no_function};
 use crate::position_of;
 use crate::routines::user_function::is_user_call;
@@ -70,7 +69,6 @@ impl Binder<'_> {
         position: usize,
     ) -> Result<SortKey, SqlError> {
         self.require_ordering(expr.ty(), position)?;
-        let expr = trimmed_for_comparison(expr);
         let descending = options.asc == Some(false);
         Ok(SortKey {
             expr,
@@ -197,7 +195,6 @@ impl Binder<'_> {
             order = self.unresolved_order(parts.order, level)?;
         }
         if parts.distinct {
-            args = args.into_iter().map(trimmed_for_comparison).collect();
             for (a, p) in args.iter().zip(&positions) {
                 self.require_equality(a.ty(), *p)?;
             }

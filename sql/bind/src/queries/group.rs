@@ -11,7 +11,6 @@ use super::select::TargetEntry;
 use crate::analysis::same::same;
 use crate::analysis::walk::{children_mut, every_expr_mut, window_mut};
 use crate::context::Binder;
-use crate::expressions::coerce::trimmed_for_comparison;
 use crate::position_of;
 use crate::scope::names::{Clause, CollectedCalls, Level};
 use crate::scope::system_column::is_system;
@@ -472,10 +471,7 @@ impl Binder<'_> {
         }
         Ok(Rel::Aggregate {
             input: Box::new(input),
-            keys: keys
-                .into_iter()
-                .map(|(e, c)| (trimmed_for_comparison(e), c))
-                .collect(),
+            keys,
             sets,
             grouping: groupings,
             calls: std::mem::take(&mut collected.aggregates),

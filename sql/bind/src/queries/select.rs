@@ -18,7 +18,6 @@ use super::query::{BoundSubquery, LimitAndOffset, QueryTail, limit, output_posit
 use crate::analysis::same::same;
 use crate::analysis::walk::is_volatile;
 use crate::context::Binder;
-use crate::expressions::coerce::trimmed_for_comparison;
 use crate::position_of;
 use crate::scope::names::{Clause, Level, NamedColumn};
 use crate::syntax::output_name;
@@ -40,10 +39,10 @@ pub(crate) struct TargetEntry {
 }
 
 impl TargetEntry {
-    /// Coerces an unknown-typed literal to text and trims the trailing blanks of a `bpchar`, for comparison.
+    /// Coerces an unknown-typed literal to text.
     fn resolve_output_type(&mut self, binder: &mut Binder<'_>) -> Result<(), SqlError> {
         let expr = std::mem::replace(&mut self.expr, Expr::Row(Vec::new(), None));
-        self.expr = trimmed_for_comparison(binder.resolve_unknown(expr)?);
+        self.expr = binder.resolve_unknown(expr)?;
         Ok(())
     }
 }
@@ -586,7 +585,7 @@ impl Binder<'_> {
         for e in exprs {
             self.steps.steps(keys.len())?;
             let key = self.output_expr(e, items, level, "DISTINCT ON")?;
-            let key = trimmed_for_comparison(self.resolve_listed_key(key, items)?);
+            let key = self.resolve_listed_key(key, items)?;
             // Earlier releases accept `json` here, and compare its text.
             if key.ty().oid != Oid::JSON {
                 self.require_equality(key.ty(), position_of(e))?;

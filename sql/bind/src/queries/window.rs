@@ -12,7 +12,7 @@ use sqlparser::ast::{
 
 use crate::context::Binder;
 use crate::expressions::call::CallParts;
-use crate::expressions::coerce::{Context, category, trimmed_for_comparison};
+use crate::expressions::coerce::{Context, category};
 use crate::expressions::resolve::ResolvedCall;
 use crate::position_of;
 use crate::scope::names::{Clause, Level};
@@ -257,7 +257,7 @@ impl Binder<'_> {
             let bound = self.expr(e, level)?;
             let bound = self.resolve_unknown(bound)?;
             self.require_ordering(bound.ty(), position_of(e))?;
-            out.partition.push(trimmed_for_comparison(bound));
+            out.partition.push(bound);
         }
         if !order_by.is_empty() {
             out.order = self.plain_order(order_by, level)?;

@@ -19,7 +19,7 @@ use sqlparser::ast::{ObjectName, TableAlias};
 
 use crate::context::Binder;
 use crate::expressions::call::CallParts;
-use crate::expressions::coerce::{Assignee, Context, element_of, is_polymorphic};
+use crate::expressions::coerce::{Assignee, Context, element_of, is_polymorphic, with_own_blanks};
 use crate::position_of;
 use crate::queries::from::{BoundFromItem, aliased_namespace, name_parts};
 use crate::queries::from_function::alias_name;
@@ -151,7 +151,10 @@ impl<'a> Binder<'a> {
             return self.resolve_unknown(value);
         }
         let base = self.base_type(declared);
-        let value = self.coerce(value, base, context, position)?;
+        let mut value = self.coerce(value, base, context, position)?;
+        if base.typmod == -1 && self.folds() {
+            value = with_own_blanks(value);
+        }
         match base.oid == declared {
             true => Ok(value),
             false => self.cast_to_domain(value, declared),

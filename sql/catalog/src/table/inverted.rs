@@ -98,8 +98,12 @@ impl IndexedRow<'_> {
 
     fn exclusion_prefix(&self, table: &TableDesc) -> Vec<u8> {
         let mut prefix = key_prefix(table, self.index, EXCLUSION);
-        for (_, value) in self.keys_with("=") {
-            append_term(&value_term(value), &mut prefix);
+        for (key, value) in self.keys_with("=") {
+            let term = match key.term_kind() {
+                TermKind::TrimmedValue => value_term(&value.without_blanks()),
+                _ => value_term(value),
+            };
+            append_term(&term, &mut prefix);
         }
         prefix
     }

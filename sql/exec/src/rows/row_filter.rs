@@ -8,7 +8,7 @@ use pontoon_base::error::SqlError;
 use pontoon_base::interrupt::InterruptCounter;
 use pontoon_base::memory_limit;
 use pontoon_bind::tree::{Column, SetOp};
-use pontoon_types::{Datum, KEEPS_BLANKS_TYPMOD};
+use pontoon_types::Datum;
 
 use super::Values;
 use super::order::append_group_key;
@@ -17,14 +17,7 @@ use super::order::append_group_key;
 pub(super) fn row_key(row: &[Datum], columns: &[Column]) -> Result<Vec<u8>, SqlError> {
     let mut key = Vec::with_capacity(row.len() * 9);
     for (value, column) in row.iter().zip(columns) {
-        match value {
-            // `bpchar` values with this typmod keep their trailing blanks for output; equality ignores them.
-            Datum::Text(text) if column.ty.typmod == KEEPS_BLANKS_TYPMOD => {
-                let trimmed = Datum::text(text.trim_end_matches(' '));
-                append_group_key(&trimmed, column.ty.oid, &mut key);
-            }
-            _ => append_group_key(value, column.ty.oid, &mut key),
-        }
+        append_group_key(value, column.ty.oid, &mut key);
     }
     memory_limit::track_allocation(key.len())?;
     Ok(key)

@@ -50,7 +50,7 @@ fn native(call: &AggCall) -> Option<(Arc<AggregateUDF>, Form)> {
     let text = matches!(
         oid,
         Some(Oid::TEXT | Oid::VARCHAR | Oid::BPCHAR | Oid::NAME)
-    );
+    ) && !call.args.iter().any(|own| own.ty().has_blanks());
     if call.distinct {
         return (name == "count" && (int || temporal || text))
             .then(|| (count::count_udaf(), Form::Plain));
@@ -228,7 +228,7 @@ fn natives(plan: &Plan) -> Option<NativeAggregates> {
     let simple = has_columns
         && sets.is_none()
         && grouping.is_empty()
-        && keys.iter().all(|k| compares_natively(k.ty().oid));
+        && keys.iter().all(|k| compares_natively(k.ty()));
     if !simple {
         return None;
     }

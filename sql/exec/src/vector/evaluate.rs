@@ -306,6 +306,21 @@ impl Evaluator {
         build_array(oid, values.iter()).map(Value::Column)
     }
 
+    /// An operand for an Arrow kernel, which would compare the trailing blanks of a `bpchar`.
+    fn compared_value(&self, expr: &Expr, batch: &RecordBatch) -> Result<Value, SqlError> {
+        Ok(match self.value(expr, batch)? {
+            value if !expr.ty().has_blanks() => value,
+            Value::Single(value) => Value::Single(value.without_blanks()),
+            Value::Column(array) => {
+                let trimmed = Vec::from_iter(
+                    (0..array.len())
+                        .map(|row| datum_at(array.as_ref(), row, Oid::BPCHAR).without_blanks()),
+                );
+                Value::Column(build_array(Oid::BPCHAR, trimmed.iter())?)
+            }
+        })
+    }
+
     /// Compares with an Arrow kernel; `None` for types that Arrow does not compare as PostgreSQL does.
     fn compare(
         &self,
@@ -323,7 +338,10 @@ impl Evaluator {
         if !have_kernel(a, b) {
             return Ok(None);
         }
-        let (left, right) = (self.value(left, batch)?, self.value(right, batch)?);
+        let (left, right) = (
+            self.compared_value(left, batch)?,
+            self.compared_value(right, batch)?,
+        );
         let rows = batch.num_rows();
         let column = |truths: BooleanArray| Some(Value::Column(Arc::new(truths)));
         if let (Value::Single(_), Value::Single(_)) = (&left, &right) {
@@ -390,10 +408,14 @@ impl Evaluator {
             }
             _ => return Ok(None),
         };
-        let column = self.array(left, batch)?;
+        let column = self.to_array(
+            self.compared_value(left, batch)?,
+            left.ty().oid,
+            batch.num_rows(),
+        )?;
         let mut result = BooleanArray::from(vec![all; column.len()]);
         for item in items {
-            let item = self.to_array(self.value(item, batch)?, item.ty().oid, 1)?;
+            let item = self.to_array(self.compared_value(item, batch)?, item.ty().oid, 1)?;
             let next = compared(comparison, &column, false, &item, true)?;
             let join = if all {
                 boolean::and_kleene

@@ -225,7 +225,7 @@ pub fn form_of(key: &JoinKey) -> Form {
     let int = |o| matches!(o, Oid::INT2 | Oid::INT4 | Oid::INT8);
     if l != r && int(l) && int(r) {
         Form::Widened
-    } else if compares_natively(l) {
+    } else if compares_natively(key.left.ty()) && !key.right.ty().has_blanks() {
         Form::Plain
     } else {
         Form::SortKey

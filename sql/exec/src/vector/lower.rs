@@ -20,8 +20,8 @@ use pontoon_bind::tree::{Column, Expr, SortKey, Subquery};
 use pontoon_kv::NodeId;
 use pontoon_plan::free;
 use pontoon_plan::node::{Op, Plan};
-use pontoon_types::Oid;
 use pontoon_types::order::sort_key;
+use pontoon_types::{Oid, PgType};
 
 use super::aggregate::aggregate;
 use super::bridge::{Input, bridge, detach};
@@ -479,8 +479,10 @@ pub(super) fn unexpected() -> SqlError {
 }
 
 /// Whether Arrow's equality and order of a type's values are PostgreSQL's.
-pub(super) fn compares_natively(oid: Oid) -> bool {
-    !sort_key::needs_key(oid) && !matches!(oid, Oid::FLOAT4 | Oid::FLOAT8 | Oid::TIMETZ)
+pub(super) fn compares_natively(ty: PgType) -> bool {
+    !sort_key::needs_key(ty.oid)
+        && !ty.has_blanks()
+        && !matches!(ty.oid, Oid::FLOAT4 | Oid::FLOAT8 | Oid::TIMETZ)
 }
 
 /// The one expression of a list.

@@ -15,7 +15,6 @@ use futures::stream::try_unfold;
 use pontoon_base::error::SqlError;
 use pontoon_base::scheduling;
 use pontoon_bind::tree::{Column, Expr, SetOp};
-use pontoon_types::KEEPS_BLANKS_TYPMOD;
 
 use super::custom::{CustomExec, schema_of};
 use super::lower::{Lowered, compares_natively};
@@ -52,10 +51,7 @@ pub(super) fn set_operation(
 
 /// Removes duplicate rows.
 pub(super) fn distinct_rows(executor: &Arc<Executor>, below: Lowered) -> Result<Lowered, SqlError> {
-    // That typmod marks `bpchar` values with trailing blanks, which a comparison must ignore.
-    let is_plain = |column: &Column| {
-        compares_natively(column.ty.oid) && column.ty.typmod != KEEPS_BLANKS_TYPMOD
-    };
+    let is_plain = |column: &Column| compares_natively(column.ty);
     // DataFusion cannot group by no columns.
     if !below.columns.is_empty() && below.columns.iter().all(is_plain) {
         return distinct(below);

@@ -51,7 +51,7 @@ pub(super) async fn sort_lowered(
         return bridge_unary(executor, sort_node, below, false);
     };
     let ordering = LexOrdering::new(exprs.into_iter().zip(keys).map(|(expr, key)| {
-        let expr = if compares_natively(expr.ty().oid) {
+        let expr = if compares_natively(expr.ty()) {
             physical(&evaluator, expr, &below)
         } else {
             VectorExpr::physical(Arc::clone(&evaluator), expr, Form::SortKey)

@@ -6,7 +6,7 @@ use pontoon_base::error::SqlError;
 use pontoon_types::TypeOps;
 use pontoon_types::datum::Datum;
 use pontoon_types::oid::{Oid, PgType};
-use pontoon_types::order::compare::compare;
+use pontoon_types::order::compare::compare_as;
 use pontoon_types::registry::{AggregateImpl, AggregateState, EvalContext};
 
 use super::State;
@@ -15,6 +15,7 @@ use super::State;
 /// PostgreSQL.
 struct Extreme {
     value: Datum,
+    ty: Oid,
     /// `Less` for min, `Greater` for max, `Equal` to keep the first value.
     wanted: Ordering,
 }
@@ -23,7 +24,8 @@ impl AggregateState for Extreme {
     fn update(&mut self, args: &[Datum]) -> Result<(), SqlError> {
         if let Some(next) = args.first().filter(|v| !v.is_null())
             && (self.value.is_null()
-                || self.wanted.is_ne() && compare(next, &self.value) != self.wanted.reverse())
+                || self.wanted.is_ne()
+                    && compare_as(self.ty, next, &self.value) != self.wanted.reverse())
         {
             self.value = next.clone();
         }
@@ -43,17 +45,19 @@ impl AggregateState for Extreme {
     }
 }
 
-fn min(_: &[PgType]) -> State {
+fn extreme(types: &[PgType], wanted: Ordering) -> State {
     Box::new(Extreme {
         value: Datum::Null,
-        wanted: Ordering::Less,
+        ty: types.first().map_or(Oid::INVALID, |own| own.oid),
+        wanted,
     })
 }
-fn max(_: &[PgType]) -> State {
-    Box::new(Extreme {
-        value: Datum::Null,
-        wanted: Ordering::Greater,
-    })
+
+fn min(types: &[PgType]) -> State {
+    extreme(types, Ordering::Less)
+}
+fn max(types: &[PgType]) -> State {
+    extreme(types, Ordering::Greater)
 }
 
 /// The implementation of the aggregate `name`; `None` if this file has none for the call. `native` names an
@@ -63,12 +67,7 @@ pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
         "min" | "pontoon_min_key" => (min, "min"),
         "max" | "pontoon_max_key" => (max, "max"),
         "any_value" => {
-            let start = |_: &[PgType]| -> State {
-                Box::new(Extreme {
-                    value: Datum::Null,
-                    wanted: Ordering::Equal,
-                })
-            };
+            let start = |types: &[PgType]| -> State { extreme(types, Ordering::Equal) };
             return Some(AggregateImpl {
                 start,
                 partial: &[Oid::ANYELEMENT],

@@ -11,7 +11,7 @@ use pontoon_types::array::ArrayValue;
 use pontoon_types::datetime::arith;
 use pontoon_types::datum::Datum;
 use pontoon_types::oid::{Oid, PgType};
-use pontoon_types::order::compare::compare;
+use pontoon_types::order::compare::compare_as;
 use pontoon_types::registry::{AggregateImpl, AggregateState, EvalContext};
 
 use super::State;
@@ -67,10 +67,10 @@ impl Ordered {
     /// The most frequent value; the first one on a tie.
     fn mode(&self) -> Datum {
         let mut sorted: Vec<(usize, &Datum)> = self.values.iter().enumerate().collect();
-        sorted.sort_by(|(i, a), (j, b)| compare(a, b).then(i.cmp(j)));
+        sorted.sort_by(|(i, a), (j, b)| compare_as(self.element, a, b).then(i.cmp(j)));
         // The count of the most frequent value so far, and its first index in `values`.
         let mut best: Option<(usize, usize)> = None;
-        for group in sorted.chunk_by(|(_, a), (_, b)| compare(a, b).is_eq()) {
+        for group in sorted.chunk_by(|(_, a), (_, b)| compare_as(self.element, a, b).is_eq()) {
             let first = group.first().map_or(0, |(i, _)| *i);
             let better = best.is_none_or(|(count, at)| {
                 group.len() > count || (group.len() == count && first < at)

@@ -11,7 +11,7 @@ use pontoon_types::body::{Args, DatumResult, Scalar};
 use pontoon_types::datum::Datum;
 use pontoon_types::io;
 use pontoon_types::oid::Oid;
-use pontoon_types::order::compare::compare;
+use pontoon_types::order::compare::{compare, compare_as};
 use pontoon_types::registry::EvalContext;
 
 fn make(element: Oid, dims: Vec<(i32, i32)>, items: Vec<Datum>) -> Datum {
@@ -155,10 +155,10 @@ fn cardinality(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 }
 
 /// Equality in which NULL equals NULL.
-fn same(a: &Datum, b: &Datum) -> bool {
+fn same(ty: Oid, a: &Datum, b: &Datum) -> bool {
     match (a.is_null(), b.is_null()) {
         (true, true) => true,
-        (false, false) => compare(a, b).is_eq(),
+        (false, false) => compare_as(ty, a, b).is_eq(),
         _ => false,
     }
 }
@@ -193,7 +193,7 @@ fn position(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
         .items
         .iter()
         .skip(start)
-        .position(|i| same(i, a.datum(1)));
+        .position(|i| same(array.element, i, a.datum(1)));
     Ok(found.map_or(Datum::Null, |i| Datum::Int4((i + start) as i32 + lower)))
 }
 fn positions(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
@@ -206,7 +206,7 @@ fn positions(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
         .items
         .iter()
         .enumerate()
-        .filter(|(_, v)| same(v, a.datum(1)))
+        .filter(|(_, v)| same(array.element, v, a.datum(1)))
         .map(|(i, _)| Datum::Int4(i as i32 + lower))
         .collect();
     Ok(Datum::Array(Arc::new(ArrayValue::vector(Oid::INT4, items))))
@@ -224,7 +224,7 @@ fn remove(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let items: Vec<Datum> = array
         .items
         .iter()
-        .filter(|v| !same(v, a.datum(1)))
+        .filter(|v| !same(array.element, v, a.datum(1)))
         .cloned()
         .collect();
     let lower = array.dims.first().map_or(1, |d| d.1);
@@ -240,7 +240,7 @@ fn replace(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     }
     let array = a.array(0)?;
     let swap = |v: &Datum| {
-        if same(v, a.datum(1)) {
+        if same(array.element, v, a.datum(1)) {
             a.datum(2).clone()
         } else {
             v.clone()
@@ -344,7 +344,7 @@ fn has(array: &ArrayValue, value: &Datum) -> bool {
         && array
             .items
             .iter()
-            .any(|v| !v.is_null() && compare(v, value).is_eq())
+            .any(|v| !v.is_null() && compare_as(array.element, v, value).is_eq())
 }
 /// Whether `array` has one of the values (`found` true), or lacks one (`found` false).
 fn any_membership_is(

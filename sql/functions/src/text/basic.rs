@@ -273,7 +273,9 @@ fn normalized(a: &[Datum]) -> Result<String, SqlError> {
 /// Implementations by `pg_proc.prosrc`, or by `sql_<OID>` where PostgreSQL defines the function in SQL.
 pub(super) const SCALARS: &[Scalar] = &[
     ("textlen", length),
-    ("bpcharlen", length),
+    ("bpcharlen", |cx, a| {
+        length(cx, &[a.datum(0).without_blanks()])
+    }),
     ("textoctetlen", octet_length),
     ("bpcharoctetlen", octet_length),
     ("sql_1811", bit_length),

@@ -43,7 +43,7 @@ impl SearchableKey<'_> {
             false => (operator.commutator.filter(|_| self.is(right))?, left),
         };
         let kind_supports_operator = match self.kind {
-            TermKind::Value => operator.comparison.is_some(),
+            TermKind::Value | TermKind::TrimmedValue => operator.comparison.is_some(),
             // The operators of arrays have the same names, and another meaning for empty arrays.
             TermKind::Paths => operator.left != Oid::ANYARRAY,
             _ => true,

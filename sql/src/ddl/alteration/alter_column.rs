@@ -280,13 +280,20 @@ impl Ddl {
             Some(_) if old.generated.is_some() => return Err(using_on_generated(&old.name)),
             Some(expr) => {
                 let (bound, text) = self.bind_transform(expr, &old.name, ty, original)?;
-                (bound.ty().oid, text)
+                (bound.ty(), text)
             }
-            None => (old.ty.oid, names::always_quoted(&old.name)),
+            None => (old.ty, names::always_quoted(&old.name)),
         };
-        if !is_assignable(from, ty.oid) {
+        if !is_assignable(from.oid, ty.oid) {
             return Err(no_assignment_cast(ty, &old.name, using.is_some(), self));
         }
+        let source = match from
+            .padded_width()
+            .filter(|_| from.oid == ty.oid && ty.has_blanks())
+        {
+            Some(width) => format!("pg_catalog.rpad({source}, {width})"),
+            None => source,
+        };
         Ok(ColumnSource::OldRow(cast_for_rewrite(&source, ty)))
     }
 

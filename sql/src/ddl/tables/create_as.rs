@@ -214,8 +214,18 @@ impl Ddl {
             &crate::ddl::alteration::rewrite::for_copied_rows(table, &Vec::from_iter(0..tested));
         let mut count = 0;
         while let Some(batch) = rows.next().await? {
-            count +=
-                exec::insert_in_batches(table, rows_of(batch, &output_columns), &context).await?;
+            let mut rows = rows_of(batch, &output_columns);
+            // Such a result is padded to a width that its new column does not have.
+            for (at, column) in output_columns
+                .iter()
+                .enumerate()
+                .filter(|(_, own)| own.ty != own.ty.declared())
+            {
+                for value in rows.iter_mut().filter_map(|row| row.get_mut(at)) {
+                    (_, *value) = pontoon_types::record::field(column.ty, std::mem::take(value));
+                }
+            }
+            count += exec::insert_in_batches(table, rows, &context).await?;
         }
         Ok(count)
     }

@@ -529,7 +529,8 @@ impl Ddl {
                     &want.options,
                 )
                 .await?;
-            sequence.owned_by = Some((table.oid, want.column)); sequence.is_unlogged = want.options.is_unlogged.unwrap_or(table.tuning.is_unlogged);
+            sequence.owned_by = Some((table.oid, want.column));
+            sequence.is_unlogged = want.options.is_unlogged.unwrap_or(table.tuning.is_unlogged);
             sequence.grants.change_owner(
                 std::mem::replace(&mut sequence.owner, table.owner),
                 table.owner,

@@ -125,7 +125,7 @@ pub fn receive(bytes: &[u8], ty: Oid, cx: &dyn EvalContext) -> Result<Datum, Sql
         Oid::NUMERIC => Datum::Numeric(Numeric::receive(bytes)?),
         Oid::XML => io::input(text(bytes)?, PgType::new(ty), cx)?,
         Oid::TEXT | Oid::VARCHAR | Oid::UNKNOWN | Oid::CSTRING => Datum::text(text(bytes)?),
-        Oid::BPCHAR => Datum::text(text(bytes)?.trim_end_matches(' ')),
+        Oid::BPCHAR => Datum::text(text(bytes)?),
         Oid::NAME => io::input(text(bytes)?, PgType::new(Oid::NAME), cx)?,
         // A zero byte is the empty "char".
         Oid::CHAR if bytes == [0] => Datum::text(""),

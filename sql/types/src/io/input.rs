@@ -9,7 +9,7 @@ use crate::io::array_io;
 use crate::kinds::money::MONEY;
 use crate::locale::check_monetary;
 use crate::numeric::Numeric;
-use crate::oid::{KEEPS_BLANKS_TYPMOD, Oid, PgType};
+use crate::oid::{Oid, PgType};
 use crate::registry::{EvalContext, registry};
 use crate::xml::{self, XmlForm};
 use crate::{RangeType, TypeOps, datetime, json, regclass, search};
@@ -25,7 +25,7 @@ pub fn input(text: &str, ty: PgType, cx: &dyn EvalContext) -> Result<Datum, SqlE
         | Oid::PG_NODE_TREE
         | Oid::REFCURSOR
         | Oid::ACLITEM => Datum::text(text),
-        Oid::BPCHAR if ty.typmod == KEEPS_BLANKS_TYPMOD => Datum::text(text),
+        Oid::BPCHAR if ty.has_blanks() => Datum::text(text),
         Oid::BPCHAR => Datum::text(text.trim_end_matches(' ')),
         Oid::XML => xml::parse(text, XmlForm::of_session(cx))?,
         Oid::NAME => Datum::text(name(text)),

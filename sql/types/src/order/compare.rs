@@ -68,7 +68,8 @@ pub fn compare(a: &Datum, b: &Datum) -> Ordering {
     }
 }
 
-/// [`compare`] for values of a known type. It differs for the types of text search, whose datums are texts.
+/// [`compare`] for values of a known type. It differs for `bpchar` and the types of text search, whose datums are
+/// texts.
 pub fn compare_as(ty: Oid, a: &Datum, b: &Datum) -> Ordering {
     let key = |text| {
         let mut key = Vec::new();
@@ -77,6 +78,9 @@ pub fn compare_as(ty: Oid, a: &Datum, b: &Datum) -> Ordering {
     };
     match (a, b) {
         (Datum::Text(a), Datum::Text(b)) if search::has_key(ty) => key(a).cmp(&key(b)),
+        (Datum::Text(a), Datum::Text(b)) if ty == Oid::BPCHAR => {
+            a.trim_end_matches(' ').cmp(b.trim_end_matches(' '))
+        }
         _ => compare(a, b),
     }
 }
@@ -179,7 +183,7 @@ pub fn compare_fields(
         [ty, ..] if is_unordered(*ty) => Err(SqlError::unsupported(
             "a row comparison of a type without an order",
         )),
-        [ty, ..] if search::has_key(*ty) => Ok(compare_as(*ty, a, b)),
+        [ty, ..] if search::has_key(*ty) || *ty == Oid::BPCHAR => Ok(compare_as(*ty, a, b)),
         _ => Ok(compare_operands(a, b, cx)),
     }
 }

@@ -17,6 +17,9 @@ pub fn hash_of_value(value: &Datum, ty: Oid, seed: u64) -> u64 {
         Datum::Float8(number) => hash_of_float(*number, seed),
         Datum::Numeric(_) => hash_of_numeric(&bytes, seed),
         Datum::Interval(span) => hash_of_integer(&(span.total_micros() as i64).to_be_bytes(), seed),
+        Datum::Text(text) if ty == Oid::BPCHAR => {
+            hash_of_bytes(text.trim_end_matches(' ').as_bytes(), seed)
+        }
         Datum::Text(_) | Datum::Bytea(_) | Datum::Uuid(_) => hash_of_bytes(&bytes, seed),
         _ => hash_of_integer(&bytes, seed),
     }

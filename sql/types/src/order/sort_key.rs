@@ -29,6 +29,9 @@ pub fn append(value: &Datum, ty: Oid, out: &mut Vec<u8>) {
     match value {
         Datum::Null => out.push(0xFF),
         Datum::Json(text) if ty != Oid::JSON => json::append_key(text, out),
+        Datum::Text(text) if ty == Oid::BPCHAR => {
+            append_bytes(text.trim_end_matches(' ').as_bytes(), out)
+        }
         Datum::Text(text) if ty == Oid::JSONB => json::append_key(text, out),
         Datum::Text(text) if search::has_key(ty) => search::append_key(text, ty, out),
         _ => append_value(value, out),
@@ -77,7 +80,8 @@ pub(crate) fn append_value(value: &Datum, out: &mut Vec<u8>) {
         }
         Datum::Record(fields) => {
             for (ty, item) in fields.iter() {
-                append_item(item, *ty, out);
+                // Stored keys of composite types have the padding of their fields.
+                append_item(item, if *ty == Oid::BPCHAR { Oid::TEXT } else { *ty }, out);
             }
             out.push(0);
         }
@@ -90,7 +94,7 @@ fn append_item(item: &Datum, ty: Oid, out: &mut Vec<u8>) {
     out.push(if item.is_null() { 2 } else { 1 });
     match item {
         Datum::Null => {}
-        Datum::Text(text) if search::has_key(ty) => search::append_key(text, ty, out),
+        Datum::Text(_) if search::has_key(ty) || ty == Oid::BPCHAR => append(item, ty, out),
         _ => append_value(item, out),
     }
 }

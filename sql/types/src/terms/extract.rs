@@ -36,6 +36,8 @@ const CELL_DIGITS_MAX: usize = 16;
 pub enum TermKind {
     /// The sort key of the value itself.
     Value,
+    /// That of a `bpchar`, without trailing blanks.
+    TrimmedValue,
     /// The elements of an array.
     Elements,
     /// Each scalar of a jsonb value, with a hash of the keys above it.
@@ -83,6 +85,17 @@ pub(super) fn digits(cut: &Cut) -> Term {
         .flat_map(|byte| [byte >> 4, byte & 15])
         .take(CELL_DIGITS_MAX)
         .collect()
+}
+
+/// The term of each element of an array.
+pub(super) fn element_terms(array: &Datum) -> Vec<Term> {
+    let items = array.elements().iter();
+    match array {
+        Datum::Array(array) if array.element == crate::Oid::BPCHAR => {
+            items.map(|own| value_term(&own.without_blanks())).collect()
+        }
+        _ => items.map(value_term).collect(),
+    }
 }
 
 fn cell([lower, upper]: &[Cut; 2]) -> Term {
@@ -148,6 +161,7 @@ impl TermKind {
             "gin_trgm_ops" | "gist_trgm_ops" => Self::Trigrams,
             "gist_ltree_ops" | "gist__ltree_ops" => Self::Paths,
             "range_ops" | "multirange_ops" => Self::Cells,
+            "bpchar_ops" | "gist_bpchar_ops" => Self::TrimmedValue,
             _ => Self::Value,
         }
     }
@@ -173,7 +187,8 @@ impl TermKind {
     fn split(self, value: &Datum) -> Result<Vec<Term>, SqlError> {
         Ok(match self {
             Self::Value => vec![value_term(value)],
-            Self::Elements => value.elements().iter().map(value_term).collect(),
+            Self::TrimmedValue => vec![value_term(&value.without_blanks())],
+            Self::Elements => element_terms(value),
             Self::JsonScalars | Self::JsonScalarsAndKeys => {
                 let (json, mut terms) = (parse_value(&text_of(value))?, Vec::new());
                 add_json_scalars(&json, 0, &mut terms);

@@ -7,8 +7,8 @@
 use pontoon_base::error::SqlError;
 
 use super::extract::{
-    EMPTY, TERM_BYTES_MAX, Term, TermKind, digits, json_key_term, pair_term, path_term, text_of,
-    value_term,
+    EMPTY, TERM_BYTES_MAX, Term, TermKind, digits, element_terms, json_key_term, pair_term,
+    path_term, text_of, value_term,
 };
 use crate::body::Args;
 use crate::extension::lquery::is_of_label;
@@ -97,11 +97,7 @@ fn or_empty(query: TermQuery) -> TermQuery {
 
 fn contains_elements(operand: &Datum, _: &dyn EvalContext) -> QueryResult {
     Ok(TermQuery::all(
-        operand
-            .elements()
-            .iter()
-            .map(value_term)
-            .map(TermQuery::term),
+        element_terms(operand).into_iter().map(TermQuery::term),
     ))
 }
 
@@ -206,6 +202,9 @@ impl TermKind {
             (Self::Value, "=") => |v, _| has_all(Self::Value, v),
             (Self::Value, "<" | "<=") => |v, _| Ok(TermQuery::Leaf([Vec::new(), value_term(v)])),
             (Self::Value, ">" | ">=") => |v, _| Ok(TermQuery::Leaf([value_term(v), vec![u8::MAX; TERM_BYTES_MAX]])),
+            (Self::TrimmedValue, "=") => |v, _| has_all(Self::TrimmedValue, v),
+            (Self::TrimmedValue, "<" | "<=") => return Self::Value.query(operator),
+            (Self::TrimmedValue, ">" | ">=") => |v, _| Ok(TermQuery::Leaf([value_term(&v.without_blanks()), vec![u8::MAX; TERM_BYTES_MAX]])),
             (Self::Elements, "=") => |v, _| has_all(Self::Elements, v),
             (Self::Elements, "@>") => contains_elements,
             (Self::Elements, "&&") => |v, _| has_any(Self::Elements, v),
