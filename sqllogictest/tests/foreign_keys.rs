@@ -147,6 +147,25 @@ fn child_inserts_do_not_conflict_with_non_key_updates_or_other_parents() {
 }
 
 #[test]
+fn a_write_that_is_rolled_back_no_longer_conflicts() {
+    let mut sessions = Sessions::start();
+    let (child, removal) = ("INSERT INTO c VALUES (1)", "DELETE FROM p WHERE id = 1");
+    for schema in SCHEMAS {
+        for (undone, other) in [(child, removal), (removal, child)] {
+            sessions.begin(schema, "", "READ COMMITTED");
+            sessions
+                .first
+                .query_all(&format!(
+                    "{undone}; ROLLBACK TO s; INSERT INTO p VALUES (3)"
+                ))
+                .unwrap();
+            sessions.observer.query_all(other).unwrap();
+            sessions.first.query_all("COMMIT").unwrap();
+        }
+    }
+}
+
+#[test]
 fn a_deferrable_key_is_unique_across_sessions() {
     let mut sessions = Sessions::start();
     let schema = format!("{}; ALTER TABLE c ADD UNIQUE (p) DEFERRABLE", SCHEMAS[1]);

@@ -187,7 +187,7 @@ impl Txn {
         if std::mem::replace(&mut state.finished, true) {
             return Err(Error::Finished);
         }
-        state.savepoints.clear();
+        state.release_savepoints(0);
         Ok(HeldLocks::take(&self.inner, state))
     }
 

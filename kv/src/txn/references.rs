@@ -81,7 +81,7 @@ impl SpanGuard {
         {
             return;
         }
-        self.txn.inner.state.lock().reads.keep(self.spans);
+        self.txn.keep_for_constraint(self.spans);
     }
 }
 
@@ -95,6 +95,15 @@ fn marker(prefix: &[u8], key: &[u8]) -> Vec<u8> {
 }
 
 impl Txn {
+    /// Has the commit validate reads. SERIALIZABLE keeps them after a rollback, since the client has seen their effect.
+    fn keep_for_constraint(&self, reads: Vec<ReadEntry>) {
+        let mut state = self.inner.state.lock();
+        match self.inner.validates {
+            true => state.reads.keep(reads),
+            false => state.keep_constraint_reads(reads),
+        }
+    }
+
     /// A handle whose reads are not validated. The caller must detect or exclude conflicts by other means,
     /// such as a [`SpanGuard`].
     #[must_use]
@@ -192,8 +201,8 @@ impl Txn {
         {
             return Ok(true);
         }
+        self.keep_for_constraint(removals);
         let mut state = self.inner.state.lock();
-        state.reads.keep(removals);
         if state.referenced.len() >= REFERENCED_MAX {
             state.referenced.clear();
         }

@@ -10,6 +10,7 @@ use smallvec::SmallVec;
 
 use crate::keys::{Key, Value};
 use crate::oracle::OracleReading;
+use crate::range::ReadEntry;
 use crate::range::Unlock;
 use crate::range::WriteEntry;
 use crate::routing::Route;
@@ -41,6 +42,8 @@ pub(super) struct SavepointState {
     pub(super) locks: usize,
     /// [`ReadSet::covered_count`] at the savepoint.
     pub(super) covered_reads: usize,
+    /// What the constraints of the writes since then have read, which a rollback makes irrelevant.
+    pub(super) constraint_reads: Option<Box<ReadSet>>,
 }
 
 /// The mutable state of a transaction.
@@ -115,6 +118,23 @@ impl State {
         self.savepoints.clear();
         self.background_spill = None;
         self.writes = WriteBuffer::default();
+    }
+
+    /// Has the commit validate what a constraint has read, unless its write is rolled back.
+    pub(super) fn keep_constraint_reads(&mut self, reads: Vec<ReadEntry>) {
+        match self.savepoints.last_mut() {
+            Some(saved) => saved.constraint_reads.get_or_insert_default().keep(reads),
+            None => self.reads.keep(reads),
+        }
+    }
+
+    /// Forgets the savepoints from this id on. The writes since then stay, and so do the reads of their constraints.
+    pub(super) fn release_savepoints(&mut self, first: u64) {
+        while let Some(saved) = self.savepoints.pop_if(|saved| saved.id >= first) {
+            if let Some(mut reads) = saved.constraint_reads {
+                self.keep_constraint_reads(reads.take());
+            }
+        }
     }
 
     /// Registers a range with a remote leader before locks are taken there.

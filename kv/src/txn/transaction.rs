@@ -505,6 +505,7 @@ impl Txn {
             private,
             locks,
             covered_reads,
+            constraint_reads: None,
         });
         Savepoint(id)
     }
@@ -518,9 +519,10 @@ impl Txn {
             return Err(Error::Finished);
         }
         state.savepoints.retain(|saved| saved.id <= savepoint.0);
-        let Some(saved) = state.savepoints.last() else {
+        let Some(saved) = state.savepoints.last_mut() else {
             return Err(Error::Finished);
         };
+        saved.constraint_reads = None;
         state.writes.restore(&saved.writes);
         state.private.restore(&saved.private);
         state.reads.uncover(saved.covered_reads);
@@ -547,16 +549,13 @@ impl Txn {
         };
         state.writes.restore(&saved.writes);
         state.private.restore(&saved.private);
+        state.referenced.clear();
         Ok(())
     }
 
     /// Forgets the savepoint and those after it; the writes stay.
     pub fn release(&self, savepoint: Savepoint) -> Result<(), Error> {
-        self.inner
-            .state
-            .lock()
-            .savepoints
-            .retain(|saved| saved.id < savepoint.0);
+        self.inner.state.lock().release_savepoints(savepoint.0);
         Ok(())
     }
 }
