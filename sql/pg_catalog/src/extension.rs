@@ -118,4 +118,9 @@ pub(crate) fn members(s: &CatalogSnapshot) -> impl Iterator<Item = (u32, Oid, Oi
         .map(|(class, oid)| (class, Oid(oid), PLPGSQL_EXTENSION))
         .chain(of_pontoon)
         .chain(of_others)
+        .chain(
+            s.extensions
+                .values()
+                .filter_map(|own| Some((PG_TYPE, own.domain?, own.oid))),
+        )
 }

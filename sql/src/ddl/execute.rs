@@ -85,7 +85,7 @@ pub(crate) async fn execute(
         SchemaChange::CreateDomain(name, def) => ddl.create_domain(name, def).await?.into(),
         SchemaChange::AlterDomain(name, action) => ddl.alter_domain(name, action).await?.into(),
         SchemaChange::AlterType(name, action) => ddl.alter_type(name, action).await?.into(),
-        SchemaChange::CreateExtension(s) => ddl.create_extension(s).map(own_name)?,
+        SchemaChange::CreateExtension(s) => ddl.create_extension(s).await.map(own_name)?,
         SchemaChange::AlterExtension(name, action) => {
             ddl.alter_extension(name, action).map(own_name)?
         }

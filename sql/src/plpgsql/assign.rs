@@ -48,6 +48,8 @@ impl Variable {
             actual: VariableType {
                 ty,
                 domain: declared.domain,
+                collation: declared.collation,
+                field_collations: None,
                 fields,
             },
             value,
@@ -263,6 +265,27 @@ impl Frame<'_> {
             self.routine
                 .report(ExtraCheck::StrictMultiAssignment, &self.env, unequal_widths)
         })
+    }
+
+    /// [`Self::assign_row`] for a row of a statement. A record takes the collations of the columns.
+    pub(super) fn assign_result(
+        &mut self,
+        targets: &[Target],
+        columns: &[OutputColumn],
+        row: Vec<Datum>,
+    ) -> Result<(), SqlError> {
+        self.assign_row(targets, row_value(columns, row))?;
+        if let [Target { slot, path }] = targets
+            && path.is_empty()
+            && self.variable(*slot)?.actual.fields.is_some()
+            && columns
+                .iter()
+                .any(|own| own.collation != Default::default())
+        {
+            self.variable_mut(*slot)?.actual.field_collations =
+                Some(columns.iter().map(|own| own.collation).collect());
+        }
+        Ok(())
     }
 
     /// Assigns a row to one record, or its fields to several variables.

@@ -14,7 +14,7 @@ use pontoon_parse::statement::StatementClass;
 use pontoon_types::defined::user_function::Language;
 use pontoon_types::{Datum, Oid, io};
 
-use super::assign::{TypedValue, Variable, row_value};
+use super::assign::{TypedValue, Variable};
 use super::frame::Frame;
 use super::host::StatementResult;
 use crate::engine::binding::EmbeddedBinding;
@@ -195,11 +195,7 @@ impl Frame<'_> {
         let (mut given, mut result) = (Vec::new(), StatementResult::default());
         for sql in using {
             let (value, base) = self.value(sql)?;
-            given.push(Variable::new(
-                DeclaredType { base, domain: None },
-                value,
-                &self.env,
-            ));
+            given.push(Variable::new(DeclaredType::of_base(base), value, &self.env));
         }
         for sql in &dynamic_statements(&text, given.len())? {
             let types = parameters(sql, &given)
@@ -341,10 +337,7 @@ impl Frame<'_> {
                             self.too_many_rows(command)
                         })?;
                 }
-                self.assign_row(
-                    &into.targets,
-                    row_value(&columns, rows.pop().unwrap_or_default()),
-                )
+                self.assign_result(&into.targets, &columns, rows.pop().unwrap_or_default())
             }
         }
     }

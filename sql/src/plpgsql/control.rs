@@ -11,7 +11,6 @@ use pontoon_parse::plpgsql::tree::{
 };
 use pontoon_types::{ArrayValue, Datum, Oid, PgType, format_type};
 
-use super::assign::row_value;
 use super::frame::Frame;
 use super::integer::overwrite;
 
@@ -90,7 +89,7 @@ impl Frame<'_> {
     fn choice(&mut self, choice: &Choice) -> Result<Flow, SqlError> {
         if let Some((slot, operand)) = &choice.operand {
             let (value, base) = self.value(operand)?;
-            self.reset(*slot, DeclaredType { base, domain: None }, value)?;
+            self.reset(*slot, DeclaredType::of_base(base), value)?;
         }
         for (condition, steps) in &choice.branches {
             if self.holds(Some(condition))? {
@@ -172,8 +171,7 @@ impl Frame<'_> {
             Iteration::Rows(targets, command) => {
                 let result = self.command(command, usize::MAX)?;
                 let columns = result.columns.ok_or_else(no_rows)?;
-                let assign =
-                    |frame: &mut Self, row| frame.assign_row(targets, row_value(&columns, row));
+                let assign = |frame: &mut Self, row| frame.assign_result(targets, &columns, row);
                 if result.rows.is_empty() {
                     assign(self, Vec::new())?;
                 }

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::routines::variable::DeclaredType;
-use pontoon_parse::plpgsql::tree::{Command, FetchCursor, Flow, OpenCursor, Slot, TypeOfVariable};
+use pontoon_parse::plpgsql::tree::{
+    Command, FetchCursor, Flow, OpenCursor, Slot, Target, TypeOfVariable,
+};
 use pontoon_parse::statement::FetchDirection;
 use pontoon_types::context::backend::ListedCursor;
 use pontoon_types::{Datum, Oid};
 
-use super::assign::{TypedValue, row_value};
 use super::control::{LoopBody, no_rows};
 use super::frame::Frame;
 use crate::engine::cursor_keys::no_cursor;
@@ -99,22 +100,25 @@ impl Frame<'_> {
         Ok(name)
     }
 
-    /// Moves a cursor. Returns the number of rows, and the last one or a row of NULLs.
+    /// Moves a cursor. Assigns the last row or a row of NULLs, and returns the number of rows.
     fn move_cursor(
-        &self,
+        &mut self,
         name: &str,
         direction: FetchDirection,
-    ) -> Result<(usize, TypedValue), SqlError> {
+        targets: &[Target],
+    ) -> Result<usize, SqlError> {
         let mut state = self.env.runner.shared.state();
         let cursor = state
             .cursors
             .find_mut(name)
             .ok_or_else(|| no_cursor(name))?;
         let mut rows = cursor.move_by(direction)?;
-        Ok((
-            rows.len(),
-            row_value(&cursor.content.columns, rows.pop().unwrap_or_default()),
-        ))
+        let (count, columns) = (rows.len(), Arc::clone(&cursor.content.columns));
+        drop(state);
+        if !targets.is_empty() {
+            self.assign_result(targets, &columns, rows.pop().unwrap_or_default())?;
+        }
+        Ok(count)
     }
 
     pub(super) fn fetch(&mut self, fetch: &FetchCursor) -> Result<(), SqlError> {
@@ -130,8 +134,7 @@ impl Frame<'_> {
                 )
             })?;
         }
-        let (count, row) = self.move_cursor(&name, direction)?;
-        self.assign_row(&fetch.targets, row)?;
+        let count = self.move_cursor(&name, direction, &fetch.targets)?;
         self.note_rows(count)
     }
 
@@ -155,12 +158,15 @@ impl Frame<'_> {
     ) -> Result<Flow, SqlError> {
         let (before, mut is_found) = (self.variable(open.slot)?.value.clone(), false);
         let name = self.open(open, true)?;
+        self.reset(record, DeclaredType::plain(Oid::RECORD), Datum::Null)?;
+        let targets = [Target {
+            slot: record,
+            path: Vec::new(),
+        }];
         let flow = self.repeat(body, |frame| {
-            let (count, (row, _)) = frame.move_cursor(&name, FetchDirection::Forward(1))?;
+            let count = frame.move_cursor(&name, FetchDirection::Forward(1), &targets)?;
             is_found |= count > 0;
-            frame
-                .reset(record, DeclaredType::plain(Oid::RECORD), row)
-                .map(|()| count > 0)
+            Ok(count > 0)
         });
         self.env.runner.shared.state().cursors.close(&name);
         self.variable_mut(open.slot)?.value = before;

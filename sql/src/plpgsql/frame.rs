@@ -199,26 +199,31 @@ impl<'a> Frame<'a> {
         Ok(())
     }
 
+    fn resolved(&self, written: &TypeOfVariable) -> Result<DeclaredType, SqlError> {
+        let cx = self.env.bind_context();
+        match written {
+            TypeOfVariable::SameAs(other) => Ok(self.variable(*other)?.declared),
+            TypeOfVariable::Cursor(_) => Ok(DeclaredType::plain(Oid::REFCURSOR)),
+            TypeOfVariable::Written(ty) => cx.bind(|binder| binder.declared_type(ty)),
+            TypeOfVariable::Collated(ty, name) => {
+                let ty = self.resolved(ty)?;
+                cx.bind(|binder| binder.collated_type(ty, name))
+            }
+        }
+    }
+
     pub(super) fn declare(
         &mut self,
         slot: Slot,
         default: Option<&Embedded>,
     ) -> Result<(), SqlError> {
-        let declared = match self.definition(slot)?.ty.as_ref().ok_or_else(no_slot)? {
-            TypeOfVariable::SameAs(other) => self.variable(*other)?.declared,
-            TypeOfVariable::Cursor(_) => {
-                return self.reset(
-                    slot,
-                    DeclaredType::plain(Oid::REFCURSOR),
-                    Datum::text(&*self.definition(slot)?.name),
-                );
-            }
-            TypeOfVariable::Written(ty) => self
-                .env
-                .bind_context()
-                .bind(|binder| binder.declared_type(ty))
-                .map_err(|error| error.within(&self.routine.function.body))?,
-        };
+        let written = self.definition(slot)?.ty.as_ref().ok_or_else(no_slot)?;
+        let declared = self
+            .resolved(written)
+            .map_err(|error| error.within(&self.routine.function.body))?;
+        if let TypeOfVariable::Cursor(_) = written {
+            return self.reset(slot, declared, Datum::text(&*self.definition(slot)?.name));
+        }
         self.reset(slot, declared, Datum::Null)?;
         let value: TypedValue =
             default.map_or(Ok((Datum::Null, declared.base)), |sql| self.value(sql))?;

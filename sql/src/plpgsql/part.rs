@@ -46,7 +46,9 @@ impl Frame<'_> {
         value: &TypedValue,
     ) -> Result<bool, SqlError> {
         let Some(Variable {
-            declared: DeclaredType { base, domain: None },
+            declared: DeclaredType {
+                base, domain: None, ..
+            },
             value: Datum::Array(array),
             ..
         }) = self.variables.get_mut(slot)
@@ -64,10 +66,7 @@ impl Frame<'_> {
         let Ok(at) = usize::try_from(i64::from(index) - i64::from(*lower)) else {
             return Ok(false);
         };
-        let ty = DeclaredType {
-            base: PgType::with_typmod(*element, base.typmod),
-            domain: None,
-        };
+        let ty = DeclaredType::of_base(PgType::with_typmod(*element, base.typmod));
         let value = self.env.convert(value.clone(), ty)?;
         let bytes = value.estimated_memory();
         if let Some(item) = items.get_mut(at) {
@@ -116,7 +115,7 @@ impl Frame<'_> {
                 let fields = fields
                     .iter()
                     .cloned()
-                    .map(|(name, base)| (name, DeclaredType { base, domain: None }));
+                    .map(|(name, base)| (name, DeclaredType::of_base(base)));
                 RowType {
                     oid,
                     fields: fields.collect(),
@@ -188,14 +187,7 @@ impl Frame<'_> {
             ty: element,
         };
         let part = eval(&part, &NoRow, &*self.env.eval, &[])?;
-        let part = Variable::new(
-            DeclaredType {
-                base: element,
-                domain: None,
-            },
-            part,
-            &self.env,
-        );
+        let part = Variable::new(DeclaredType::of_base(element), part, &self.env);
         let (new, _) = self.with_part((name, part), rest, value)?;
         let path = Datum::record(
             indexes

@@ -249,6 +249,8 @@ impl Routine {
             .map(|own| VariableType {
                 ty: own.base,
                 domain: own.domain,
+                collation: None,
+                field_collations: None,
                 fields: None,
             });
         Arc::new(self.variables(sql, types.collect()))

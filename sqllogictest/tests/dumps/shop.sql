@@ -94,7 +94,7 @@ CREATE EXTENSION earthdistance;
 CREATE TEXT SEARCH DICTIONARY all_stems (TEMPLATE = snowball, LANGUAGE = french);
 CREATE TEXT SEARCH CONFIGURATION plain_french (COPY = french);
 ALTER TEXT SEARCH CONFIGURATION plain_french ALTER MAPPING FOR word WITH unaccent, all_stems;
-CREATE TABLE feed (title text CHECK (title #+ 'x' <> ''), body xml, area cube);
+CREATE TABLE feed (title text CHECK (title #+ 'x' <> ''), body xml, area cube, place earth);
 CREATE INDEX ON feed USING gin (to_tsvector('plain_french', title));
 INSERT INTO feed VALUES ('Été', '<a b="1">c</a>', '(1,2),(3,4)');
 CREATE VIEW titles AS SELECT title FROM feed;

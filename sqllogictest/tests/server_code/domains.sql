@@ -17,3 +17,20 @@ DO $$DECLARE x pos := 1; BEGIN RAISE NOTICE '% %', pg_typeof(x), which(x); END$$
 PREPARE own (pos) AS SELECT $1, pg_typeof($1); EXECUTE own (1); SELECT parameter_types FROM pg_prepared_statements
 CREATE TABLE other ()
 EXECUTE own (0)
+CREATE FUNCTION outs(OUT a pos, OUT b text) LANGUAGE sql AS $$SELECT 1::pos, 'x'$$; CREATE FUNCTION same(anyelement) RETURNS anyelement LANGUAGE sql AS 'SELECT $1'; CREATE FUNCTION zero() RETURNS record LANGUAGE sql AS 'SELECT 0'
+SELECT pg_typeof(a), pg_typeof((outs()).a), pg_typeof(same(a)), pg_typeof(array_agg(a) OVER ()), pg_typeof(lag(a, 1) OVER ()) FROM outs()
+SELECT * FROM zero() AS z (a pos)
+SELECT CASE WHEN i > 0 THEN t.* END, pg_typeof(CASE WHEN i > 0 THEN t END), t.* IN (SELECT x FROM t x) FROM t
+-- Collations.
+CREATE DOMAIN word AS text COLLATE "en-x-icu"; CREATE TABLE words (w text COLLATE "en-x-icu"); INSERT INTO words VALUES ('a')
+CREATE FUNCTION one(OUT word) LANGUAGE plpgsql AS $$BEGIN $1 := 'a'; END$$; CREATE FUNCTION two() RETURNS word LANGUAGE sql AS $$SELECT 'a'::word$$; CREATE FUNCTION early(a word) RETURNS bool LANGUAGE plpgsql AS $$BEGIN RETURN a < 'B'; END$$
+SELECT one() < 'B', two() < 'B', (SELECT x < 'B' FROM one() x), early('a')
+DO $$DECLARE a text COLLATE "en-x-icu" := 'a'; b word := 'a'; c words.w%TYPE := 'a'; d text := 'a'; r record; k CURSOR FOR TABLE words; BEGIN SELECT w, d AS plain INTO r FROM words; RAISE NOTICE '% % % % % %', a < 'B', b < 'B', c < 'B', d < 'B', r.w < 'B', r.plain < 'B'; FOR s IN k LOOP RAISE NOTICE '%', s.w < 'B'; END LOOP; END$$
+DO $$DECLARE a int COLLATE "C"; BEGIN END$$
+-- The domain of an extension.
+CREATE EXTENSION earthdistance CASCADE; CREATE TABLE places (at earth); INSERT INTO places VALUES (ll_to_earth(1, 2)); SELECT round(latitude(at)), pg_typeof(at) FROM places
+INSERT INTO places VALUES ('(1, 2, 3)')
+DROP DOMAIN earth CASCADE
+DROP EXTENSION earthdistance
+DROP TABLE places; CREATE SCHEMA geo; ALTER EXTENSION earthdistance SET SCHEMA geo; SELECT typnamespace::regnamespace, deptype FROM pg_type JOIN pg_depend ON objid = oid AND deptype = 'e' WHERE typname = 'earth'
+DROP EXTENSION earthdistance; SELECT count(*) FROM pg_type WHERE typname = 'earth'

@@ -63,7 +63,7 @@ impl Derivation {
     }
 
     /// The derivation of a query's output column as an enclosing query sees it.
-    fn outside(self) -> Self {
+    pub(crate) fn outside(self) -> Self {
         match self {
             Self::Explicit(collation) => Self::declared(Some(collation)),
             other => other,
@@ -224,6 +224,12 @@ impl Binder<'_> {
         }
         let of_column = |column: &Column| self.columns.collation(column.id);
         match e {
+            _ if let Some(own) = self
+                .result_of_call(e)
+                .and_then(|ty| self.collation_of_type(ty)) =>
+            {
+                Derivation::declared(Some(own))
+            }
             _ if !is_collatable(ty) && ty.underlying_user_type().is_some() => self.of_composite(ty),
             Expr::Column(id, _) => self.columns.collation(*id),
             Expr::Cast {
@@ -266,6 +272,14 @@ impl Binder<'_> {
                 all
             }
         }
+    }
+
+    /// The collation of a domain, or of the elements of an array of one.
+    pub(crate) fn collation_of_type(&self, declared: Oid) -> Option<Oid> {
+        self.cx
+            .catalog
+            .domain(declared.underlying_user_type()?)?
+            .collation
     }
 
     /// The collation of an operation on `operands`.

@@ -4,12 +4,14 @@
 use std::collections::HashMap;
 
 use pontoon_types::Oid;
+use pontoon_types::defined::user_function::CallSignature;
 use sqlparser::ast::{Expr as Ast, Function, FunctionArg, FunctionArgExpr, FunctionArguments};
 
 use super::type_name::resolve_with_domain;
 use crate::context::Binder;
+use crate::routines::user_function::as_user_call;
 use crate::state::columns::common_domain;
-use crate::tree::{CastKind, Expr, SubqueryKind};
+use crate::tree::{CastKind, ColId, Expr, SubqueryKind};
 
 /// The written expressions that have a domain.
 #[derive(Default)]
@@ -18,6 +20,8 @@ pub(crate) struct WrittenDomains {
     by_address: HashMap<usize, Oid>,
     /// The result type of the user-defined function that the node being bound calls.
     pub(crate) of_call: Option<Oid>,
+    /// The declared types of the fields that a function in FROM returns.
+    pub(crate) outputs: HashMap<ColId, Vec<Oid>>,
 }
 
 fn address(written: &Ast) -> usize {
@@ -38,9 +42,35 @@ impl Binder<'_> {
         (self.base_type(declared).oid != declared).then_some(declared)
     }
 
+    /// The declared type of a call of a user-defined function, or of one of its output parameters.
+    pub(super) fn result_of_call(&self, value: &Expr) -> Option<Oid> {
+        let signature = |call: &Expr| match call {
+            Expr::Call { function, args, .. }
+                if as_user_call(function, args).is_some()
+                    && let [_, Expr::Const(signature, _), inputs @ ..] = args.as_slice() =>
+            {
+                CallSignature::from_datum(signature, inputs.len())
+            }
+            _ => None,
+        };
+        match value {
+            Expr::Field { record, index, .. } => match &**record {
+                Expr::Column(id, _) => self.written_domains.outputs.get(id)?.get(*index).copied(),
+                call => signature(call)?.columns.get(*index).copied(),
+            },
+            call => Some(signature(call)?.result),
+        }
+    }
+
     /// The domain of a column, a variable, a scalar subquery, or a field or an element of one.
     pub(crate) fn domain_of_reference(&self, value: &Expr) -> Option<Oid> {
         match value {
+            _ if let Some(declared) = self.result_of_call(value) => self.as_domain(declared),
+            Expr::Cast {
+                kind: CastKind::Collate(_),
+                arg,
+                ..
+            } => self.domain_of_reference(arg),
             Expr::Column(id, _) => self.columns.domain(*id),
             Expr::Param(at, _) => self.visible_variables()?.types.get(*at)?.domain,
             Expr::Cast {
@@ -67,14 +97,24 @@ impl Binder<'_> {
         }
     }
 
-    fn domain_of_arguments(&self, call: &Function) -> Option<Oid> {
+    /// The domain of a call of a built-in function that passes its arguments on.
+    fn domain_of_built_in(&self, call: &Function) -> Option<Oid> {
         let FunctionArguments::List(list) = &call.args else {
             return None;
         };
-        common_domain(list.args.iter().map(|own| match own {
+        let mut all = list.args.iter().map(|own| match own {
             FunctionArg::Unnamed(FunctionArgExpr::Expr(own)) => self.domain_of(own),
             _ => None,
-        }))
+        });
+        match call.name.0.last()?.as_ident()?.value.as_str() {
+            "coalesce" | "greatest" | "least" => common_domain(all),
+            "lag" | "lead" | "first_value" | "last_value" | "nth_value" => {
+                common_domain(all.step_by(2))
+            }
+            "array_agg" => Some(all.next()??.underlying_user_type()?.user_array()),
+            "unnest" => all.next()??.underlying_user_type(),
+            _ => None,
+        }
     }
 
     /// Records the domain of an expression, from those of its operands.
@@ -106,9 +146,9 @@ impl Binder<'_> {
                     .chain([&**otherwise])
                     .map(|own| self.domain_of(own)),
             ),
-            (Ast::Function(call), Expr::Coalesce(..) | Expr::Extreme { .. }) => {
-                self.domain_of_arguments(call)
-            }
+            (Ast::Function(call), _) => self
+                .domain_of_built_in(call)
+                .filter(|own| self.base_type(*own).oid == value.ty().oid),
             (Ast::Array(array), _) => {
                 common_domain(array.elem.iter().map(|own| self.domain_of(own)))
                     .and_then(Oid::underlying_user_type)

@@ -158,6 +158,7 @@ impl Binder<'_> {
             Ast::CompoundFieldAccess { root, access_chain } => {
                 self.access(root, access_chain, level)
             }
+            Ast::QualifiedWildcard(..) if let Some(row) = self.starred_row(e, level)? => Ok(row),
             Ast::QualifiedWildcard(..) | Ast::Wildcard(_) => {
                 Err(SqlError::unsupported("a row expansion in this place").at(position()))
             }
@@ -165,9 +166,15 @@ impl Binder<'_> {
         }
     }
 
-    /// Binds an operand, where `t.*` is the whole row. A stored query has `t` instead, which every release reads,
-    /// so no column may have that name.
+    /// Binds an operand, where `t.*` is the whole row.
     pub(crate) fn value_or_row(&mut self, e: &Ast, level: &Level<'_>) -> Result<Expr, SqlError> {
+        self.starred_row(e, level)?
+            .map_or_else(|| self.expr(e, level), Ok)
+    }
+
+    /// The whole row, if `e` is `t.*`. A stored query has `t` instead, which every release reads, so no column may have
+    /// that name.
+    fn starred_row(&mut self, e: &Ast, level: &Level<'_>) -> Result<Option<Expr>, SqlError> {
         if let Ast::QualifiedWildcard(name, star) = strip_parens(e)
             && let [ast::ObjectNamePart::Identifier(alias)] = name.0.as_slice()
             && let Ok(row) = level.star_row(None, alias)
@@ -180,7 +187,7 @@ impl Binder<'_> {
             );
             self.note_reference(std::slice::from_ref(alias), &row, level);
             self.count_copy(&row)?;
-            return Ok(row);
+            return Ok(Some(row));
         }
         if let Ast::QualifiedWildcard(name, _) = strip_parens(e)
             && let [ast::ObjectNamePart::Identifier(alias)] = name.0.as_slice()
@@ -192,9 +199,9 @@ impl Binder<'_> {
                     .filter(|own| own.ty().oid.is_record())
                     .ok_or(error)
             })?;
-            return self.count_copy(&row).map(|()| row);
+            return self.count_copy(&row).map(|()| Some(row));
         }
-        self.expr(e, level)
+        Ok(None)
     }
 
     fn unqualified_column(
@@ -505,12 +512,12 @@ impl Binder<'_> {
                 }
                 None => self.coerce_to_bool(test, "CASE/WHEN", at)?,
             });
-            results.push(self.expr(result, level)?);
+            results.extend(self.bind_with_row_types(&[result], level)?);
         }
         let has_else = else_result.is_some();
         // PostgreSQL looks at ELSE first when it chooses the type.
         if let Some(e) = else_result {
-            results.insert(0, self.expr(e, level)?);
+            results.splice(..0, self.bind_with_row_types(&[e], level)?);
         }
         let at = position_of(whole);
         for operands in [&tests, &results] {

@@ -23,7 +23,7 @@ pub(crate) struct DefinedColumn {
     pub(crate) name: Arc<str>,
     /// For a domain, its base type.
     pub(crate) ty: PgType,
-    domain: Option<Oid>,
+    pub(crate) domain: Option<Oid>,
 }
 
 /// The argument type of a function that needs a column definition list.

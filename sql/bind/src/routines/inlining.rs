@@ -19,7 +19,7 @@ use crate::analysis::walk::{any_expr, is_volatile, is_volatile_rel};
 use crate::context::Binder;
 use crate::expressions::coerce::{Context, is_polymorphic};
 use crate::queries::from::VIEW_DEPTH_MAX;
-use crate::tree::{CastKind, Column, Expr, Rel, SubqueryKind};
+use crate::tree::{CastKind, Column, Derivation, Expr, Rel, SubqueryKind};
 
 /// A call whose body is being bound.
 struct CallFrame {
@@ -205,7 +205,10 @@ impl Binder<'_> {
             return Ok(None);
         };
         let mut arguments = arguments.to_vec();
-        let collation = self.result_derivation(&arguments, self.base_type(function.result));
+        let collation = match self.collation_of_type(function.result) {
+            None => self.result_derivation(&arguments, self.base_type(function.result)),
+            declared => Derivation::declared(declared),
+        };
         // The body can use a parameter any number of times, so these arguments are computed once, before it.
         let mut computed = Vec::new();
         for argument in arguments

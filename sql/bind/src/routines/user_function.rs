@@ -24,8 +24,8 @@ use crate::position_of;
 use crate::queries::from::{BoundFromItem, aliased_namespace, name_parts};
 use crate::queries::from_function::alias_name;
 use crate::scope::names::{Clause, Level, NamedColumn, Namespace};
-use crate::state::columns::RecordFields;
-use crate::tree::{BoundQuery, Expr, Rel};
+use crate::state::columns::{RecordFields, common_domain};
+use crate::tree::{BoundQuery, Derivation, Expr, Rel};
 
 /// The start of the names of the internal functions.
 const CALL: &str = "pontoon_call";
@@ -287,7 +287,7 @@ impl<'a> Binder<'a> {
                 values.push((default, 0));
             }
         }
-        let signature = CallSignature {
+        let mut signature = CallSignature {
             collation: self
                 .derivation_of_all(&*args)
                 .resolved(self.cx.catalog, "")
@@ -295,6 +295,7 @@ impl<'a> Binder<'a> {
                 .flatten(),
             ..self.call_signature(found.function, &declared, &actual)?
         };
+        self.keep_polymorphic_domain(&found, parts, &mut signature);
         for ((arg, written), at) in args.drain(..).zip(&parts.args).zip(&found.parameters) {
             if let Some(values) = given.get_mut(*at) {
                 values.push((arg, position_of(written)));
@@ -310,6 +311,37 @@ impl<'a> Binder<'a> {
             arguments,
             signature,
         }))
+    }
+
+    /// Makes `anyelement` mean the domain that all polymorphic arguments have.
+    fn keep_polymorphic_domain(
+        &self,
+        found: &ArgumentMatch<'_>,
+        parts: &CallParts<'_>,
+        signature: &mut CallSignature,
+    ) {
+        let polymorphic = found
+            .declared
+            .iter()
+            .zip(&parts.args)
+            .filter(|(ty, _)| ty.is_polymorphic());
+        let Some(domain) = common_domain(
+            polymorphic.map(|(ty, own)| self.domain_of(own).filter(|_| *ty == Oid::ANYELEMENT)),
+        )
+        .filter(|_| found.function.composition.is_none()) else {
+            return;
+        };
+        let declared = found
+            .function
+            .parameter_types
+            .iter()
+            .chain([&found.function.result]);
+        for (_, actual) in declared
+            .zip(signature.inputs.iter_mut().chain([&mut signature.result]))
+            .filter(|(ty, _)| **ty == Oid::ANYELEMENT)
+        {
+            *actual = domain;
+        }
     }
 
     /// The value of the parameter with an index in a call that omits it.
@@ -547,7 +579,10 @@ impl<'a> Binder<'a> {
         let message = match call.signature.result {
             Oid::RECORD if call.signature.columns.len() < 2 => {
                 let defined = self.defined_columns(alias)?;
-                call.signature.columns = defined.iter().map(|own| own.ty.oid).collect();
+                call.signature.columns = defined
+                    .iter()
+                    .map(|own| own.domain.unwrap_or(own.ty.oid))
+                    .collect();
                 return Ok(Some(
                     defined
                         .into_iter()
@@ -589,7 +624,18 @@ impl<'a> Binder<'a> {
             [(name, _)] if !name.is_empty() => name,
             _ => alias_name(alias).unwrap_or(label),
         };
-        let column = self.new_column(name, self.base_type(call.signature.result));
+        let of_arguments = call
+            .signature
+            .collation
+            .filter(|_| !call.signature.result.is_record());
+        let collation = Derivation::declared(
+            self.collation_of_type(call.signature.result)
+                .or(of_arguments),
+        );
+        let column = self.collated_column(name, self.base_type(call.signature.result), collation);
+        self.written_domains
+            .outputs
+            .insert(column.id, call.signature.columns.clone());
         self.columns
             .declare_domain(column.id, self.as_domain(call.signature.result));
         // A call tests the constraints of the domains in its result.

@@ -14,7 +14,7 @@ use sqlparser::ast::{Ident, ObjectName};
 
 use crate::context::Binder;
 use crate::expressions::coerce::Context;
-use crate::expressions::collation::{Derivation, is_collatable, marked};
+use crate::expressions::collation::{Derivation, is_collatable, marked, not_collatable};
 use crate::expressions::type_name::resolve_with_domain;
 use crate::state::columns::RecordFields;
 use crate::tree::{CastKind, Expr};
@@ -26,13 +26,20 @@ pub struct DeclaredType {
     pub base: PgType,
     /// The type itself, if it is a domain or holds one.
     pub domain: Option<Oid>,
+    /// That of a COLLATE clause, or of the column in `%TYPE`.
+    pub collation: Option<Oid>,
 }
 
 impl DeclaredType {
     pub fn plain(oid: Oid) -> Self {
+        Self::of_base(PgType::new(oid))
+    }
+
+    pub fn of_base(base: PgType) -> Self {
         Self {
-            base: PgType::new(oid),
+            base,
             domain: None,
+            collation: None,
         }
     }
 
@@ -40,6 +47,7 @@ impl DeclaredType {
         Self {
             base: base_of(oid, types).unwrap_or(PgType::new(oid)),
             domain: has_domain(oid, types).then_some(oid),
+            collation: None,
         }
     }
 
@@ -55,6 +63,9 @@ pub struct VariableType {
     pub domain: Option<Oid>,
     /// For the type `record`, the fields of the assigned row.
     pub fields: Option<RecordFields>,
+    pub collation: Option<Oid>,
+    /// Those of `fields`, if one is not the default.
+    pub field_collations: Option<Arc<[Derivation]>>,
 }
 
 /// The variables that a statement may name. Each is a parameter.
@@ -92,8 +103,11 @@ impl Binder<'_> {
     pub fn declared_type(&self, written: &WrittenType) -> Result<DeclaredType, SqlError> {
         let (relation, column) = match written {
             WrittenType::Named(ty) => {
-                return resolve_with_domain(ty, self)
-                    .map(|(base, domain)| DeclaredType { base, domain });
+                return resolve_with_domain(ty, self).map(|(base, domain)| DeclaredType {
+                    base,
+                    domain,
+                    collation: None,
+                });
             }
             WrittenType::OfRelation(relation, column) => (relation, column),
         };
@@ -118,12 +132,31 @@ impl Binder<'_> {
                 Some((_, own)) => Ok(DeclaredType {
                     base: own.ty,
                     domain: own.domain,
+                    collation: own.collation,
                 }),
                 None => Err(SqlError::new(
                     SqlState::UNDEFINED_COLUMN,
                     format!("column \"{column}\" of relation \"{name}\" does not exist"),
                 )),
             },
+        }
+    }
+
+    /// `ty COLLATE name`.
+    pub fn collated_type(
+        &self,
+        ty: DeclaredType,
+        name: &ObjectName,
+    ) -> Result<DeclaredType, SqlError> {
+        let collation = Some(
+            self.cx
+                .catalog
+                .collation_named(self.cx.search_path, name)?
+                .oid,
+        );
+        match is_collatable(ty.base.oid) {
+            true => Ok(DeclaredType { collation, ..ty }),
+            false => Err(not_collatable(ty.base, self)),
         }
     }
 
@@ -164,17 +197,29 @@ impl Binder<'_> {
             .references
             .get(at)
             .filter(|own| own.name.first().is_some_and(|own| own == first))?;
-        let (parameter, ty) = (
+        let (parameter, variable) = (
             reference.parameter,
-            variables.types.get(reference.parameter)?.ty,
+            variables.types.get(reference.parameter)?,
+        );
+        let (ty, of_domain) = (
+            variable.ty,
+            variable.domain.and_then(|own| self.collation_of_type(own)),
         );
         let value = match &variables.constants {
             Some(constants) => Expr::Const(constants.get(parameter)?.clone(), ty),
             None => Expr::Param(parameter, ty),
         };
         Some(
-            match variables.collation.filter(|_| is_collatable(ty.oid)) {
-                Some(own) => (marked(value, Derivation::Implicit(own), false), reference),
+            match variable
+                .collation
+                .or(variables.collation)
+                .or(of_domain)
+                .filter(|_| is_collatable(ty.oid))
+            {
+                Some(own) => (
+                    marked(value, Derivation::declared(Some(own)), false),
+                    reference,
+                ),
                 None => (value, reference),
             },
         )
@@ -189,16 +234,23 @@ impl Binder<'_> {
         let fields = self.record_fields(&Expr::Param(reference.parameter, value.ty()));
         let fields = fields.ok_or_else(|| unassigned_record(&reference.name.join(".")))?;
         let fields = fields.iter().cloned().enumerate();
+        let collations = self.visible_variables().and_then(|all| {
+            all.types
+                .get(reference.parameter)?
+                .field_collations
+                .as_deref()
+        });
         Ok(fields
             .map(|(index, (name, ty))| {
-                (
-                    name,
-                    Expr::Field {
-                        record: Box::new(value.clone()),
-                        index,
-                        ty,
-                    },
-                )
+                let field = Expr::Field {
+                    record: Box::new(value.clone()),
+                    index,
+                    ty,
+                };
+                match collations.and_then(|all| all.get(index)) {
+                    None | Some(Derivation::Default) => (name, field),
+                    Some(own) => (name, marked(field, own.outside(), false)),
+                }
             })
             .collect())
     }

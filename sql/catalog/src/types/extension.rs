@@ -48,6 +48,9 @@ pub struct ExtensionDesc {
     pub comment: Option<String>,
     #[serde(default = "pontoon_types::acl::bootstrap_owner")]
     pub owner: Oid,
+    /// The domain that it has created: `earth`.
+    #[serde(default)]
+    pub domain: Option<Oid>,
 }
 
 impl ExtensionDesc {
@@ -57,6 +60,7 @@ impl ExtensionDesc {
             schema,
             comment: Some(extension.comment.to_owned()),
             owner: pontoon_types::acl::POSTGRES_ROLE,
+            domain: None,
         }
     }
 }

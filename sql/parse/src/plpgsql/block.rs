@@ -1,6 +1,6 @@
 //! Parses a block: its declarations, its steps and its handlers of errors.
 
-use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::error::SqlState;
 use sqlparser::tokenizer::Token;
 
 use super::body::BodyParser;
@@ -107,10 +107,8 @@ impl BodyParser<'_> {
             }
             _ => TypeOfVariable::Written(written_type(&mut self.p)?),
         };
-        match self.p.at(&["collate"]) {
-            true => Err(SqlError::unsupported("the collation of a variable")
-                .at(self.p.position())
-                .into()),
+        match self.p.eat(&["collate"]) {
+            true => Ok(TypeOfVariable::Collated(Box::new(ty), self.p.qualified()?)),
             false => Ok(ty),
         }
     }

@@ -65,6 +65,8 @@ pub enum TypeOfVariable {
     Written(WrittenType),
     /// `variable%TYPE`.
     SameAs(Slot),
+    /// `type COLLATE name`.
+    Collated(Box<TypeOfVariable>, sqlparser::ast::ObjectName),
     /// A bound cursor.
     Cursor(Box<CursorQuery>),
 }

@@ -103,13 +103,30 @@ fn whole(table: Arc<TableDesc>) -> Relation {
 }
 
 impl Ddl {
+    /// These objects, and the domains of the extensions among them.
+    fn with_members(&self, objects: &BTreeSet<Oid>) -> BTreeSet<Oid> {
+        let domains = objects
+            .iter()
+            .filter_map(|oid| self.catalog().extensions.get(oid)?.domain);
+        domains.chain(objects.iter().copied()).collect()
+    }
+
     /// Drops `types`, or fails without `cascade` if they are in use.
     pub(crate) async fn drop_with_dependents(
         &mut self,
         types: &BTreeSet<Oid>,
         cascade: bool,
     ) -> Result<(), SqlError> {
-        let dependents = self.type_dependents(types, None);
+        let mut dependents = self.type_dependents(&self.with_members(types), None);
+        // An extension stands for its members.
+        for member in self
+            .catalog()
+            .extensions
+            .values()
+            .filter_map(|own| own.domain)
+        {
+            dependents.retain(|(what, _)| *what != self.type_text(member));
+        }
         if !dependents.is_empty() && !cascade {
             let dropped: Vec<_> = types.iter().map(|ty| self.type_text(*ty)).collect();
             return Err(refuse_drop(&dropped, dependents));
@@ -215,7 +232,7 @@ impl Ddl {
 
     /// Removes types with all that uses them.
     pub(crate) async fn remove_types(&mut self, types: &BTreeSet<Oid>) -> Result<(), SqlError> {
-        let types = &self.catalog().with_dependents(types.clone());
+        let types = &self.catalog().with_dependents(self.with_members(types));
         let domains = self
             .catalog()
             .domains()

@@ -8,10 +8,10 @@ use pontoon_catalog::names;
 use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_catalog::types::extension::{ExtensionDesc, all_extensions};
 use pontoon_parse::ddl::extension::{AlterExtension, CreateExtension};
-use pontoon_parse::statement::Drop;
-use pontoon_types::Oid;
+use pontoon_parse::statement::{Drop, SchemaChange, Statement};
 use pontoon_types::extension::Extension;
 use pontoon_types::registry::registry;
+use pontoon_types::{Oid, TypeDesc};
 
 use crate::ddl::execute::Ddl;
 
@@ -68,6 +68,18 @@ impl Ddl {
         {
             self.check_free_type(extension.schema, ty.name)?;
         }
+        if let Some(domain) = extension
+            .domain
+            .and_then(|oid| self.catalog().types.get(&oid))
+            .filter(|own| own.schema != extension.schema)
+        {
+            let moved = TypeDesc {
+                schema: extension.schema,
+                ..TypeDesc::clone(domain)
+            };
+            self.check_free_type(moved.schema, &moved.name)?;
+            self.change.put(moved)?;
+        }
         self.change.put(extension).map(drop)
     }
 
@@ -94,14 +106,80 @@ impl Ddl {
             SqlState::SUCCESSFUL_COMPLETION,
             format!("installing required extension \"{name}\""),
         );
-        self.create_extension(&CreateExtension {
+        self.install(&CreateExtension {
             name: name.to_owned(),
             version: None,
             ..create.clone()
         })
     }
 
-    pub(crate) fn create_extension(&mut self, create: &CreateExtension) -> Result<(), SqlError> {
+    pub(crate) async fn create_extension(
+        &mut self,
+        create: &CreateExtension,
+    ) -> Result<(), SqlError> {
+        self.install(create)?;
+        match self.extension(&create.name)? {
+            (extension, own) if extension.name == "earthdistance" && own.domain.is_none() => {
+                Box::pin(self.create_earth(own)).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Creates the domain of `earthdistance`: the points on the surface of the Earth.
+    async fn create_earth(&mut self, extension: ExtensionDesc) -> Result<(), SqlError> {
+        let [own, cube] = [extension.schema, self.extension("cube")?.1.schema].map(|oid| {
+            names::always_quoted(
+                self.catalog()
+                    .schemas
+                    .get(&oid)
+                    .map_or("pg_catalog", |own| &own.name),
+            )
+        });
+        let parsed = pontoon_parse::split(&format!(
+            "CREATE DOMAIN {own}.earth AS {cube}.cube
+             CONSTRAINT not_point CHECK ({cube}.cube_is_point(VALUE))
+             CONSTRAINT not_3d CHECK ({cube}.cube_dim(VALUE) <= 3)
+             CONSTRAINT on_surface CHECK (abs({cube}.cube_distance(VALUE, '(0)') / {own}.earth() - 1) < 1e-6)"
+ ))?;
+        let Some(Statement::Ddl(SchemaChange::CreateDomain(name, definition))) =
+            parsed.first().map(|own| &own.statement)
+        else {
+            return Err(SqlError::internal("not a domain"));
+        };
+        self.create_domain(name, definition).await?;
+        let domain = Some(self.named_type(name)?.oid);
+        self.change
+            .put(ExtensionDesc {
+                domain,
+                ..extension
+            })
+            .map(drop)
+    }
+
+    /// Fails if a type belongs to an extension.
+    pub(super) fn check_not_member(&self, ty: Oid) -> Result<(), SqlError> {
+        let Some((extension, _)) = self
+            .catalog()
+            .installed_extensions()
+            .find(|(_, own)| own.domain == Some(ty))
+        else {
+            return Ok(());
+        };
+        let message = format!(
+            "cannot drop {} because extension {} requires it",
+            self.type_text(ty),
+            extension.name
+        );
+        Err(
+            SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message).with_hint(format!(
+                "You can drop extension {} instead.",
+                extension.name
+            )),
+        )
+    }
+
+    fn install(&mut self, create: &CreateExtension) -> Result<(), SqlError> {
         let name = create.name.as_str();
         if self.extension(name).is_ok() {
             let message = format!("extension \"{name}\" already exists");

@@ -195,6 +195,7 @@ impl Ddl {
             }
             match self.named_type(name) {
                 Ok(ty) => {
+                    self.check_not_member(ty.oid)?;
                     types.insert(ty.oid);
                 }
                 Err(error) if error.state == SqlState::WRONG_OBJECT_TYPE => {
