@@ -52,7 +52,9 @@ impl<S: Stream> Connection<S> {
                 }
                 Frontend::CopyDone(_) => {
                     let Self { io, cancel, .. } = self;
-                    return io.run_cancellable(cancel, sink.done()).await;
+                    let tag = io.run_cancellable(cancel, sink.done()).await?;
+                    self.session.end_copy();
+                    return Ok(tag);
                 }
                 Frontend::CopyFail(reason) => {
                     return Err(SqlError::new(

@@ -1,13 +1,19 @@
 //! Tables that are computed when they are read: pg_catalog, information_schema and
 //! pontoon_internal.
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock};
+
 use pontoon_base::error::SqlError;
 use pontoon_kv::cluster::Overview;
 use pontoon_kv::concurrency::LockInfo;
+use pontoon_types::acl::POSTGRES_ROLE;
 use pontoon_types::registry::EvalContext;
-use pontoon_types::{Datum, Oid};
+use pontoon_types::{Datum, Oid, PgType};
 
-use crate::desc::CatalogSnapshot;
+use crate::desc::{
+    CatalogSnapshot, ColumnDesc, INFORMATION_SCHEMA, PG_CATALOG, PONTOON_INTERNAL, TableDesc,
+};
 use crate::listing::{KeyKind, Listing};
 
 /// Computes rows from the catalog snapshot of the transaction.
@@ -57,7 +63,43 @@ pub struct VirtualTable {
     pub rows: VirtualRowSource,
 }
 
+/// The virtual tables of a crate above this one, which `inventory::submit!` registers before `main`.
+pub struct VirtualTables(pub fn() -> &'static [VirtualTable]);
+
+inventory::collect!(VirtualTables);
+
+/// By OID, a descriptor of each virtual table, from which its row type derives.
+pub static VIRTUAL_RELATIONS: LazyLock<BTreeMap<Oid, Arc<TableDesc>>> = LazyLock::new(|| {
+    let all = inventory::iter::<VirtualTables>().flat_map(|own| own.0());
+    all.map(|own| (own.oid, Arc::new(own.descriptor())))
+        .collect()
+});
+
 impl VirtualTable {
+    /// The OID of its schema.
+    pub fn schema_oid(&self) -> Oid {
+        match self.schema {
+            "pg_catalog" => PG_CATALOG,
+            "pontoon_internal" => PONTOON_INTERNAL,
+            _ => INFORMATION_SCHEMA,
+        }
+    }
+
+    fn descriptor(&self) -> TableDesc {
+        let columns = (1..)
+            .zip(self.columns)
+            .map(|(attnum, (name, ty))| ColumnDesc::plain(attnum, *name, PgType::new(*ty)));
+        TableDesc {
+            oid: self.oid,
+            name: self.name.to_owned(),
+            schema: self.schema_oid(),
+            schema_name: self.schema.to_owned(),
+            owner: POSTGRES_ROLE,
+            columns: columns.collect(),
+            ..TableDesc::default()
+        }
+    }
+
     /// Whether the rows, or the columns at these positions, depend on [`Listing::statistics`].
     pub fn shows_statistics(&self, positions: &[usize]) -> bool {
         let mut read = positions.iter().filter_map(|at| self.columns.get(*at));

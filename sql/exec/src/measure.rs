@@ -1,6 +1,6 @@
 //! [`Measurements`]: the plans that an execution has used, and the rows and times of their operators.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -30,6 +30,8 @@ pub struct Measurements {
     pub(crate) plans: Mutex<Vec<Arc<Plan>>>,
     /// By [`Plan::id`].
     pub(crate) operators: Mutex<HashMap<u64, Measured>>,
+    /// The number and the time of the calls of each trigger, by the names of its table and itself.
+    pub(crate) triggers: Mutex<BTreeMap<(String, String), (usize, Duration)>>,
 }
 
 impl ExecContext {
@@ -43,6 +45,17 @@ impl ExecContext {
     /// The time now, if measurements are taken.
     pub(crate) fn start_measuring(&self) -> Option<Instant> {
         self.measurements.is_some().then(Instant::now)
+    }
+
+    /// Records the call of a trigger that has run since `started`.
+    pub(crate) fn measure_trigger(&self, table: &str, trigger: &str, started: Option<Instant>) {
+        if let Some((all, started)) = self.measurements.as_ref().zip(started) {
+            let mut triggers = all.triggers.lock();
+            let (calls, time) = triggers
+                .entry((table.to_owned(), trigger.to_owned()))
+                .or_default();
+            (*calls, *time) = (*calls + 1, *time + started.elapsed());
+        }
     }
 
     /// Records rows that an operator has produced since `started`. `are_first` begins a run.

@@ -40,3 +40,4 @@ mod server;
 mod text;
 mod vector;
 mod xml;
+mod xml_build;

@@ -95,6 +95,7 @@ impl Bodies {
             return Some(FunctionBody::Set { body, columns });
         }
         let eval = comparison
+            .or_else(|| tid::returning_xid8(source, result))
             .or_else(|| self.scalars.get(source).copied())
             .or_else(|| range::scalar(source, result));
         Some(FunctionBody::Scalar {
@@ -110,6 +111,7 @@ fn scalars() -> Vec<Scalar> {
         aggregate::transition::SCALARS,
         crate::later_versions::SCALARS,
         crate::xml::SCALARS,
+        crate::xml_build::SCALARS,
         server::access::SCALARS,
         server::advisory::SCALARS,
         arrays::array::SCALARS,

@@ -19,7 +19,7 @@ fn invalid(message: &'static str) -> SqlError {
     SqlError::new(SqlState::DATA_EXCEPTION, message)
 }
 
-fn escaped(text: &str) -> String {
+pub(crate) fn escaped(text: &str) -> String {
     text.replace('&', "&amp;")
         .replace('<', "&lt;")
         .replace('>', "&gt;")

@@ -1,5 +1,7 @@
 //! [`Parser`]: the token cursor that the grammar reads from. Words are compared case-folded.
 
+use std::collections::BTreeMap;
+
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::keywords;
 use sqlparser::ast::{Ident, ObjectName, ObjectNamePart};
@@ -50,6 +52,8 @@ pub(crate) struct Parser<'a> {
     pub(crate) clause_bytes: usize,
     /// The clauses of the tree that is being parsed.
     clauses: Option<Box<Clauses>>,
+    /// The aliases that are left out, by the index of the token after their place; `None` for that of a subquery.
+    pub(crate) implied_aliases: BTreeMap<usize, Option<String>>,
 }
 
 /// The folded text of an unquoted word.
@@ -70,6 +74,7 @@ impl<'a> Parser<'a> {
             height: Height::default(),
             clause_bytes: 0,
             clauses: None,
+            implied_aliases: BTreeMap::new(),
         }
     }
 
@@ -158,6 +163,25 @@ impl<'a> Parser<'a> {
         let bounds = tokens.first().zip(tokens.last());
         let text = bounds.and_then(|(first, last)| self.sql.get(first.start..last.end));
         text.unwrap_or_default().to_owned()
+    }
+
+    /// [`Self::text_since`] with the implied aliases written out, for a definition that must outlast renames and name the
+    /// table of each column. A subquery gets the alias that PostgreSQL 16 prints.
+    pub(crate) fn definition_since(&self, start: usize) -> String {
+        let (mut text, mut subqueries, mut added) = (self.text_since(start), 0, 0);
+        for (after, name) in self.implied_aliases.range(start + 1..self.index + 1) {
+            let alias = match name {
+                Some(name) => format!(" AS {}", keywords::quoted(name)),
+                None if subqueries == 0 => " unnamed_subquery ".to_owned(),
+                None => format!(" unnamed_subquery_{subqueries} "),
+            };
+            subqueries += usize::from(name.is_none());
+            if let Some((first, last)) = self.tokens.get(start).zip(self.tokens.get(after - 1)) {
+                text.insert_str(last.end - first.start + added, &alias);
+                added += alias.len();
+            }
+        }
+        text
     }
 
     /// PostgreSQL's error for a failed rule, with its position in the whole query string.

@@ -39,6 +39,7 @@ mod syntax;
 mod utility;
 
 pub use ddl::storage::{OnCommit, TEMPORARY_ALIAS, TEMPORARY_SCHEMA_NAME, is_temporary};
+pub use expressions::xml::identifier_of_xml_name;
 pub use split::{
     cte_names, expression, list_items, natural_joins, parse_query, split, stored_policy,
 };

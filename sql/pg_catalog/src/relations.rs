@@ -45,11 +45,7 @@ pub(crate) fn derived_oid(table: Oid, n: i16) -> Oid {
 pub(crate) fn virtual_schema(snapshot: &CatalogSnapshot, table: &VirtualTable) -> Oid {
     snapshot
         .schema_named(table.schema)
-        .unwrap_or(match table.schema {
-            "pg_catalog" => pontoon_catalog::desc::PG_CATALOG,
-            "pontoon_internal" => pontoon_catalog::desc::PONTOON_INTERNAL,
-            _ => pontoon_catalog::desc::INFORMATION_SCHEMA,
-        })
+        .unwrap_or(table.schema_oid())
 }
 
 /// The non-constant fields of a pg_class row.
@@ -236,7 +232,7 @@ pub(crate) fn pg_class(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalCont
             kind: if v.kind == 'r' { "r" } else { "v" },
             columns: v.columns.len(),
             has_rules: v.kind == 'v',
-            row_type: crate::tables::row_type_of(v),
+            row_type: v.oid.row_type().unwrap_or_default(),
             has_index: system_table(v.oid).is_some(),
             tuning: system_table(v.oid)
                 .map(|table| table.tuning)

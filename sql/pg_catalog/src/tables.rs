@@ -8,7 +8,7 @@ use pontoon_base::error::SqlError;
 use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_catalog::listing::KeyKind;
 use pontoon_catalog::virtual_tables::{
-    CatalogRowsFn, KeyColumns, ListedRowsFn, VirtualRowSource, VirtualTable,
+    CatalogRowsFn, KeyColumns, ListedRowsFn, VirtualRowSource, VirtualTable, VirtualTables,
 };
 use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, Oid};
@@ -38,23 +38,7 @@ pub static TABLES: LazyLock<Vec<VirtualTable>> = LazyLock::new(|| {
 static BY_NAME: LazyLock<HashMap<(&'static str, &'static str), &'static VirtualTable>> =
     LazyLock::new(|| TABLES.iter().map(|t| ((t.schema, t.name), t)).collect());
 
-/// The OID of the row type of a virtual table. PostgreSQL fixes only a few.
-pub(crate) fn row_type_of(table: &VirtualTable) -> Oid {
-    const FIRST_OWN: u32 = 16_000;
-    Oid(match table.name {
-        "pg_type" => 71,
-        "pg_attribute" => 75,
-        "pg_proc" => 81,
-        "pg_class" => 83,
-        "pg_database" => 1_248,
-        "pg_authid" => 2_842,
-        "pg_auth_members" => 2_843,
-        _ => (FIRST_OWN..)
-            .zip(&*TABLES)
-            .find(|(_, own)| own.oid == table.oid)
-            .map_or(0, |(oid, _)| oid),
-    })
-}
+inventory::submit!(VirtualTables(|| &TABLES));
 
 /// Looks up a virtual table by schema and name.
 pub fn find(schema: &str, name: &str) -> Option<&'static VirtualTable> {

@@ -30,6 +30,8 @@ pub(crate) struct DdlResult {
     pub(crate) index_build: Option<IndexBuild>,
     /// The tables whose AFTER TRUNCATE triggers are still to fire.
     pub(crate) truncated: Vec<Arc<TableDesc>>,
+    /// The table of CREATE TABLE AS, if its query may write and so has not run yet.
+    pub(crate) unfilled: Option<Oid>,
 }
 
 /// The state of a running DDL statement.
@@ -41,6 +43,7 @@ pub(crate) struct Ddl {
     /// The statement is the whole transaction, which commits as soon as it returns.
     pub(super) is_whole_txn: bool,
     pub(super) index_build: Option<IndexBuild>,
+    pub(super) unfilled: Option<Oid>,
     /// Set while ALTER TABLE changes columns.
     pub(super) column_changes: Option<ColumnChanges>,
 }
@@ -62,6 +65,7 @@ pub(crate) async fn execute(
         notices: Vec::new(),
         is_whole_txn,
         index_build: None,
+        unfilled: None,
         column_changes: None,
     };
     ddl.authorize(statement)?;
@@ -122,6 +126,7 @@ pub(crate) async fn execute(
     Ok(DdlResult {
         tag,
         truncated,
+        unfilled: ddl.unfilled,
         catalog: ddl.change.finish(&ddl.runner, queueing).boxed().await?,
         notices: ddl.notices,
         index_build: ddl.index_build,

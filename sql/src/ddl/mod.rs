@@ -32,4 +32,5 @@ pub(crate) use objects::database::template_name;
 pub(crate) use publish::publish;
 pub(crate) use rights::authorize::authorize_database_command;
 pub(crate) use tables::expression::column_default;
+pub(crate) use tables::rows_to_store;
 pub(crate) use tables::temporary::{apply_on_commit, changes_only_temporary, is_repeatable};

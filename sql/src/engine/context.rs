@@ -58,6 +58,8 @@ pub(crate) struct SharedSession {
     pub(crate) connection: Option<(Endpoints, i64)>,
     pub(crate) encryption: Option<Encryption>,
     pub(crate) activity: Mutex<Activity>,
+    /// `current_query()`: the whole query string, or the text of the prepared statement that runs.
+    pub(crate) query: Mutex<Arc<str>>,
     /// The role that has logged in, and its name at that time.
     pub(crate) login_role: Oid,
     pub(crate) user: String,
@@ -98,6 +100,7 @@ impl SharedSession {
             connection: None,
             encryption: None,
             activity: Mutex::default(),
+            query: Mutex::default(),
             engine,
             user,
             pid,

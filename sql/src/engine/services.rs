@@ -103,6 +103,10 @@ impl SessionAccess for StatementContext {
         self.catalog.database_name()
     }
 
+    fn current_query(&self) -> Arc<str> {
+        Arc::clone(&self.shared.query.lock())
+    }
+
     fn backend_pid(&self) -> i32 {
         self.shared.pid
     }

@@ -173,6 +173,8 @@ impl SharedSession {
             activity: _,
             cursor_keys: _,
             listed_statements: _,
+            // The log of a replay has it for each statement.
+            query: _,
             // Reset before each use.
             was_consulted: _,
             // Constant, or not the session's own.

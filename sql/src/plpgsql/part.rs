@@ -1,4 +1,4 @@
-//! Replaces a part of a variable: a field of a row, an element of an array, or a member of a `jsonb` value.
+//! Replaces a part of a variable: a field of a row, an element or a slice of an array, or a member of a `jsonb` value.
 
 use std::sync::Arc;
 
@@ -9,16 +9,26 @@ use pontoon_bind::routines::variable::{DeclaredType, no_field, unassigned_record
 use pontoon_bind::tree::Expr;
 use pontoon_parse::plpgsql::tree::{Slot, TargetPart};
 use pontoon_plan::eval::{NoRow, eval};
+use pontoon_types::record::Field;
 use pontoon_types::registry::registry;
 use pontoon_types::{ArrayValue, Datum, Oid, PgType, call, check_dimensions, format_type};
 
 use super::assign::{RowType, TypedValue, Variable, fields_of};
 use super::frame::Frame;
+use super::host::Environment;
 
 /// A [`TargetPart`] with the values of its subscripts.
 pub(super) enum PathPart<'p> {
     Field(&'p str),
     Element(Vec<TypedValue>),
+    /// The argument of `pontoon_set_slice`: pairs of bounds, with a boolean for an omitted one.
+    Slice(Vec<Field>),
+}
+
+fn not_subscriptable(ty: PgType, env: &Environment) -> SqlError {
+    let name = format_type(ty, env.eval.types());
+    let message = format!("cannot subscript type {name} because it does not support subscripting");
+    SqlError::new(SqlState::DATATYPE_MISMATCH, message)
 }
 
 impl Frame<'_> {
@@ -33,6 +43,15 @@ impl Frame<'_> {
                 .map(|sql| self.value(sql))
                 .collect::<Result<_, _>>()
                 .map(PathPart::Element),
+            TargetPart::Slice(bounds) => bounds
+                .as_flattened()
+                .iter()
+                .map(|bound| match bound {
+                    Some(sql) => Ok((Oid::INT4, self.value_as(sql, Oid::INT4)?)),
+                    None => Ok((Oid::BOOL, Datum::Bool(true))),
+                })
+                .collect::<Result<_, _>>()
+                .map(PathPart::Slice),
         });
         parts.collect()
     }
@@ -99,8 +118,34 @@ impl Frame<'_> {
             [PathPart::Element(indexes), rest @ ..] => {
                 self.with_element((name, old), indexes, rest, value)?
             }
+            [PathPart::Slice(bounds), rest @ ..] => {
+                self.with_slice((name, old), bounds, rest, value)?
+            }
         };
         Ok((new, ty))
+    }
+
+    fn with_slice(
+        &self,
+        (name, old): (&str, Variable),
+        bounds: &[Field],
+        rest: &[PathPart<'_>],
+        value: TypedValue,
+    ) -> Result<Datum, SqlError> {
+        let ty = old.actual.ty;
+        let element = element_of(ty.oid).ok_or_else(|| not_subscriptable(ty, &self.env))?;
+        check_dimensions(bounds.len() / 2)?;
+        let slice = Variable::new(DeclaredType::of_base(ty), Datum::Null, &self.env);
+        let (new, _) = self.with_part((name, slice), rest, value)?;
+        let array = match old.value {
+            Datum::Null => Datum::Array(ArrayValue::empty(element).into()),
+            array => array,
+        };
+        call(
+            registry().sole_function("pontoon_set_slice")?,
+            &[array, new, Datum::record(bounds.to_vec())],
+            &*self.env.eval,
+        )
     }
 
     fn with_field(
@@ -153,11 +198,7 @@ impl Frame<'_> {
         let Some(element) =
             element_of(ty.oid).map(|element| PgType::with_typmod(element, ty.typmod))
         else {
-            let message = format!(
-                "cannot subscript type {} because it does not support subscripting",
-                format_type(ty, self.env.eval.types())
-            );
-            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+            return Err(not_subscriptable(ty, &self.env));
         };
         check_dimensions(indexes.len())?;
         let indexes: Vec<_> = indexes

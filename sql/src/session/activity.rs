@@ -57,6 +57,12 @@ impl Session {
 
     /// Marks the session as idle. The server calls it with each ReadyForQuery.
     pub fn report_idle(&self) {
+        // An idle session must not keep a large query string.
+        let mut query = self.shared.query.lock();
+        if query.len() > SHOWN_BYTES_MAX {
+            *query = Arc::default();
+        }
+        drop(query);
         let mut activity = self.shared.activity.lock();
         (activity.state_changed, activity.progress) = (now_micros(), None);
         activity.state = match self.status() {

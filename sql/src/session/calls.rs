@@ -51,6 +51,15 @@ fn too_many_callers(_: TryAcquireError) -> SqlError {
     .with_detail(format!("A node runs at most {CALLERS_MAX} at a time."))
 }
 
+/// The error for a function's `command` on a table that an enclosing statement writes.
+pub(super) fn table_in_use(command: &str, table: &TableDesc) -> SqlError {
+    let name = &table.name;
+    let message = format!(
+        "cannot {command} \"{name}\" because it is being used by active queries in this session"
+    );
+    SqlError::new(SqlState::OBJECT_IN_USE, message)
+}
+
 /// What the statements of a session may do.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum WriteAccess {
@@ -68,19 +77,19 @@ pub(super) struct Nesting {
     pub(super) routines: Arc<Routines>,
     pub(super) depth: usize,
     pub(super) access: WriteAccess,
-    trigger_depth: i32,
+    pub(super) trigger_depth: i32,
     /// The statement of a function that has made the call.
     pub(super) site: Option<Arc<CallSite>>,
     /// The innermost one that writes.
-    write: Option<Arc<EnclosingWrite>>,
-    /// One of them cannot take over a changed catalog: COPY or TRUNCATE.
+    pub(super) write: Option<Arc<EnclosingWrite>>,
+    /// One of them is in the middle of its own change of the catalog: TRUNCATE, before it has emptied its tables.
     pub(super) has_fixed_catalog: bool,
     /// Set if all of them are CALL or DO outside a transaction block.
     pub(super) control: Option<Arc<TransactionControl>>,
 }
 
 /// A running write, with the descriptors to which it is bound.
-struct EnclosingWrite {
+pub(super) struct EnclosingWrite {
     used: Arc<Dependencies>,
     catalog: Arc<CatalogSnapshot>,
     outer: Option<Arc<EnclosingWrite>>,
@@ -138,13 +147,7 @@ impl Nesting {
                     new == **old
                 };
                 if !now.tables.get(&old.oid).is_some_and(is_kept) {
-                    return Err(SqlError::new(
-                        SqlState::OBJECT_IN_USE,
-                        format!(
-                            "cannot {command} \"{}\" because it is being used by active queries in this session",
-                            old.name
-                        ),
-                    ));
+                    return Err(table_in_use(command, old));
                 }
             }
         }
@@ -167,7 +170,7 @@ pub(super) struct Caller {
     reader: Option<Txn>,
     has_open_readers: bool,
     /// `None` if the functions may only read.
-    effects: Option<Arc<Mutex<CallEffects>>>,
+    pub(super) effects: Option<Arc<Mutex<CallEffects>>>,
 }
 
 impl Caller {
@@ -443,21 +446,6 @@ impl Session {
         });
         runner.functions = Some(Arc::<Caller>::clone(&caller));
         Ok(caller)
-    }
-
-    /// [`Self::begin_calls`] for a utility statement that fires triggers, and never reaches [`Self::end_calls`].
-    pub(super) fn begin_utility_calls(
-        &mut self,
-        runner: &mut Runner,
-    ) -> Result<Arc<Caller>, SqlError> {
-        self.begin_calls(
-            runner,
-            Nesting {
-                has_fixed_catalog: true,
-                ..self.nesting_within(None)
-            },
-            FunctionCalls::Volatile,
-        )
     }
 
     /// Takes over what the functions of a finished statement have changed.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
+use pontoon_bind::routines::user_function::FunctionCalls;
 use pontoon_catalog::names;
 use pontoon_parse::Statement;
 use pontoon_parse::statement::{Copy, CopySubject, Name};
@@ -113,9 +114,25 @@ impl Session {
             )))
         }))
         .await?;
-        self.begin_utility_calls(&mut runner)?;
+        let used = Arc::new(Dependencies::of_load(
+            &catalog,
+            &*copied_table(&catalog, &runner, name, "to")?,
+        ));
+        let nesting = self.nesting_within(Some((&used, &catalog)));
+        let caller = self.begin_calls(&mut runner, nesting, FunctionCalls::Volatile)?;
         let outcome = copy_in(&runner, &catalog, name, columns, options, filter)?;
-        self.transaction().statements += 1;
+        let tx = self.transaction();
+        tx.statements += 1;
+        tx.copy_effects.clone_from(&caller.effects);
         Ok(outcome)
+    }
+
+    /// Called after COPY FROM has succeeded. Takes over what its triggers and functions have changed.
+    pub fn end_copy(&mut self) {
+        if let Some(tx) = &mut self.transaction
+            && let Some(effects) = tx.copy_effects.take()
+        {
+            tx.take_over(&effects.lock());
+        }
     }
 }

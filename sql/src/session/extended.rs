@@ -396,6 +396,7 @@ impl Session {
                 self.text = Arc::clone(&parsed.text);
             }
             self.report_active(&parsed.text, self.statement_time);
+            self.shared.query.lock().clone_from(&parsed.text);
             self.record_and_log_start(&parsed);
             if parsed.as_of.is_some() {
                 Box::pin(self.apply_as_of(&parsed, &params, &prepared.params)).await?;

@@ -22,6 +22,7 @@ mod cursor;
 mod databases;
 mod explain;
 mod extended;
+mod fill_table;
 mod lock_table;
 mod login;
 mod maintenance;

@@ -30,6 +30,8 @@ pub(super) struct NestedSession {
     session: Session,
     /// For each open block, the number of earlier calls on advisory locks.
     advisory_calls: Vec<usize>,
+    /// Its procedure has begun a transaction, in which no statement has run yet.
+    is_transaction_new: bool,
 }
 
 /// Reads an outcome to its end, and keeps the first `rows_max` rows.
@@ -71,7 +73,7 @@ fn check_utility(statement: &Statement, nesting: &Nesting) -> Result<(), SqlErro
         Statement::Show(_) | Statement::Unsupported(_) => return Ok(()),
         Statement::Ddl(_) if nesting.has_fixed_catalog => {
             return Err(SqlError::unsupported(
-                "a schema change in a function that COPY or TRUNCATE calls",
+                "a schema change in a BEFORE TRUNCATE trigger",
             ));
         }
         Statement::Ddl(change) => change.name(),
@@ -120,6 +122,7 @@ impl NestedSession {
         Self {
             session,
             advisory_calls: Vec::new(),
+            is_transaction_new: false,
         }
     }
 
@@ -149,7 +152,9 @@ impl Host for NestedSession {
     }
 
     fn end_transaction(&mut self, commits: bool, chain: bool) -> Result<(), SqlError> {
-        wait_blocking(self.session.end_in_procedure(commits, chain).boxed())
+        wait_blocking(self.session.end_in_procedure(commits, chain).boxed())?;
+        self.is_transaction_new = true;
+        Ok(())
     }
 
     fn run(
@@ -159,6 +164,19 @@ impl Host for NestedSession {
         values: Arc<[Datum]>,
         rows_max: usize,
     ) -> Result<StatementResult, SqlError> {
+        if std::mem::take(&mut self.is_transaction_new)
+            && let Statement::SetTransaction {
+                session: false,
+                modes,
+            } = statement
+        {
+            // A transaction has its modes from its start, so another one takes the place of the empty one.
+            self.session.transaction().statements = 0;
+            self.session.set_transaction(false, modes)?;
+            return self
+                .end_transaction(true, true)
+                .map(|()| StatementResult::default());
+        }
         let (interrupts, session) = (self.session.interrupts(), &mut self.session);
         let work = StatementToRun::Embedded(statement, binding);
         session.transaction().statements = 1;
@@ -198,6 +216,7 @@ impl Host for NestedSession {
     }
 
     fn begin_block(&mut self) -> Result<(), SqlError> {
+        self.is_transaction_new = false;
         finish_blocking(self.session.savepoint(BLOCK).boxed())?;
         self.advisory_calls
             .push(self.session.shared.advisory.call_count());

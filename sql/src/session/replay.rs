@@ -70,6 +70,8 @@ struct ReplayStatement {
     before: SessionState,
     /// Microseconds since 1970 at its start.
     time: i64,
+    /// `current_query()`.
+    query: Arc<str>,
     result_digest: Arc<ResultDigest>,
 }
 
@@ -360,6 +362,7 @@ impl Session {
             params,
             before: before.clone(),
             time: self.statement_time,
+            query: Arc::clone(&self.shared.query.lock()),
             result_digest: Arc::clone(&result_digest),
         }));
         Some(result_digest)
@@ -442,6 +445,7 @@ impl Session {
         let first = log.logged_statements().next();
         let start = first.map_or_else(|| self.shared.state().clone(), |first| first.before.clone());
         let (time, running) = (self.statement_time, self.shared.begin_replay(&start));
+        let query = Arc::clone(&self.shared.query.lock());
         self.transaction().statements = 0;
         let mut same = Ok(true);
         for step in &log.steps {
@@ -458,6 +462,7 @@ impl Session {
             }
         }
         self.statement_time = time;
+        *self.shared.query.lock() = query;
         Ok(same? && running.finish())
     }
 
@@ -467,6 +472,7 @@ impl Session {
             return Ok(false);
         }
         self.statement_time = logged.time;
+        self.shared.query.lock().clone_from(&logged.query);
         let params = Arc::clone(&logged.params);
         let outcome = match &logged.what {
             ReplaySource::Prepared(prepared) => {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use pontoon_base::error::SqlError;
+use pontoon_bind::routines::user_function::FunctionCalls;
 use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
 use pontoon_catalog::store::uncommitted::schema_conflict;
 use pontoon_exec::write::fire_truncate_triggers;
@@ -14,6 +15,7 @@ use pontoon_parse::ddl::trigger::TriggerTiming;
 use pontoon_parse::statement::SchemaChange;
 use pontoon_plan::result::{CommandTag, Outcome};
 
+use super::calls::Nesting;
 use super::catalog_choice::is_validated;
 use super::state::Session;
 use crate::ddl;
@@ -110,14 +112,18 @@ impl Session {
             .run(self.begin_ddl(statement, is_repeated).boxed())
             .await?;
         if let SchemaChange::Truncate(_) = statement {
-            self.begin_utility_calls(&mut runner)?;
+            let nesting = Nesting {
+                has_fixed_catalog: true,
+                ..self.nesting_within(None)
+            };
+            self.begin_calls(&mut runner, nesting, FunctionCalls::Volatile)?;
         }
         let is_repeatable = runner.source_as_of.is_none()
             && ddl::is_repeatable(statement, &catalog, &runner.values.search_path);
         let may_lack_objects = !is_repeated && self.shared.is_behind(&runner.txn, &catalog);
         let writes = runner.txn.savepoint();
         let running = ddl::execute(statement, runner.clone(), catalog, is_whole_txn);
-        let done = match interrupts.run(Box::pin(running)).await {
+        let mut done = match interrupts.run(Box::pin(running)).await {
             Err(error)
                 if is_rerun(&error) || (may_lack_objects && error.state.0.starts_with(b"42")) =>
             {
@@ -131,11 +137,17 @@ impl Session {
             self.shared.state().restore_settings(before);
         }
         let tx = self.transaction();
-        tx.statements += 1;
         tx.catalog = done.catalog.or(tx.catalog.take());
         if !done.truncated.is_empty() {
             self.fire_after_truncate(&done.truncated).boxed().await?;
         }
+        if let (Some(table), SchemaChange::CreateTableAs(create)) = (done.unfilled, statement) {
+            let count = interrupts
+                .run(self.fill_table(table, &create.query).boxed())
+                .await?;
+            done.tag = CommandTag::counted("SELECT", count);
+        }
+        self.transaction().statements += 1;
         if is_whole_txn {
             self.commit_sole_statement().await?;
         } else if is_repeatable {
@@ -154,11 +166,17 @@ impl Session {
 
     async fn fire_after_truncate(&mut self, tables: &[Arc<TableDesc>]) -> Result<(), SqlError> {
         let (mut runner, catalog) = self.catalog_for_lookup().await?;
-        self.begin_utility_calls(&mut runner)?;
+        let caller = self.begin_calls(
+            &mut runner,
+            self.nesting_within(None),
+            FunctionCalls::Volatile,
+        )?;
         fire_truncate_triggers(
             tables,
             TriggerTiming::After,
             &runner.context(&catalog, Arc::default()),
-        )
+        )?;
+        self.end_calls(&caller);
+        Ok(())
     }
 }

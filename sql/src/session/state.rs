@@ -211,6 +211,7 @@ impl Session {
     pub fn split(&mut self, sql: &str) -> Result<Vec<Arc<Parsed>>, SqlError> {
         self.reset_cancel_and_deadline();
         self.report_active(sql, now_micros());
+        *self.shared.query.lock() = sql.into();
         let statements = self.interrupts().sync_scope(|| self.parse(sql))?;
         for statement in &statements {
             self.shared.notice_all(&statement.notices);

@@ -85,6 +85,8 @@ pub(crate) struct Transaction {
     pub(super) replay_log: Option<ReplayLog>,
     /// Shared with the functions of its cursors, which run during FETCH.
     pub(super) cursor_effects: Option<Arc<Mutex<CallEffects>>>,
+    /// Shared with the functions of COPY FROM, which run while the data arrives.
+    pub(super) copy_effects: Option<Arc<Mutex<CallEffects>>>,
     /// Number of savepoints ever set in it, including released ones.
     pub(super) savepoints_set: u64,
     savepoints: Vec<SavepointEntry>,
@@ -203,6 +205,7 @@ impl Session {
                 statements: 0,
                 replay_log: (!values.read_only).then(ReplayLog::default),
                 cursor_effects: None,
+                copy_effects: None,
                 savepoints_set: 0,
                 is_continued: false,
                 savepoints: Vec::new(),

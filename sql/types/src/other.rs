@@ -38,6 +38,7 @@ const TYPES: &[&TypeOps] = &[
     &crate::kinds::money::MONEY,
     &crate::kinds::lsn::PG_LSN,
     &crate::kinds::tid::TID,
+    &crate::kinds::xid8::XID8,
     &geometry::POINT,
     &geometry::LINE,
     &geometry::LSEG,

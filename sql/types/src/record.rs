@@ -28,6 +28,14 @@ const TYPE: Oid = Oid(u32::MAX - 1);
 /// Bytes after which a value is cut off in "Failing row contains", as in PostgreSQL.
 const SHOWN_BYTES_MAX: usize = 64;
 
+/// The fields of a row; none for NULL.
+pub fn fields(row: &Datum) -> &[Field] {
+    match row {
+        Datum::Record(row) => row,
+        _ => &[],
+    }
+}
+
 /// The detail of an error about a row.
 pub fn failing_row<'a>(
     row: impl Iterator<Item = (PgType, &'a Datum)>,

@@ -76,6 +76,20 @@ pub fn printed(text: &str) -> Cow<'_, str> {
     }
 }
 
+/// XMLROOT: a text with another declaration. `standalone` is `yes`, `no` or `no value`; `None` keeps the present one.
+pub fn with_declaration(text: &str, version: Option<&str>, standalone: Option<&str>) -> String {
+    let (attributes, rest) = split_declaration(text);
+    let standalone = standalone.or_else(|| declared(attributes?, "standalone"));
+    let standalone = standalone.filter(|own| *own != "no value");
+    let standalone = standalone.map(|own| format!(" standalone=\"{own}\""));
+    let version = version.unwrap_or("1.0");
+    printed(&format!(
+        "<?xml version=\"{version}\"{}?>{rest}",
+        standalone.unwrap_or_default()
+    ))
+    .into_owned()
+}
+
 /// The greatest nesting of the elements of a text, found without recursion.
 fn depth(text: &str) -> usize {
     let (mut open, mut deepest, mut rest) = (0_usize, 0, text);

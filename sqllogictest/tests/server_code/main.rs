@@ -160,6 +160,21 @@ fn xml_cubes_and_whole_rows() {
 }
 
 #[test]
+fn xml_constructors() {
+    compare_script(include_str!("xml_forms.sql"));
+}
+
+#[test]
+fn idioms_of_functions_and_audit_triggers() {
+    compare_script(include_str!("idioms.sql"));
+}
+
+#[test]
+fn functions_that_write_under_utility_statements() {
+    compare_script(include_str!("utilities.sql"));
+}
+
+#[test]
 fn text_search_configurations() {
     compare_script(include_str!("text_search.sql"));
 }

@@ -109,7 +109,7 @@ impl<'a> Binder<'a> {
 
     /// The relation that defines a composite type.
     pub(crate) fn relation_of_type(&self, ty: Oid) -> Option<&'a Arc<TableDesc>> {
-        self.cx.catalog.tables.get(&ty.relation_of_row_type()?)
+        self.cx.catalog.typed_relation(ty.relation_of_row_type()?)
     }
 
     /// The attributes of a composite type that the stored query knows. Later ones are at the end, so an index

@@ -13,6 +13,7 @@ use pontoon_types::registry::{EvalContext, Function, registry};
 use pontoon_types::{Datum, Oid, PgType};
 
 use super::spelling::Spelling;
+use crate::expressions::variadic::as_spreading_call;
 use crate::tree::{CastKind, ColId, Derivation, Expr};
 
 /// An identifier, quoted if it must be.
@@ -304,6 +305,12 @@ impl Deparser<'_> {
             Some((None, value)) => return self.operand(value),
             None => {}
         }
+        if let Some((own, [fixed @ .., array])) = as_spreading_call(function, args) {
+            let separator = if fixed.is_empty() { "" } else { ", " };
+            let (fixed, array) = (self.list(fixed, ", ")?, self.operand(array)?);
+            return Ok(format!("{}({fixed}{separator}VARIADIC {array})", own.name));
+        }
+        let args = function.written_args(args);
         if (1..=2).contains(&args.len())
             && let Some(name) = operator_of(function, args)
         {
@@ -316,10 +323,7 @@ impl Deparser<'_> {
             return Ok(function.name.to_uppercase());
         }
         let name = catalog_text::built_in_name(function.oid, identifier(function.name));
-        Ok(format!(
-            "{name}({})",
-            self.list(function.written_args(args), ", ")?
-        ))
+        Ok(format!("{name}({})", self.list(args, ", ")?))
     }
 
     /// Prints `arg`, with its cast if `shows_cast`. [`Self::operand`] sets that for implicit casts too.

@@ -17,3 +17,4 @@ pub(crate) mod spelling;
 pub mod stored;
 pub(crate) mod view_layout;
 pub(crate) mod view_text;
+mod xml;

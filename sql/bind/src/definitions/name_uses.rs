@@ -178,7 +178,11 @@ impl Binder<'_> {
 
     /// Records that a function in FROM returns the attributes of the type `ty` as its first `columns`.
     pub(crate) fn note_result(&mut self, ty: Oid, columns: &[NamedColumn]) {
-        if let (Some(relation), Some(uses)) = (self.relation_of_type(ty), self.name_uses()) {
+        let catalog = self.cx.catalog;
+        let relation = ty
+            .relation_of_row_type()
+            .and_then(|oid| catalog.tables.get(&oid));
+        if let (Some(relation), Some(uses)) = (relation, self.name_uses()) {
             uses.add_relation(relation);
             let keys = relation
                 .live_columns()

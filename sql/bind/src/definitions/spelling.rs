@@ -18,7 +18,7 @@ use crate::analysis::same::same;
 use crate::context::Binder;
 use crate::expressions::call::split_among;
 use crate::expressions::expr::row_items;
-use crate::routines::user_function::{as_user_call, is_user_call};
+use crate::routines::user_function::as_user_call;
 use crate::tree::Expr;
 
 /// The keywords that can have a precision.
@@ -67,7 +67,7 @@ fn spelling_of(written: &Ast, bound: &Expr) -> Option<Spelling> {
         Ast::Function(call)
             if let Expr::Call { function, .. } = bound
                 && function.variadic == Some(Oid::ANY)
-                && !is_user_call(function.name) =>
+                && !function.name.starts_with("pontoon_") =>
         {
             let is_literal = |arg: &Ast| matches!(arg, Ast::Value(own) if matches!(own.value, Value::SingleQuotedString(_) | Value::Null));
             let args = split_among(call, &[]).ok()?.args.into_iter().enumerate();
@@ -321,8 +321,8 @@ impl Deparser<'_> {
             ("pontoon_xml_is_document", [_]) => "(0 IS DOCUMENT)",
             ("pontoon_xml_content", [_]) => "XMLPARSE(CONTENT 0 STRIP WHITESPACE)",
             ("pontoon_xml_document", [_]) => "XMLPARSE(DOCUMENT 0 STRIP WHITESPACE)",
-            ("pontoon_xml_concat", _) => {
-                return Ok(Some(format!("XMLCONCAT({})", self.list(args, ", ")?)));
+            _ if let Some(form) = name.strip_prefix("pontoon_xml_") => {
+                return self.xml_call(form, args);
             }
             ("xmlexists", [_, _]) => "XMLEXISTS((0) PASSING (1))",
             ("timezone", [_, _]) => "(1 AT TIME ZONE 0)",

@@ -16,6 +16,7 @@ use sqlparser::ast::{
 use super::coerce::{Context, is_polymorphic};
 use super::named_argument::WrittenArguments;
 use super::resolve::{ResolvedCall, undefined_function};
+use super::variadic::expand_variadic;
 use crate::context::Binder;
 use crate::position_of;
 use crate::queries::from::name_parts;
@@ -371,8 +372,8 @@ impl Binder<'_> {
             ResolvedCall::Function(found) => {
                 let (mut args, ty) =
                     self.coerce_arguments(name, &found, args, positions, position)?;
-                if variadic {
-                    args = expand_variadic(args, position)?;
+                if variadic && !expand_variadic(&mut args) {
+                    return self.spreading_call(found.function, args, ty, position);
                 }
                 let FunctionBody::Set { columns, .. } = &found.function.body else {
                     check_age(found.function, &args).map_err(|error| error.at(position))?;
@@ -610,29 +611,6 @@ fn refuse_aggregate_clauses(parts: &CallParts<'_>) -> Result<(), SqlError> {
     };
     let message = format!("{clause} specified, but {name} is not an aggregate function");
     Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(parts.position))
-}
-
-/// Expands a trailing array literal into separate arguments.
-fn expand_variadic(mut args: Vec<Expr>, position: usize) -> Result<Vec<Expr>, SqlError> {
-    match args.pop() {
-        Some(Expr::Array { items, ty }) if items.iter().any(|item| item.ty().oid == ty.oid) => {
-            for inner in items {
-                args.push(inner);
-                args = expand_variadic(args, position)?;
-            }
-        }
-        Some(Expr::Array { items, .. }) => args.extend(items),
-        Some(Expr::Const(Datum::Array(a), _)) => {
-            let ty = PgType::new(a.element);
-            args.extend(a.items.iter().map(|d| Expr::Const(d.clone(), ty)));
-        }
-        _ => {
-            return Err(
-                SqlError::unsupported("VARIADIC with an array that is not a constant").at(position),
-            );
-        }
-    }
-    Ok(args)
 }
 
 /// Rejects set-returning functions among the operands of CASE or COALESCE (`what`): such a function is

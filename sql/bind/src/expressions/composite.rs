@@ -203,9 +203,9 @@ impl Binder<'_> {
         let origin = named.and_then(|table| {
             let (relation, _) = table.columns.first()?.origin?;
             // A subquery passes on the origins of its columns, but has no row type.
-            (table.table.is_some() || table.schema.is_some()).then_some(relation)
+            table.is_relation.then_some(relation)
         });
-        match origin.and_then(|oid| self.cx.catalog.tables.get(&oid)?.oid.row_type()) {
+        match origin.and_then(|oid| self.cx.catalog.typed_relation(oid)?.oid.row_type()) {
             Some(ty) if value.ty().oid == Oid::RECORD => self.coerce(
                 value,
                 PgType::new(ty),

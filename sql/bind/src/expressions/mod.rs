@@ -23,3 +23,4 @@ pub(crate) mod resolve;
 mod subquery;
 pub(crate) mod subscript;
 pub(crate) mod type_name;
+pub(crate) mod variadic;

@@ -357,12 +357,6 @@ impl Binder<'_> {
                 alias,
                 sample: None,
             } => {
-                if alias.is_none() && self.recording.has_edits() {
-                    return Err(SqlError::unsupported(
-                        "a subquery without an alias in a view or policy",
-                    )
-                    .with_hint("For example, FROM (SELECT ...) [AS] foo."));
-                }
                 let parent = if *lateral {
                     Some(outer)
                 } else {
@@ -752,6 +746,7 @@ pub(crate) fn aliased_namespace(
     scalar: bool,
 ) -> Result<Namespace, SqlError> {
     let mut out = NamedTable {
+        is_relation: schema.is_some(),
         alias: name,
         schema,
         columns: Vec::new(),

@@ -112,6 +112,23 @@ impl Binder<'_> {
         alias: Option<&TableAlias>,
         outer: &Level<'_>,
     ) -> Result<BoundFromItem, SqlError> {
+        if ordinality && has_column_list(alias) {
+            let message = "WITH ORDINALITY cannot be used with a column definition list";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message)
+                .with_hint("Put the column definition list inside ROWS FROM().")
+                .at(function_name(name)?.1));
+        }
+        self.numbered_item(name, args, (ordinality, alias), outer)
+    }
+
+    /// [`Self::function_item`], which may have both `ordinality` and a column definition list.
+    fn numbered_item(
+        &mut self,
+        name: &ObjectName,
+        args: &[FunctionArg],
+        (ordinality, alias): (bool, Option<&TableAlias>),
+        outer: &Level<'_>,
+    ) -> Result<BoundFromItem, SqlError> {
         let (_, ident) = name_parts(name)?;
         let label = ident.value.clone();
         let (function_name, position) = function_name(name)?;
@@ -119,19 +136,21 @@ impl Binder<'_> {
             return self.user_item(call, &label, ordinality, alias);
         }
         let asts = arguments(&function_name, args, position)?;
-        if record_function_input(&function_name).is_some() || is_table_function(&function_name) {
-            if ordinality {
-                let message = "WITH ORDINALITY cannot be used with a column definition list";
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(position));
-            }
-            return match is_table_function(&function_name) {
-                true => self.table_function_item((&function_name, position), &asts, alias, outer),
-                false => self.record_item(&function_name, &asts, alias, outer),
-            };
+        if is_table_function(&function_name) && !ordinality {
+            return self.table_function_item((&function_name, position), &asts, alias, outer);
         }
-        if let Some(a) = alias
-            && a.columns.iter().any(|c| c.data_type.is_some())
-        {
+        if record_function_input(&function_name).is_some() {
+            return self.record_item(&function_name, &asts, (ordinality, alias), outer);
+        }
+        if has_column_list(alias) {
+            // Without a row to start from, `json_populate_record` is `json_to_record`.
+            let reader = function_name.replace("_populate_", "_to_");
+            if let (Some(_), [base, json]) = (record_function_input(&reader), &*asts)
+                && matches!(self.expr(base, outer)?, Expr::Const(Datum::Null, ty) if ty.oid == Oid::RECORD)
+            {
+                self.recording.take_layout();
+                return self.record_item(&reader, &[json], (ordinality, alias), outer);
+            }
             return Err(
                 SqlError::unsupported("a column definition list for this function").at(position),
             );
@@ -312,7 +331,9 @@ impl Binder<'_> {
         alias: Option<&TableAlias>,
         outer: &Level<'_>,
     ) -> Result<BoundFromItem, SqlError> {
-        if let [Ast::Function(call)] = calls {
+        if let [Ast::Function(call)] = calls
+            && self.clauses.column_list(&call.name).is_none()
+        {
             return self.function_item(
                 &call.name,
                 plain_arguments(call)?,
@@ -325,7 +346,17 @@ impl Binder<'_> {
         for call in calls {
             let (rel, ns) = match call {
                 Ast::Function(call) => {
-                    self.function_item(&call.name, plain_arguments(call)?, true, None, outer)?
+                    let list = self.clauses.column_list(&call.name).cloned();
+                    if list.is_some() {
+                        // The layout has no place for the list, so a view keeps its text.
+                        self.recording.take_layout();
+                    }
+                    self.numbered_item(
+                        &call.name,
+                        plain_arguments(call)?,
+                        (true, list.as_ref()),
+                        outer,
+                    )?
                 }
                 other => {
                     let bound = self.expr(other, outer)?;
@@ -440,4 +471,9 @@ pub(crate) fn alias_name(alias: Option<&TableAlias>) -> Option<&str> {
     alias
         .map(|a| a.name.value.as_str())
         .filter(|n| !n.is_empty())
+}
+
+/// Whether an alias gives the types of its columns.
+pub(crate) fn has_column_list(alias: Option<&TableAlias>) -> bool {
+    alias.is_some_and(|alias| alias.columns.iter().any(|own| own.data_type.is_some()))
 }

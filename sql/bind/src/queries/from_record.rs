@@ -62,7 +62,7 @@ impl Binder<'_> {
         &mut self,
         name: &str,
         args: &[&Ast],
-        alias: Option<&TableAlias>,
+        (ordinality, alias): (bool, Option<&TableAlias>),
         outer: &Level<'_>,
     ) -> Result<BoundFromItem, SqlError> {
         let mut args = vec![self.record_argument(name, args, outer)?, text(name)];
@@ -73,7 +73,7 @@ impl Binder<'_> {
         }
         let function = registry().sole_function("json_to_recordset")?;
         let parsed = |ty: PgType| PgType::new(ty.oid);
-        self.record_scan((function, args), columns, parsed, alias, name)
+        self.record_scan((function, args), columns, parsed, (ordinality, alias), name)
     }
 
     /// The entries of a column definition list, which the alias must have.
@@ -101,7 +101,7 @@ impl Binder<'_> {
         (function, args): (&'static Function, Vec<Expr>),
         defined: Vec<DefinedColumn>,
         produced: fn(PgType) -> PgType,
-        alias: Option<&TableAlias>,
+        (ordinality, alias): (bool, Option<&TableAlias>),
         default_alias: &str,
     ) -> Result<BoundFromItem, SqlError> {
         let (mut columns, mut exprs, mut names) = (Vec::new(), Vec::new(), Vec::new());
@@ -118,11 +118,20 @@ impl Binder<'_> {
             columns.push(returned);
             exprs.push((value, result));
         }
+        let ordinality = ordinality.then(|| self.new_column("ordinality", PgType::new(Oid::INT8)));
+        if let Some(number) = &ordinality {
+            let result = self.new_column("ordinality", number.ty);
+            names.push(NamedColumn::computed(
+                Arc::clone(&result.name),
+                Expr::Column(result.id, result.ty),
+            ));
+            exprs.push((Expr::Column(number.id, number.ty), result));
+        }
         let input = Box::new(Rel::FunctionScan {
             function,
             args,
             columns,
-            ordinality: None,
+            ordinality,
         });
         let label = super::from_function::alias_name(alias).unwrap_or(default_alias);
         Ok((

@@ -118,7 +118,13 @@ impl Binder<'_> {
         };
         let args = args.map_err(|error| error.at(position))?;
         let text = |_| PgType::new(Oid::TEXT);
-        self.record_scan((function, args), columns, text, alias, function.name)
+        self.record_scan(
+            (function, args),
+            columns,
+            text,
+            (false, alias),
+            function.name,
+        )
     }
 
     /// The number of result columns, the source rows, and the categories if the call has them.

@@ -22,7 +22,7 @@ use crate::expressions::call::CallParts;
 use crate::expressions::coerce::{Assignee, Context, element_of, is_polymorphic, with_own_blanks};
 use crate::position_of;
 use crate::queries::from::{BoundFromItem, aliased_namespace, name_parts};
-use crate::queries::from_function::alias_name;
+use crate::queries::from_function::{alias_name, has_column_list};
 use crate::scope::names::{Clause, Level, NamedColumn, Namespace};
 use crate::state::columns::{RecordFields, common_domain};
 use crate::tree::{BoundQuery, Derivation, Expr, Rel};
@@ -574,8 +574,6 @@ impl<'a> Binder<'a> {
         call: &mut UserCall,
         alias: Option<&TableAlias>,
     ) -> Result<Option<RecordFields>, SqlError> {
-        let has_list =
-            alias.is_some_and(|alias| alias.columns.iter().any(|own| own.data_type.is_some()));
         let message = match call.signature.result {
             Oid::RECORD if call.signature.columns.len() < 2 => {
                 let defined = self.defined_columns(alias)?;
@@ -590,7 +588,7 @@ impl<'a> Binder<'a> {
                         .collect(),
                 ));
             }
-            _ if !has_list => return Ok(None),
+            _ if !has_column_list(alias) => return Ok(None),
             Oid::RECORD => {
                 "a column definition list is redundant for a function with OUT parameters"
             }

@@ -91,6 +91,13 @@ pub fn unassigned_record(name: &str) -> SqlError {
     .with_detail("The tuple structure of a not-yet-assigned record is indeterminate.")
 }
 
+pub fn is_system_column(name: &str) -> bool {
+    matches!(
+        name,
+        "tableoid" | "xmin" | "xmax" | "cmin" | "cmax" | "ctid"
+    )
+}
+
 pub fn no_field(record: &str, field: &str) -> SqlError {
     SqlError::new(
         SqlState::UNDEFINED_COLUMN,
@@ -116,14 +123,13 @@ impl Binder<'_> {
             .rights(self.cx.eval.current_role())
             .check_qualifier(relation)?;
         let (schema, name) = names::split(catalog, relation)?;
-        if (self.cx.virtual_table)(schema.as_deref().unwrap_or("pg_catalog"), &name).is_some() {
-            return Err(SqlError::unsupported(
-                "%TYPE or %ROWTYPE of a system catalog",
-            ));
-        }
-        let found = names::find(catalog, self.cx.search_path, schema.as_deref(), &name);
-        let found =
-            found.and_then(|found| catalog.tables.get(&found.oid()).zip(found.oid().row_type()));
+        let found = match (self.cx.virtual_table)(schema.as_deref().unwrap_or("pg_catalog"), &name)
+        {
+            Some(table) => Some(table.oid),
+            None => names::find(catalog, self.cx.search_path, schema.as_deref(), &name)
+                .map(|own| own.oid()),
+        };
+        let found = found.and_then(|oid| catalog.typed_relation(oid).zip(oid.row_type()));
         let (table, row_type) =
             found.ok_or_else(|| names::missing(catalog, "relation", schema.as_deref(), &name))?;
         match column {
@@ -264,9 +270,12 @@ impl Binder<'_> {
             [field] if value.ty().oid.is_record() => {
                 Some(self.fields_of_variable(&value, reference).and_then(|all| {
                     let found = all.into_iter().find(|(own, _)| **own == field.value);
-                    found
-                        .map(|(_, value)| value)
-                        .ok_or_else(|| no_field(&reference.name.join("."), &field.value))
+                    found.map(|(_, value)| value).ok_or_else(|| {
+                        match is_system_column(&field.value) {
+                            true => SqlError::unsupported("a system column of a row in a variable"),
+                            false => no_field(&reference.name.join("."), &field.value),
+                        }
+                    })
                 }))
             }
             _ => None,

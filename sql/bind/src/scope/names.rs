@@ -49,6 +49,8 @@ pub(crate) struct NamedTable {
     pub(crate) lockable_keys: Vec<TableKey>,
     /// A function of one scalar column: the alias alone means that column.
     pub(crate) is_scalar_function: bool,
+    /// It names a table, a view or a catalog, and so has a row type.
+    pub(crate) is_relation: bool,
     /// The `tableoid` column of a stored table or catalog table; a view has none.
     pub(crate) table_oid: Option<TableOid>,
     /// Set if the item has the other system columns.
@@ -105,6 +107,7 @@ impl Namespace {
             table: None,
             lockable_keys: Vec::new(),
             is_scalar_function: false,
+            is_relation: false,
             whole_row: None,
             position: 0,
             table_oid: None,

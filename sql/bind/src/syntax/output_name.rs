@@ -49,7 +49,12 @@ fn infer_name(e: &Expr) -> Option<(String, u8)> {
             }
         }
         Expr::Function(f) => match f.name.0.last().and_then(|p| p.as_ident()) {
-            Some(i) => strong(&i.value),
+            Some(i) => match (i.value.strip_prefix("pontoon_xml_"), i.value.as_str()) {
+                (Some("is_document"), _) | (_, "pontoon_is_json") => None,
+                (Some("content" | "document"), _) => strong("xmlparse"),
+                (Some(form), _) => strong(&format!("xml{form}")),
+                (None, name) => strong(name),
+            },
             None => None,
         },
         Expr::Cast {

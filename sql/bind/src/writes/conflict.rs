@@ -39,11 +39,6 @@ impl Binder<'_> {
             update,
             position,
         } = c;
-        if to.has_check_option() {
-            return Err(SqlError::unsupported(
-                "ON CONFLICT on a view with a CHECK OPTION",
-            ));
-        }
         let t = &to.table;
         let arbiters = self.arbiters(to, alias, columns, target.as_ref())?;
         if t.indexes
@@ -92,6 +87,10 @@ impl Binder<'_> {
             None => None,
         };
         let generated = self.generated_values(t, &existing)?;
+        let test = self
+            .check_options(to, &existing)?
+            .into_iter()
+            .reduce(only_if);
         Ok(OnConflict {
             arbiters,
             update: Some(ConflictUpdate {
@@ -99,7 +98,7 @@ impl Binder<'_> {
                 set,
                 generated,
                 filter,
-                test: None,
+                test,
             }),
         })
     }
@@ -120,8 +119,8 @@ impl Binder<'_> {
             Some(filter) => only_if(filter, test),
             None => test,
         });
-        update.test =
-            Some(self.policy_test(guarded, commands, (TestedRow::New, &update.existing))?);
+        let test = self.policy_test(guarded, commands, (TestedRow::New, &update.existing))?;
+        update.test = Some(update.test.take().into_iter().fold(test, only_if));
         Ok(())
     }
 

@@ -25,6 +25,7 @@ use crate::position_of;
 use crate::queries::lock::TableKey;
 use crate::rights::access::attnums;
 use crate::rights::policy::TestedRow;
+use crate::routines::user_function::FunctionCalls;
 use crate::scope::names::{Clause, Level, Namespace};
 use crate::scope::system_column::RowVersion;
 use crate::scope::table_oid::TableOid;
@@ -222,7 +223,9 @@ impl Binder<'_> {
             Some((_, Some(rows))) => self.insert_values(&t, &rows, &targets)?,
             Some((query, None)) => self.insert_query(&t, query, &targets)?,
         };
-        let mut insert = self.insert_rows(Arc::clone(&t), rows)?;
+        // A proposed row that conflicts is not tested against the options.
+        let tests_written_rows = on_conflict.is_some() && to.has_check_option();
+        let mut insert = self.insert_rows(Arc::clone(&t), rows, tests_written_rows)?;
         let options = self.check_options(&to, &insert.columns)?;
         add_check_options(&mut insert.source, &mut insert.tests, options);
         let alias = to.alias(alias.as_ref());
@@ -287,6 +290,7 @@ impl Binder<'_> {
                 input: Box::new(input),
                 exprs,
             },
+            false,
         )
     }
 
@@ -303,19 +307,24 @@ impl Binder<'_> {
         &mut self,
         table: Arc<TableDesc>,
         mut source: Rel,
+        is_row_by_row: bool,
     ) -> Result<BoundInsert, SqlError> {
+        if is_row_by_row {
+            self.uses.add_user_call(FunctionCalls::Volatile);
+        }
         let positions = table.live_columns().map(|(position, _)| position);
         let mut columns: Vec<_> = positions.zip(source.output()).collect();
         let mut generated = self
             .generated_values(&table, &columns)?
             .into_iter()
             .peekable();
-        let tests = self.note_write_of(&table, TriggerEvent::Insert).then(|| {
-            Box::new(RowTests {
-                row: columns.clone(),
-                ..RowTests::default()
-            })
-        });
+        let tests =
+            (self.note_write_of(&table, TriggerEvent::Insert) || is_row_by_row).then(|| {
+                Box::new(RowTests {
+                    row: columns.clone(),
+                    ..RowTests::default()
+                })
+            });
         if tests.is_none() && generated.peek().is_some() {
             let mut exprs = Vec::with_capacity(columns.len());
             for (position, column) in &mut columns {

@@ -69,6 +69,7 @@ pub(crate) fn scope_entry(
         table: Some(Arc::clone(t)),
         lockable_keys: Vec::new(),
         is_scalar_function: false,
+        is_relation: true,
         whole_row: None,
         position: 0,
         table_oid: match columns

@@ -80,7 +80,7 @@ pub fn with_column_names<'c>(sql: &str, name_of: impl Fn(ColumnKey) -> Option<&'
 impl CatalogSnapshot {
     /// The current name of a column; `None` if it is dropped.
     pub fn column_name(&self, (relation, attnum): ColumnKey) -> Option<&str> {
-        let mut columns = self.tables.get(&relation)?.live_columns();
+        let mut columns = self.typed_relation(relation)?.live_columns();
         columns.find_map(|(_, column)| (column.attnum == attnum).then_some(&*column.name))
     }
 }

@@ -8,7 +8,8 @@ use pontoon_types::defined::composite::Attribute;
 use pontoon_types::{Oid, TypeDefinition, TypeDesc};
 
 use super::standard_domains::STANDARD_DOMAINS;
-use crate::desc::{CatalogSnapshot, ColumnDesc, RelationKind, TableDesc};
+use crate::desc::{CatalogSnapshot, ColumnDesc, FIRST_USER_OID, RelationKind, TableDesc};
+use crate::virtual_tables::VIRTUAL_RELATIONS;
 
 impl TableDesc {
     /// Whether it only defines a composite type.
@@ -51,10 +52,17 @@ impl TableDesc {
 }
 
 impl CatalogSnapshot {
+    /// The relation with an OID that has a row type: one of the snapshot, or a virtual table.
+    pub fn typed_relation(&self, oid: Oid) -> Option<&Arc<TableDesc>> {
+        self.tables
+            .get(&oid)
+            .or_else(|| VIRTUAL_RELATIONS.get(&oid))
+    }
+
     /// A user-defined type, a row type, or a domain of information_schema.
     pub fn type_desc(&self, oid: Oid) -> Option<&TypeDesc> {
         match oid.relation_of_row_type() {
-            Some(relation) => self.tables.get(&relation)?.row_type(),
+            Some(relation) => self.typed_relation(relation)?.row_type(),
             None => (self.types.get(&oid).map(AsRef::as_ref))
                 .or_else(|| STANDARD_DOMAINS.iter().find(|ty| ty.oid == oid)),
         }
@@ -63,10 +71,14 @@ impl CatalogSnapshot {
     /// The row type, or the array type of one, of that name in that schema.
     pub(crate) fn row_type_in(&self, schema: Oid, name: &str) -> Option<Oid> {
         let find = |name| {
-            self.tables
-                .get(&self.relation_in(schema, name)?)?
-                .oid
-                .row_type()
+            let relation = match self.relation_in(schema, name) {
+                Some(oid) => self.tables.get(&oid),
+                None if schema.0 < FIRST_USER_OID => VIRTUAL_RELATIONS
+                    .values()
+                    .find(|own| own.schema == schema && own.name == name),
+                None => None,
+            };
+            relation?.oid.row_type()
         };
         find(name).or_else(|| Some(find(name.strip_prefix('_')?)?.user_array()))
     }

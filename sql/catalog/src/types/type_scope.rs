@@ -110,7 +110,9 @@ impl UserTypes for dyn TypeScope + '_ {
         };
         match schema {
             Some(schema) => catalog.schema_named(schema).and_then(find),
-            None => path_schemas(catalog, search_path).find_map(find),
+            None => catalog
+                .row_type_in(PG_CATALOG, name)
+                .or_else(|| path_schemas(catalog, search_path).find_map(find)),
         }
         .or_else(|| {
             let ty = registry().extension_types().find(|ty| ty.name == name)?;

@@ -1,5 +1,6 @@
 //! [`ShownNode`]: an operator as EXPLAIN shows it. [`ExplainReport`]: the formats TEXT and JSON.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pontoon_base::stack::with_stack;
@@ -159,6 +160,8 @@ pub(super) struct ExplainReport {
     pub(super) options: ExplainOptions,
     pub(super) properties: Vec<(&'static str, String)>,
     pub(super) times: Vec<(&'static str, Duration)>,
+    /// As in [`Measurements`](crate::measure::Measurements).
+    pub(super) triggers: BTreeMap<(String, String), (usize, Duration)>,
 }
 
 impl ExplainReport {
@@ -176,6 +179,11 @@ impl ExplainReport {
                     .iter()
                     .map(|(name, value)| (*name, json!(value))),
             );
+            all.extend(
+                self.options
+                    .analyze
+                    .then(|| ("Triggers", self.triggers_json())),
+            );
             all.extend(times.map(|(name, ms)| (name, rounded(ms, 3))));
             return vec![format!("{:#}", Value::Array(vec![object(all)]))];
         }
@@ -186,8 +194,44 @@ impl ExplainReport {
                 .iter()
                 .map(|(name, value)| format!("{name}: {value}")),
         );
-        lines.extend(times.map(|(name, ms)| format!("{name}: {ms:.3} ms")));
+        let mut times = times.map(|(name, ms)| format!("{name}: {ms:.3} ms"));
+        // The triggers stand between the times of planning and of execution.
+        lines.extend(times.next());
+        lines.extend(self.trigger_lines().chain(times));
         lines
+    }
+
+    fn trigger_lines(&self) -> impl Iterator<Item = String> {
+        let tables = || self.triggers.keys().map(|(table, _)| table);
+        let has_several_tables = tables().next() != tables().next_back();
+        self.triggers
+            .iter()
+            .map(move |((table, name), (calls, time))| {
+                let place = has_several_tables.then(|| format!(" on {table}"));
+                let time = self
+                    .options
+                    .timing
+                    .then(|| format!(" time={:.3}", milliseconds(*time)));
+                format!(
+                    "Trigger {name}{}:{} calls={calls}",
+                    place.unwrap_or_default(),
+                    time.unwrap_or_default()
+                )
+            })
+    }
+
+    fn triggers_json(&self) -> Value {
+        let all = self.triggers.iter().map(|((table, name), (calls, time))| {
+            let mut own = vec![("Trigger Name", json!(name)), ("Relation", json!(table))];
+            own.extend(
+                self.options
+                    .timing
+                    .then(|| ("Time", rounded(milliseconds(*time), 3))),
+            );
+            own.push(("Calls", json!(calls)));
+            object(own)
+        });
+        all.collect()
     }
 
     fn text(&self, node: &ShownNode, mut indent: usize, lines: &mut Vec<String>) {

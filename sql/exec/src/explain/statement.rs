@@ -95,6 +95,7 @@ pub fn explain(
                 ..Measured::default()
             });
             report.times.push(("Execution Time", total));
+            report.triggers = std::mem::take(&mut measurements.triggers.lock());
             plans
                 .iter_mut()
                 .zip(measurements.plans.lock().drain(..))

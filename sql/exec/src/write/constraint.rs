@@ -67,6 +67,28 @@ pub fn check_row(
     check_change(table, checks, (None, row), cx)
 }
 
+/// Whether a new row has the value of the old one at a position.
+fn stays(at: usize, (old, row): (Option<&[Datum]>, &[Datum])) -> bool {
+    old.and_then(|old| old.get(at).zip(row.get(at)))
+        .is_some_and(|(old, new)| are_identical(old, new))
+}
+
+/// Tests the domains of the changed values whose positions are `chosen`.
+pub(super) fn check_domains(
+    checks: &[BoundCheck],
+    (old, row): (Option<&[Datum]>, &[Datum]),
+    chosen: impl Fn(usize) -> bool,
+    cx: &ExecContext,
+) -> Result<(), SqlError> {
+    checks
+        .iter()
+        .filter(|own| {
+            own.column
+                .is_some_and(|at| chosen(at) && !stays(at, (old, row)))
+        })
+        .try_for_each(|own| eval(&own.condition, &ByPosition(row), &*cx.eval, &[]).map(drop))
+}
+
 /// [`check_row`] for a row that may replace an `old` one. A value that stays need not satisfy its domain, which may
 /// have gained a NOT VALID constraint.
 pub(crate) fn check_change(
@@ -92,14 +114,10 @@ pub(crate) fn check_change(
             return Err(error);
         }
     }
-    let stays = |at: usize| {
-        old.is_some_and(|old| {
-            old.get(at)
-                .zip(row.get(at))
-                .is_some_and(|(old, new)| are_identical(old, new))
-        })
-    };
-    for check in checks.iter().filter(|own| !own.column.is_some_and(stays)) {
+    for check in checks
+        .iter()
+        .filter(|own| !own.column.is_some_and(|at| stays(at, (old, row))))
+    {
         let holds = eval(&check.condition, &ByPosition(row), cx.eval.as_ref(), &[])?;
         if matches!(holds, Datum::Bool(false)) {
             return Err(SqlError::new(

@@ -25,6 +25,7 @@ use pontoon_parse::ddl::trigger::{TriggerEvent, TriggerTiming};
 use pontoon_plan::eval::eval;
 use pontoon_types::{Datum, Oid};
 
+use super::constraint::check_domains;
 use super::insert::{moving_update, project};
 use super::partition::{is_within_bounds, route};
 use super::row_id::RowIds;
@@ -244,6 +245,19 @@ impl RowWriter {
         old: Option<&[Datum]>,
         mut new: Option<&mut [Datum]>,
     ) -> Result<bool, SqlError> {
+        if let Some(row) = new.as_deref()
+            && table
+                .desc
+                .triggers_on(event)
+                .any(|own| own.clauses.is_for_row && own.clauses.timing != TriggerTiming::After)
+        {
+            // A trigger sees only values of its columns' domains, or the NULL of a column that COPY has omitted.
+            let is_given = |at: usize| {
+                table.generated.iter().all(|(own, _)| *own != at)
+                    && !(self.is_load && row.get(at).is_some_and(Datum::is_null))
+            };
+            check_domains(&table.checks, (old, row), is_given, &self.cx)?;
+        }
         for trigger in self
             .triggers(table, event)?
             .iter()

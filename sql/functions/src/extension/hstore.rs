@@ -6,9 +6,10 @@ use std::sync::Arc;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::memory_limit;
 use pontoon_types::body::{Args, DatumResult, Scalar, SetReturning, array_of};
+use pontoon_types::defined::composite;
 use pontoon_types::extension::hstore::value::{Hstore, Pair, hstore, null_key};
 use pontoon_types::registry::EvalContext;
-use pontoon_types::{ArrayValue, Datum, Oid, RecordValue, compare, io, json};
+use pontoon_types::{ArrayValue, Datum, Oid, PgType, RecordValue, compare, io, json};
 
 fn argument(a: &[Datum], i: usize) -> Result<Hstore<'_>, SqlError> {
     Hstore::of(a.datum(i))
@@ -84,6 +85,46 @@ fn from_record(record: &RecordValue, cx: &dyn EvalContext) -> DatumResult {
     )
 }
 
+/// `populate_record` and `#=`: a row with the fields replaced that the pairs name. The third argument is its type.
+fn populate(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let (base, ty) = match a.datum(0) {
+        Datum::Record(base) => (Some(base), base.ty()),
+        _ => (None, a.oid(2)?),
+    };
+    if !ty.is_record() {
+        let message = "first argument must be a rowtype";
+        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+    }
+    if a.datum(1).is_null() {
+        return Ok(a.datum(0).clone());
+    }
+    let pairs = argument(a, 1)?;
+    let value_of = |at: usize, name: &str, ty: PgType| match pairs.pair(name) {
+        Some((_, Some(text))) => io::input(text, ty, cx),
+        Some((_, None)) => Ok(Datum::Null),
+        None => Ok(base
+            .and_then(|own| Some(own.get(at)?.1.clone()))
+            .unwrap_or_default()),
+    };
+    if let Some(base) = base.filter(|_| ty == Oid::RECORD) {
+        let names = Vec::from_iter((0..base.len()).map(|at| base.name(at, cx.types())));
+        let fields = base.iter().zip(&names).enumerate();
+        let fields =
+            fields.map(|(at, ((ty, _), name))| Ok((*ty, value_of(at, name, PgType::new(*ty))?)));
+        let fields = fields.collect::<Result<_, SqlError>>()?;
+        return Ok(Datum::Record(Arc::new(RecordValue::named(
+            fields,
+            names.into(),
+        ))));
+    }
+    let row = composite::build(ty, cx.types(), |at, own| value_of(at, &own.name, own.ty))?;
+    if composite::has_domain(ty, cx.types()) {
+        cx.user_code()?
+            .check_domains(std::slice::from_ref(&row), ty)?;
+    }
+    Ok(row)
+}
+
 /// All overloads of `hstore(...)`.
 fn construct(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let wrong_shape = |message| Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
@@ -147,6 +188,7 @@ fn rows(a: &[Datum], row: fn(Pair<'_>) -> Vec<Datum>) -> Result<Vec<Vec<Datum>>,
 pub(super) const SCALARS: &[Scalar] = &[
     ("hstore", construct),
     ("tconvert", construct),
+    ("populate_record", populate),
     ("fetchval", |_, a| fetch(a).map(text)),
     ("slice_array", slice_array),
     ("slice", |_, a| hstore(lookups(a)?.flatten())),

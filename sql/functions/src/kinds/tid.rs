@@ -1,12 +1,14 @@
-//! The functions behind the system columns.
+//! The functions behind the system columns, and those of transaction ids.
 
 use pontoon_types::body::{Args, DatumResult, Scalar};
 use pontoon_types::datum::Datum;
 use pontoon_types::errors::wrong_argument;
+use pontoon_types::kinds::lsn::decode;
 use pontoon_types::kinds::tid::{key_of, of_key};
+use pontoon_types::kinds::xid8::xid8;
 use pontoon_types::oid::Oid;
 use pontoon_types::order::sort_key;
-use pontoon_types::registry::EvalContext;
+use pontoon_types::registry::{EvalContext, ScalarFn};
 
 use crate::binary::send_function;
 
@@ -42,8 +44,25 @@ fn xmin(cx: &dyn EvalContext, args: &[Datum]) -> DatumResult {
     }
 }
 
+/// The body of a function that shares its `prosrc` with one that returns `bigint`.
+pub(crate) fn returning_xid8(source: &str, result: Oid) -> Option<ScalarFn> {
+    (source == "pg_current_xact_id" && result == Oid::XID8)
+        .then_some(|cx, _| Ok(xid8(cx.transaction()?.transaction_id()?.cast_unsigned())))
+}
+
+fn xid8_to_xid(_: &dyn EvalContext, args: &[Datum]) -> DatumResult {
+    match args.datum(0) {
+        Datum::Other(value) if let Some(number) = decode(value.bytes()) => {
+            Ok(xid(number.cast_signed()))
+        }
+        _ => Err(wrong_argument("xid")),
+    }
+}
+
 pub(crate) const FUNCTIONS: &[Scalar] = &[
     ("tidsend", send_function),
+    ("xid8send", send_function),
+    ("xid8toxid", xid8_to_xid),
     ("pontoon_ctid", ctid),
     ("pontoon_xmin", xmin),
     // An age is the distance covered towards wraparound, which does not occur here.

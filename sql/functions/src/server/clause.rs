@@ -1,4 +1,4 @@
-//! The functions that implement clauses: WITH CHECK OPTION, policies, TABLESAMPLE and WHERE CURRENT OF.
+//! The functions that implement clauses: WITH CHECK OPTION, policies, TABLESAMPLE, WHERE CURRENT OF and VARIADIC.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -6,16 +6,10 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::memory_limit::collect_rows;
 use pontoon_types::body::{Args, DatumResult, Scalar, SetReturning};
 use pontoon_types::datum::Datum;
-use pontoon_types::record::{Field, failing_row};
-use pontoon_types::registry::EvalContext;
-use pontoon_types::{PgType, io};
-
-fn fields(row: &Datum) -> &[Field] {
-    match row {
-        Datum::Record(row) => row,
-        _ => &[],
-    }
-}
+use pontoon_types::errors::wrong_argument;
+use pontoon_types::record::{failing_row, fields};
+use pontoon_types::registry::{EvalContext, registry};
+use pontoon_types::{PgType, call, io};
 
 /// Always fails: the plan calls it only for a new row that violates a view's condition. The arguments are the
 /// view's name and the row.
@@ -84,6 +78,20 @@ fn cursor_key(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(value.unwrap_or_else(|| a.datum(3).clone()))
 }
 
+/// Calls the function whose OID is the first argument, with the last one replaced by its elements.
+fn spread(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let ([_, fixed @ .., array], Some(function)) = (a, registry().function(a.oid(0)?)) else {
+        return Err(wrong_argument("pontoon_spread"));
+    };
+    let elements = match array {
+        Datum::Array(array) => array.items.as_slice(),
+        // Only `format` takes NULL as an empty array.
+        _ if function.name == "format" => &[],
+        _ => return Ok(Datum::Null),
+    };
+    call(function, &[fixed, elements].concat(), cx)
+}
+
 /// The direct call of a built-in trigger function. The executor has their bodies.
 pub(crate) fn outside_trigger(_: &dyn EvalContext, _: &[Datum]) -> Result<Datum, SqlError> {
     Err(SqlError::new(
@@ -100,6 +108,7 @@ pub(crate) const SCALARS: &[Scalar] = &[
         Ok(cx.user_code()?.call_function(a)?.pop().unwrap_or_default())
     }),
     ("pontoon_sample", sample),
+    ("pontoon_spread", spread),
     ("pg_trigger_depth", |cx, _| {
         Ok(Datum::Int4(cx.user_code()?.trigger_depth()))
     }),

@@ -295,13 +295,17 @@ pub(crate) const SCALARS: &[Scalar] = &[
         cx.transaction()?.transaction_id().map(Datum::Int8)
     }),
     ("pg_current_xact_id_if_assigned", |_, _| {
-        refused("txid_current_if_assigned")
+        refused("pg_current_xact_id_if_assigned")
     }),
     ("pg_cancel_backend", cancel),
     ("pg_terminate_backend", terminate),
     ("pg_stat_statements_reset", reset_statistics),
     ("pg_blocking_pids", blocking_pids),
-    ("current_query", |_, _| refused("current_query")),
+    ("current_query", |cx, _| {
+        Ok(Datum::Text(cx.session()?.current_query()))
+    }),
+    // Statistics are read anew by each statement.
+    ("pg_stat_clear_snapshot", |_, _| Ok(Datum::void())),
     // The binder replaces each call by its result.
     ("pg_collation_for", |_, _| refused("pg_collation_for")),
     ("pg_partition_root", partition_root),

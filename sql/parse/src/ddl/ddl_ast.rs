@@ -203,8 +203,8 @@ pub struct CreateTableAs {
     pub if_not_exists: bool,
     /// Column names, if given.
     pub columns: Vec<Ident>,
-    /// The query.
-    pub query: Tree<Query>,
+    /// The query, which may have writes in its WITH.
+    pub query: crate::statement::Statement,
     /// WITH DATA (the default).
     pub with_data: bool,
     /// Written as SELECT INTO, which has a different command tag.

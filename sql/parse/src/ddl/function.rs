@@ -471,10 +471,10 @@ fn body_statement(p: &mut Parser<'_>) -> Parse<String> {
     match is_return {
         true => p
             .subtree(crate::expressions::expr::expr)
-            .map(|_| format!("SELECT {}", p.text_since(start))),
+            .map(|_| format!("SELECT {}", p.definition_since(start))),
         false => p
             .subtree(|p| p.nested(crate::command::statement))
-            .map(|_| p.text_since(start)),
+            .map(|_| p.definition_since(start)),
     }
 }
 

@@ -179,7 +179,7 @@ pub(crate) fn create_view(
     };
     p.expect_words(&["as"])?;
     let start = p.index();
-    let (mut query, mut query_text) = (query_tree(p)?, p.text_since(start));
+    let (mut query, mut query_text) = (query_tree(p)?, p.definition_since(start));
     if p.eat(&["with"]) {
         let level = if p.eat(&["local"]) {
             "local"
@@ -236,8 +236,8 @@ pub(crate) fn create_materialized(p: &mut Parser<'_>) -> Parse<Statement> {
             name,
             if_not_exists,
             columns,
-            query: query_tree(p)?,
-            view_text: Some(p.text_since(start)),
+            query: Statement::Query(query_tree(p)?),
+            view_text: Some(p.definition_since(start)),
             with_data: with_data(p),
             select_into: false,
             on_commit: None,
@@ -293,6 +293,7 @@ fn schema_element(p: &mut Parser<'_>) -> Parse<SchemaChange> {
         Statement::Ddl(
             element @ (CreateTable(_) | CreateView(_) | CreateIndex(_) | CreateSequence(_)),
         ) => Ok(element),
+        Statement::Ddl(element @ SchemaChange::Trigger(_)) => Ok(element),
         Statement::Ddl(element @ Access(_)) if is_grant => Ok(element),
         _ => Err(SqlError::unsupported("this object within CREATE SCHEMA")
             .at(position)

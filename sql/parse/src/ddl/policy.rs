@@ -155,7 +155,7 @@ pub(crate) fn condition(p: &mut Parser<'_>) -> Parse<PolicyCondition> {
     p.parens(|p| {
         let start = p.index();
         let expr = expr(p).map(|root| p.tree(Box::new(root)))?;
-        let text = p.text_since(start);
+        let text = p.definition_since(start);
         Ok(PolicyCondition { expr, text })
     })
 }

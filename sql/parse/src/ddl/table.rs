@@ -13,6 +13,7 @@ use crate::cursor::{Parse, Parser};
 use crate::expressions::expr::{b_expr, expr};
 use crate::expressions::type_name::type_name;
 use crate::queries::query::query_tree;
+use crate::queries::with::query_with_writes;
 use crate::statement::{
     AlterAction, AlterSplitPoints, AlterTable, ColumnDef, CreateTable, CreateTableAs, IdentityDef,
     LikeClause, Name, ObjectKind, SchemaChange, SequenceOptions, SplitPoints, Statement,
@@ -45,7 +46,7 @@ pub(crate) fn create_table(p: &mut Parser<'_>, is_unlogged: bool) -> Parse<State
         if p.at(&["execute"]) {
             return refuse(p, "CREATE TABLE AS EXECUTE");
         }
-        let query = query_tree(p)?;
+        let query = query_with_writes(p)?;
         let with_data = with_data(p);
         return Ok(Statement::Ddl(SchemaChange::CreateTableAs(Box::new(
             CreateTableAs {
@@ -573,7 +574,7 @@ pub(crate) fn select_into(mut q: Tree<sqlparser::ast::Query>) -> Parse<Statement
         is_unlogged: into.unlogged,
         if_not_exists: false,
         columns: Vec::new(),
-        query: q,
+        query: Statement::Query(q),
         with_data: true,
         select_into: true,
         on_commit: None,

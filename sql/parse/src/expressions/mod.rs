@@ -6,3 +6,4 @@ pub(crate) mod expr;
 pub(crate) mod primary;
 pub(crate) mod special;
 pub(crate) mod type_name;
+pub(crate) mod xml;

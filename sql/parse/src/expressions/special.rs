@@ -11,6 +11,7 @@ use sqlparser::tokenizer::{Span, Token};
 use super::expr::{b_expr, expr, pg_catalog_call, string_value};
 use super::primary::{array, call, case};
 use super::type_name::type_name;
+use super::xml::xml_form;
 use crate::cursor::{Parse, Parser};
 use crate::lexer::char_position;
 use crate::queries::query::query;
@@ -183,13 +184,15 @@ pub(crate) fn keyword_expr(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<
             p.advance();
             Some(p.parens(|p| normalize(p, span))?)
         }
-        "xmlconcat" | "xmlexists" | "xmlparse" | "xmlserialize" if paren => {
+        "xmlconcat" | "xmlelement" | "xmlexists" | "xmlforest" | "xmlparse" | "xmlpi"
+        | "xmlroot" | "xmlserialize"
+            if paren =>
+        {
             p.advance();
             Some(p.parens(|p| xml_form(p, word, span))?)
         }
-        "treat" | "xmlelement" | "xmlforest" | "xmlpi" | "xmlroot" if paren => {
-            let what = word.to_uppercase();
-            return Err(SqlError::unsupported(what)
+        "treat" if paren => {
+            return Err(SqlError::unsupported("TREAT")
                 .at(char_position(span.start))
                 .into());
         }
@@ -328,51 +331,4 @@ pub(crate) fn test_function(p: &mut Parser<'_>) -> Parse<Option<(&'static str, S
     }
     p.expect_words(&["normalized"])?;
     Ok(Some(("is_normalized", span, Vec::from_iter(form))))
-}
-
-/// The arguments of the XML function `word`, as the call that it stands for.
-fn xml_form(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Expr> {
-    let passing_mode = |p: &mut Parser<'_>| p.eat(&["by", "ref"]) || p.eat(&["by", "value"]);
-    if word == "xmlconcat" {
-        return Ok(pg_catalog_call("pontoon_xml_concat", span, p.commas(expr)?));
-    }
-    if word == "xmlexists" {
-        let path = b_expr(p)?;
-        p.expect_words(&["passing"])?;
-        passing_mode(p);
-        let document = b_expr(p)?;
-        passing_mode(p);
-        return Ok(pg_catalog_call("xmlexists", span, vec![path, document]));
-    }
-    let is_document = p.eat(&["document"]);
-    if !is_document {
-        p.expect_words(&["content"])?;
-    }
-    let value = expr(p)?;
-    if word == "xmlparse" {
-        // PostgreSQL keeps white space with either clause.
-        let _ = p.eat(&["preserve", "whitespace"]) || p.eat(&["strip", "whitespace"]);
-        return Ok(pg_catalog_call(
-            if is_document {
-                "pontoon_xml_document"
-            } else {
-                "pontoon_xml_content"
-            },
-            span,
-            vec![value],
-        ));
-    }
-    if is_document {
-        return Err(SqlError::unsupported("XMLSERIALIZE of a DOCUMENT")
-            .at(char_position(span.start))
-            .into());
-    }
-    p.expect_words(&["as"])?;
-    Ok(Expr::Cast {
-        kind: CastKind::Cast,
-        expr: Box::new(value),
-        data_type: type_name(p)?,
-        array: false,
-        format: None,
-    })
 }

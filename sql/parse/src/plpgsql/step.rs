@@ -1,6 +1,6 @@
 //! Chooses the rule of a step by its first words, and parses assignments and the steps that run SQL.
 
-use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::error::SqlState;
 use pontoon_base::stack::too_deep;
 use sqlparser::tokenizer::Token;
 
@@ -196,7 +196,7 @@ impl BodyParser<'_> {
             if self.p.eat_token(&Token::Period) {
                 path.push(TargetPart::Field(self.p.label()?.value));
             } else if *self.p.ahead(0) == Token::LBracket {
-                path.push(TargetPart::Element(self.subscripts()?));
+                path.push(self.subscripts()?);
             } else {
                 return Ok(Target { slot, path });
             }
@@ -204,17 +204,38 @@ impl BodyParser<'_> {
         Err(too_deep().into())
     }
 
-    fn subscripts(&mut self) -> Parse<Vec<Embedded>> {
+    fn bound_before(&mut self, ends: &[&str]) -> Parse<Option<Embedded>> {
+        match self.p.ahead(0) {
+            Token::Colon | Token::RBracket => Ok(None),
+            _ => self.expression_before(ends).map(Some),
+        }
+    }
+
+    /// Adjacent subscripts. If one is a slice, a single number stands for `1:number`.
+    fn subscripts(&mut self) -> Parse<TargetPart> {
         let mut all = Vec::new();
         while self.p.eat_token(&Token::LBracket) {
-            if self.p.token_at(self.end_before(&[":", "]"])).token == Token::Colon {
-                return Err(SqlError::unsupported("assignment to a slice of a variable")
-                    .at(self.p.position())
-                    .into());
+            let first = self.bound_before(&[":", "]"])?;
+            let last = self
+                .p
+                .eat_token(&Token::Colon)
+                .then(|| self.bound_before(&["]"]))
+                .transpose()?;
+            if first.is_none() && last.is_none() {
+                return self.p.unexpected();
             }
-            all.push(self.expression_before(&["]"])?);
+            all.push((first, last));
             self.expect(&Token::RBracket)?;
         }
-        Ok(all)
+        if all.iter().all(|(_, last)| last.is_none()) {
+            return Ok(TargetPart::Element(
+                all.into_iter().filter_map(|(index, _)| index).collect(),
+            ));
+        }
+        let bounds = all.into_iter().map(|written| match written {
+            (first, Some(last)) => Ok([first, last]),
+            (last, None) => Ok([Some(self.expression("1")?), last]),
+        });
+        bounds.collect::<Parse<_>>().map(TargetPart::Slice)
     }
 }

@@ -229,6 +229,8 @@ pub struct Target {
 pub enum TargetPart {
     Field(String),
     Element(Vec<Embedded>),
+    /// The lower and the upper bound of each dimension; `None` for an omitted one.
+    Slice(Vec<[Option<Embedded>; 2]>),
 }
 
 pub struct Raise {

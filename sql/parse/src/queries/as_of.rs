@@ -86,9 +86,9 @@ pub(crate) fn check(statement: &Statement) -> Result<(), SqlError> {
     match statement {
         Statement::Query(_)
         | Statement::Begin(..)
-        | Statement::Ddl(SchemaChange::CreateTableAs(_))
         | Statement::Ddl(SchemaChange::Undrop(_))
         | Statement::SetTransaction { session: false, .. } => Ok(()),
+        Statement::Ddl(SchemaChange::CreateTableAs(create)) if matches!(create.query, Statement::Query(_)) => Ok(()),
         Statement::Explain(explain) if matches!(explain.statement, Statement::Query(_)) => Ok(()),
         _ => Err(
             SqlError::unsupported("AS OF SYSTEM TIME in this statement").with_hint(

@@ -154,7 +154,9 @@ fn factor(p: &mut Parser<'_>) -> Parse<TableFactor> {
         if paren_is_query(p) {
             let subquery = p.parens(query)?;
             let alias = table_alias(p, false)?;
-
+            if alias.is_none() {
+                p.implied_aliases.insert(p.index(), None);
+            }
             return Ok(TableFactor::Derived {
                 lateral,
                 subquery,
@@ -252,7 +254,12 @@ fn sample(p: &mut Parser<'_>) -> Parse<Sample> {
 fn rows_from(p: &mut Parser<'_>) -> Parse<TableFactor> {
     let item = |p: &mut Parser<'_>| match primary(p)? {
         Expr::Identifier(_) | Expr::CompoundIdentifier(_) | Expr::Value(_) => p.unexpected(),
-        _ if p.at(&["as"]) => crate::ddl::table::refuse(p, "a column definition list in ROWS FROM"),
+        Expr::Function(call) if p.at(&["as"]) && *p.ahead(1) == Token::LParen => {
+            if let Some(list) = table_alias(p, true)? {
+                p.clauses().column_lists.insert(call.name.id(), list);
+            }
+            Ok(Expr::Function(call))
+        }
         call => Ok(call),
     };
     Ok(TableFactor::UNNEST {

@@ -13,7 +13,7 @@ use crate::cursor::{Parse, Parser};
 use crate::ddl::table::select_into;
 use crate::expressions::expr::clause_expr;
 use crate::lexer::char_position;
-use crate::statement::Statement;
+use crate::statement::{SchemaChange, Statement};
 use crate::syntax::clauses::{Cycle, Search, Traversal};
 use crate::syntax::node::SyntaxNode;
 
@@ -43,6 +43,21 @@ impl WithItem {
 
 /// Parses a query, SELECT INTO or a write, with its optional WITH clause.
 pub(crate) fn top_statement(p: &mut Parser<'_>) -> Parse<Statement> {
+    with_writes(p, body)
+}
+
+/// Parses the query of CREATE TABLE AS.
+pub(crate) fn query_with_writes(p: &mut Parser<'_>) -> Parse<Statement> {
+    with_writes(p, |p, with| {
+        query_after_with(p, with).map(|query| Statement::Query(p.tree(query)))
+    })
+}
+
+/// Parses an optional WITH clause that may have writes, and then the `body`.
+fn with_writes(
+    p: &mut Parser<'_>,
+    body: fn(&mut Parser<'_>, Option<With>) -> Parse<Statement>,
+) -> Parse<Statement> {
     if !p.at(&["with"]) {
         return body(p, None);
     }
@@ -52,16 +67,20 @@ pub(crate) fn top_statement(p: &mut Parser<'_>) -> Parse<Statement> {
     if items.iter().all(|item| matches!(item, WithItem::Query(_))) {
         return body(p, Some(of_queries(with_token, recursive, items)));
     }
-    match p.subtree(|p| body(p, None))? {
-        Statement::Ddl(_) => {
-            Err(SqlError::unsupported("SELECT INTO with a data-modifying statement in WITH").into())
-        }
-        body => Ok(Statement::WithWrites(p.tree(Box::new(WithWrites {
+    let after_writes = |p: &mut Parser<'_>, body| {
+        Statement::WithWrites(p.tree(Box::new(WithWrites {
             recursive,
             items,
             body,
-        })))),
-    }
+        })))
+    };
+    Ok(match p.subtree(|p| body(p, None))? {
+        Statement::Ddl(SchemaChange::CreateTableAs(mut create)) => {
+            create.query = after_writes(p, create.query);
+            Statement::Ddl(SchemaChange::CreateTableAs(create))
+        }
+        body => after_writes(p, body),
+    })
 }
 
 fn body(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement> {

@@ -8,7 +8,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use pontoon_base::stack::with_stack;
-use sqlparser::ast::{Cte, Expr, Ident, ObjectName, Select, TableSampleMethod};
+use sqlparser::ast::{Cte, Expr, Ident, ObjectName, Select, TableAlias, TableSampleMethod};
 
 use super::node::{NodeId, SyntaxNode};
 
@@ -73,6 +73,7 @@ pub struct Clauses {
     pub(crate) only: BTreeSet<NodeId>,
     pub(crate) samples: BTreeMap<NodeId, Arc<Sample>>,
     pub(crate) using_aliases: BTreeMap<NodeId, Ident>,
+    pub(crate) column_lists: BTreeMap<NodeId, TableAlias>,
     pub(crate) distinct_groupings: BTreeSet<NodeId>,
     pub(crate) exclusions: BTreeMap<NodeId, Exclusion>,
     pub(crate) weak_locks: BTreeSet<LockClauseId>,
@@ -99,6 +100,7 @@ impl Clauses {
             only,
             samples,
             using_aliases,
+            column_lists,
             distinct_groupings,
             exclusions,
             weak_locks,
@@ -107,6 +109,7 @@ impl Clauses {
         self.only.extend(only);
         self.samples.extend(samples.clone());
         self.using_aliases.extend(using_aliases.clone());
+        self.column_lists.extend(column_lists.clone());
         self.distinct_groupings.extend(distinct_groupings);
         self.exclusions.extend(exclusions);
         self.weak_locks.extend(weak_locks);
@@ -126,6 +129,11 @@ impl Clauses {
     /// The alias in `USING (columns) AS alias`.
     pub fn using_alias(&self, columns: &[ObjectName]) -> Option<&Ident> {
         self.using_aliases.get(&columns.first()?.id())
+    }
+
+    /// The column definition list after the call of this function in ROWS FROM.
+    pub fn column_list(&self, function: &ObjectName) -> Option<&TableAlias> {
+        self.column_lists.get(&function.id())
     }
 
     /// Whether a SELECT has GROUP BY DISTINCT.

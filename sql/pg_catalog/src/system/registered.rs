@@ -9,7 +9,7 @@ use pontoon_catalog::desc::{CatalogSnapshot, INFORMATION_SCHEMA, PONTOON_INTERNA
 use pontoon_catalog::listing::Listing;
 use pontoon_catalog::types::standard_domains::STANDARD_DOMAINS;
 use pontoon_catalog::types::type_scope::shown_sql;
-use pontoon_catalog::virtual_tables::VirtualTable;
+use pontoon_catalog::virtual_tables::VIRTUAL_RELATIONS;
 use pontoon_types::defined::domain::DomainDesc;
 use pontoon_types::load::SUPPORT_FUNCTIONS;
 use pontoon_types::registry::{
@@ -20,7 +20,6 @@ use pontoon_types::{Datum, Oid, TypeDefinition, record_columns};
 use crate::collations::effective;
 use crate::compositions;
 use crate::row::*;
-use crate::tables::{TABLES, row_type_of};
 
 /// One line per type, from PostgreSQL 15's pg_type: oid; seven function OIDs (typinput, typoutput,
 /// typreceive, typsend, typmodin, typmodout, typsubscript); typstorage; typcollation.
@@ -105,10 +104,14 @@ pub(crate) fn collation_of(ty: Oid) -> u32 {
 pub(crate) fn pg_type(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalContext) -> Rows {
     let built_in = registry().types().chain(registry().extension_types());
     let built_in = built_in.filter(|x| listing.has(x.oid, x.name));
+    let of_catalogs = VIRTUAL_RELATIONS
+        .values()
+        .filter(|own| s.lists_schema(own.schema));
     let row_types = listing
         .tables(s)
         .into_iter()
-        .filter_map(|table| table.row_type());
+        .filter_map(|table| table.row_type())
+        .chain(of_catalogs.filter_map(|table| table.row_type()));
     let built_in = built_in.filter_map(|x| {
         Some(type_row(
             x,
@@ -157,33 +160,7 @@ pub(crate) fn pg_type(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalConte
                 ))
             })
         });
-    Ok(built_in
-        .chain(user.flatten())
-        .chain(virtual_row_types(s, listing, cx))
-        .collect())
-}
-
-/// The rows for the `reltype` of virtual tables. No value has these types.
-fn virtual_row_types(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalContext) -> Vec<Row> {
-    const TYPRELID: usize = 11;
-    let row = |table: &VirtualTable| {
-        let (oid, schema) = (
-            row_type_of(table),
-            crate::relations::virtual_schema(s, table),
-        );
-        let record = type_facts(Oid::RECORD)
-            .filter(|_| listing.has(oid, table.name) && s.lists_schema(schema))?;
-        let facts = TypeInfo {
-            kind: 'c',
-            category: 'C',
-            array: Oid::INVALID,
-            ..record
-        };
-        let mut row = type_row(&facts, table.name, (schema, Oid(10), NULL), None, cx);
-        (*row.first_mut()?, *row.get_mut(TYPRELID)?) = (Datum::Oid(oid), Datum::Oid(table.oid));
-        Some(row)
-    };
-    TABLES.iter().filter_map(row).collect()
+    Ok(built_in.chain(user.flatten()).collect())
 }
 
 pub(crate) fn pg_enum(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {

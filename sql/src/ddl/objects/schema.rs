@@ -89,7 +89,8 @@ impl Ddl {
             SchemaChange::CreateTable(s) => Some((1, Some(&s.name), element)),
             SchemaChange::CreateView(s) => Some((2, Some(&s.name), element)),
             SchemaChange::CreateIndex(s) => Some((3, Some(&s.table), element)),
-            SchemaChange::Access(_) => Some((4, None, element)),
+            SchemaChange::Trigger(s) => Some((4, Some(&s.table), element)),
+            SchemaChange::Access(_) => Some((5, None, element)),
             _ => None,
         }));
         elements.sort_by_key(|(rank, ..)| *rank);
@@ -110,6 +111,7 @@ impl Ddl {
                 SchemaChange::CreateTable(s) => self.create_table(s).await?,
                 SchemaChange::CreateView(s) => self.create_view(s).await?,
                 SchemaChange::CreateIndex(s) => self.create_index(s).await?,
+                SchemaChange::Trigger(s) => self.change_trigger(s).await.map(|()| s.tag())?,
                 _ => continue,
             };
         }

@@ -149,7 +149,7 @@ fn check_reference(
             .filter(|(_, own)| column.is_none_or(|name| own.name == name)),
     );
     match column.filter(|_| used.is_empty()) {
-        Some("tableoid" | "xmin" | "xmax" | "cmin" | "cmax" | "ctid") => {
+        Some(name) if pontoon_bind::routines::variable::is_system_column(name) => {
             return Err(SqlError::unsupported(
                 "a system column in the condition of a trigger",
             ));

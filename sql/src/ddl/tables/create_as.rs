@@ -5,6 +5,7 @@ use std::sync::Arc;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::privileges::AclClass;
 use pontoon_bind::rights::access::check_lookups;
+use pontoon_bind::routines::user_function::FunctionCalls;
 use pontoon_bind::tree::OutputColumn;
 use pontoon_catalog::desc::{CatalogSnapshot, ColumnDesc, Relation, RelationKind, TableDesc};
 use pontoon_catalog::relations::temporary::storage_id;
@@ -12,12 +13,10 @@ use pontoon_catalog::relations::tuning::TableTuning;
 use pontoon_catalog::stored_sql::defined_names::StoredQuery;
 use pontoon_exec as exec;
 use pontoon_parse::Statement;
-use pontoon_parse::Tree;
 use pontoon_parse::statement::{CreateTableAs, Refresh};
-use pontoon_plan::result::CommandTag;
+use pontoon_plan::result::{CommandTag, RowBatch};
 use pontoon_types::defined::composite::has_domain;
-use pontoon_types::format_type;
-use sqlparser::ast::Query;
+use pontoon_types::{Datum, format_type};
 
 use super::create_table::{query_columns, row_id_column};
 use super::options;
@@ -31,7 +30,7 @@ type QuerySource = (Runner, Arc<CatalogSnapshot>);
 
 /// The query that fills a table: the client's, or that of a materialized view.
 enum FillQuery<'a> {
-    Written(Tree<Query>),
+    Written(&'a Statement),
     Stored(StoredQuery<'a>),
 }
 
@@ -54,7 +53,7 @@ impl Ddl {
         self.change.check_free(schema, &name)?;
         let source = self.query_source().await?;
         let (reader, source_catalog) = &source;
-        let bound = reader.bind(source_catalog, &Statement::Query(create.query.clone()), &[])?;
+        let bound = reader.bind(source_catalog, &create.query, &[])?;
         check_lookups(bound.statement.requirements(), &self.rights())?;
         let output = output_of(&bound.statement).unwrap_or_default();
         if create.columns.len() > output.len() {
@@ -99,8 +98,14 @@ impl Ddl {
         if !create.with_data {
             return Ok(tag.into());
         }
+        let may_write =
+            bound.calls == FunctionCalls::Volatile || !matches!(create.query, Statement::Query(_));
+        if may_write && create.view_text.is_none() && self.runner.source_as_of.is_none() {
+            self.unfilled = Some(table.oid);
+            return Ok(tag.into());
+        }
         let count = self
-            .fill(&table, FillQuery::Written(create.query.clone()), &source)
+            .fill(&table, FillQuery::Written(&create.query), &source)
             .await?;
         Ok(CommandTag::counted("SELECT", count))
     }
@@ -198,11 +203,7 @@ impl Ddl {
         (reader, catalog): &QuerySource,
     ) -> Result<u64, SqlError> {
         let (mut rows, output_columns) = match query {
-            FillQuery::Written(query) => {
-                reader
-                    .stream_statement(catalog, &Statement::Query(query))
-                    .await?
-            }
+            FillQuery::Written(query) => reader.stream_statement(catalog, query).await?,
             FillQuery::Stored(query) => reader.stream_stored(catalog, query).await?,
         };
         let context = self
@@ -214,21 +215,27 @@ impl Ddl {
             &crate::ddl::alteration::rewrite::for_copied_rows(table, &Vec::from_iter(0..tested));
         let mut count = 0;
         while let Some(batch) = rows.next().await? {
-            let mut rows = rows_of(batch, &output_columns);
-            // Such a result is padded to a width that its new column does not have.
-            for (at, column) in output_columns
-                .iter()
-                .enumerate()
-                .filter(|(_, own)| own.ty != own.ty.declared())
-            {
-                for value in rows.iter_mut().filter_map(|row| row.get_mut(at)) {
-                    (_, *value) = pontoon_types::record::field(column.ty, std::mem::take(value));
-                }
-            }
+            let rows = rows_to_store(batch, &output_columns);
             count += exec::insert_in_batches(table, rows, &context).await?;
         }
         Ok(count)
     }
+}
+
+/// The rows of a query for a table with its columns.
+pub(crate) fn rows_to_store(batch: RowBatch, columns: &[OutputColumn]) -> Vec<Vec<Datum>> {
+    let mut rows = rows_of(batch, columns);
+    // Such a result is padded to a width that its new column does not have.
+    for (at, column) in columns
+        .iter()
+        .enumerate()
+        .filter(|(_, own)| own.ty != own.ty.declared())
+    {
+        for value in rows.iter_mut().filter_map(|row| row.get_mut(at)) {
+            (_, *value) = pontoon_types::record::field(column.ty, std::mem::take(value));
+        }
+    }
+    rows
 }
 
 fn check_concurrent(view: &TableDesc, with_data: bool) -> Result<(), SqlError> {

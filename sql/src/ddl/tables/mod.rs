@@ -15,3 +15,4 @@ mod truncate;
 mod tuning;
 pub(super) mod typed_table;
 mod undrop;
+pub(crate) use create_as::rows_to_store;

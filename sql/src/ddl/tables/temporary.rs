@@ -156,6 +156,7 @@ pub(crate) fn apply_on_commit(
         notices: Vec::new(),
         is_whole_txn: false,
         index_build: None,
+        unfilled: None,
         column_changes: None,
     };
     ddl.drop_relations(&dropped, true)

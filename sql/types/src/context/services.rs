@@ -109,6 +109,8 @@ pub trait SessionAccess: Send + Sync {
     fn session_role(&self) -> Oid;
     /// Name of the database.
     fn current_database(&self) -> &str;
+    /// The text that the client has sent for the running statement.
+    fn current_query(&self) -> Arc<str>;
     /// The backend's process id.
     fn backend_pid(&self) -> i32;
     /// The addresses of the session's connection.

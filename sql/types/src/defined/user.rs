@@ -27,6 +27,17 @@ const USER_TAG: u8 = 0x40;
 /// The high three bits of the OID of a composite type and of its array type.
 const COMPOSITE_TAG: u32 = 0b011;
 
+/// The catalogs whose row types have a fixed OID in PostgreSQL, and those OIDs. Their array types follow the rule.
+const FIXED_ROW_TYPES: [(u32, u32); 7] = [
+    (1_247, 71),
+    (1_249, 75),
+    (1_255, 81),
+    (1_259, 83),
+    (1_260, 2_842),
+    (1_261, 2_843),
+    (1_262, 1_248),
+];
+
 /// An enum, a domain, or the row type of a relation. Its array type has no descriptor.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TypeDesc {
@@ -142,23 +153,41 @@ impl Oid {
 
     /// The user-defined type that this type is, or is an array of.
     pub fn underlying_user_type(self) -> Option<Self> {
-        (self.0 >> 24 == u32::from(USER_TAG) || self.0 >> 29 == COMPOSITE_TAG)
-            .then_some(Self(self.0 & !1))
+        match self.0 >> 29 {
+            COMPOSITE_TAG => Self((self.0 << 3) >> 4).row_type(),
+            _ if self.0 >> 24 == u32::from(USER_TAG) => Some(Self(self.0 & !1)),
+            _ => self.catalog_of_fixed_row_type().map(|_| self),
+        }
+    }
+
+    fn catalog_of_fixed_row_type(self) -> Option<Self> {
+        let found = FIXED_ROW_TYPES.iter().find(|(_, ty)| *ty == self.0);
+        found.map(|(catalog, _)| Self(*catalog))
+    }
+
+    fn tagged_as_composite(self) -> Self {
+        Self(COMPOSITE_TAG << 29 | self.0 << 1)
     }
 
     /// The row type of the relation with this OID; `None` if the OID is too high to have one.
     pub fn row_type(self) -> Option<Self> {
-        (self.0 >> 28 == 0).then_some(Self(COMPOSITE_TAG << 29 | self.0 << 1))
+        match FIXED_ROW_TYPES.iter().find(|(own, _)| *own == self.0) {
+            Some((_, fixed)) => Some(Self(*fixed)),
+            None => (self.0 >> 28 == 0).then(|| self.tagged_as_composite()),
+        }
     }
 
     /// The relation whose row type this is.
     pub fn relation_of_row_type(self) -> Option<Self> {
-        self.is_composite().then_some(Self((self.0 << 3) >> 4))
+        match self.0 >> 29 {
+            COMPOSITE_TAG => (self.0 & 1 == 0).then_some(Self((self.0 << 3) >> 4)),
+            _ => self.catalog_of_fixed_row_type(),
+        }
     }
 
     /// Whether it is the row type of a relation.
     pub fn is_composite(self) -> bool {
-        self.0 >> 29 == COMPOSITE_TAG && self.0 & 1 == 0
+        self.relation_of_row_type().is_some()
     }
 
     /// Whether its values are records: it is `record` or a composite type.
@@ -173,7 +202,8 @@ impl Oid {
 
     /// The array type of a user-defined type.
     pub fn user_array(self) -> Self {
-        Self(self.0 | 1)
+        let catalog = self.catalog_of_fixed_row_type();
+        Self(catalog.map_or(self, Self::tagged_as_composite).0 | 1)
     }
 
     /// Whether the type of a value is an enum. The OID of a domain passes this test too, but no value has it.

@@ -8,3 +8,4 @@ pub mod lsn;
 pub mod macaddr;
 pub mod money;
 pub mod tid;
+pub mod xid8;

@@ -153,6 +153,18 @@ impl BoundTrigger {
         tables: &[Datum],
         cx: &ExecContext,
     ) -> Result<Datum, SqlError> {
+        let started = cx.start_measuring();
+        let returned = self.call_function(rows, tables, cx);
+        cx.measure_trigger(&self.table.name, &self.desc.name, started);
+        returned
+    }
+
+    fn call_function(
+        &self,
+        rows: &[Datum; 2],
+        tables: &[Datum],
+        cx: &ExecContext,
+    ) -> Result<Datum, SqlError> {
         let function = self.desc.function;
         if let Some(built_in) = registry().function(function) {
             return super::built_in::call(built_in.name, self, rows, &*cx.eval);
