@@ -26,6 +26,15 @@ SELECT min(x), max(x), count(DISTINCT x) FROM unnest('{3,10,3}'::xid8[]) x
 SELECT pg_current_xact_id()::text::bigint = txid_current(), pg_stat_clear_snapshot()
 CREATE AGGREGATE latest(timestamptz) (SFUNC = timestamptz_larger, STYPE = timestamptz)
 SELECT latest(x) = '2021-01-01' FROM unnest('{2020-01-01,2021-01-01,NULL}'::timestamptz[]) x
+-- The name of a type as a function
+CREATE TYPE mood AS ENUM ('fine')
+SELECT hstore('a=>1') = hstore('a', '1'), hstore(''), mood('fine'), public.mood('fine'::text), pg_typeof(mood('fine')), positive(2)
+SELECT positive(0)
+SELECT item('(1,a,b,)') -- by code
+CREATE VIEW converted AS SELECT hstore('a=>1'), mood('fine'), positive(2)
+ALTER TYPE mood RENAME VALUE 'fine' TO 'good'; ALTER TYPE mood RENAME TO temper
+SELECT hstore, mood, pg_typeof(mood), positive FROM converted
+DROP TYPE temper -- by code
 -- VARIADIC with a computed array
 CREATE TABLE list (words text[], numbers int[], path text[], CHECK (concat_ws(',', VARIADIC words) <> 'no'))
 INSERT INTO list VALUES ('{a,b}', '{{1,NULL},{3,4}}', '{a,b}'), (NULL, NULL, NULL), ('{}', '{}', '{}')

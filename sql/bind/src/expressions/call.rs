@@ -188,6 +188,11 @@ impl Binder<'_> {
             return Ok(done);
         }
         let overloads = self.user_functions(&f.name);
+        if overloads.is_empty()
+            && let Some(cast) = self.cast_as_call(f, level)
+        {
+            return cast;
+        }
         let parts = split_among(f, &overloads)?;
         if unqualified {
             match parts.name.as_str() {

@@ -13,13 +13,18 @@ use pontoon_parse::lexer::char_position;
 use pontoon_types::defined::catalog_text;
 use pontoon_types::registry::registry;
 use pontoon_types::{Datum, Oid, PgType};
-use sqlparser::ast::{ArrayElemTypeDef, DataType, Expr as Ast, ObjectName, ValueWithSpan};
+use sqlparser::ast::{
+    ArrayElemTypeDef, DataType, Expr as Ast, Function, FunctionArg, FunctionArgExpr, ObjectName,
+    Value, ValueWithSpan,
+};
 use sqlparser::tokenizer::Span;
 
+use super::call::function_name;
 use super::coerce::{Context, category, element_of, is_polymorphic};
 use super::type_name::{resolve_with_domain, type_named};
 use crate::context::Binder;
 use crate::position_of;
+use crate::queries::from_function::plain_arguments;
 use crate::scope::names::Level;
 use crate::tree::Expr;
 
@@ -54,6 +59,38 @@ impl Binder<'_> {
         domain
             .into_iter()
             .try_fold(value, |value, domain| self.cast_to_domain(value, domain))
+    }
+
+    /// `type(value)` for a user-defined type or that of an extension; `None` if the call is that of a function. A
+    /// function of an extension with the type's name takes any value but a string literal.
+    pub(super) fn cast_as_call(
+        &mut self,
+        call: &Function,
+        level: &Level<'_>,
+    ) -> Option<Result<Expr, SqlError>> {
+        let [FunctionArg::Unnamed(FunctionArgExpr::Expr(value))] = plain_arguments(call).ok()?
+        else {
+            return None;
+        };
+        let functions = function_name(&call.name)
+            .map_or(Default::default(), |(name, _)| self.functions_named(&name));
+        let is_literal =
+            matches!(value, Ast::Value(own) if matches!(own.value, Value::SingleQuotedString(_)));
+        if !functions
+            .iter()
+            .all(|own| is_literal && own.oid.extension().is_some())
+        {
+            return None;
+        }
+        let ty = type_named(&call.name, self).ok()?;
+        ty.defining_object().filter(|_| !ty.is_composite())?;
+        // The layout would print a call.
+        self.recording.take_layout();
+        Some(self.written_cast(
+            value,
+            &DataType::Custom(call.name.clone(), Vec::new()),
+            level,
+        ))
     }
 
     /// Converts an array to `oidvector` or `int2vector`, through their text. The word for a NULL is no number, so

@@ -417,7 +417,7 @@ impl Binder<'_> {
 }
 
 /// The arguments of a call that has no clause of an aggregate.
-fn plain_arguments(call: &Function) -> Result<&[FunctionArg], SqlError> {
+pub(crate) fn plain_arguments(call: &Function) -> Result<&[FunctionArg], SqlError> {
     let is_plain = call.filter.is_none() && call.over.is_none() && call.within_group.is_empty();
     match &call.args {
         FunctionArguments::None if is_plain => Ok(&[]),

@@ -180,6 +180,9 @@ fn factor(p: &mut Parser<'_>) -> Parse<TableFactor> {
     if p.eat(&["rows", "from"]) {
         return rows_from(p);
     }
+    if p.at(&["xmltable"]) && *p.ahead(1) == Token::LParen {
+        return crate::ddl::table::refuse(p, "XMLTABLE");
+    }
     let only = p.eat(&["only"]);
     if only && matches!(p.peek().token, Token::LParen) {
         let name = p.parens(Parser::qualified)?;

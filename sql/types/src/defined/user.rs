@@ -7,6 +7,8 @@
 //! composite type = 0b011 ‖ OID of its relation (28 bits) ‖ is an array (1 bit)
 //! ```
 //!
+//! The row types of seven catalogs have PostgreSQL's fixed OIDs instead.
+//!
 //! The OID thus determines how values are represented, so storage, comparison and plan fragments on other
 //! nodes need no catalog. Only type names, input and output do, through [`UserTypes`].
 
