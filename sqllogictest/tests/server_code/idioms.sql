@@ -94,3 +94,11 @@ INSERT INTO available VALUES (2, -5) ON CONFLICT DO NOTHING
 INSERT INTO available VALUES (1, -2), (3, 1) ON CONFLICT (id) DO UPDATE SET amount = available.amount + excluded.amount RETURNING *
 INSERT INTO available VALUES (1, -3) ON CONFLICT (id) DO UPDATE SET amount = available.amount + excluded.amount
 SELECT * FROM stock ORDER BY id
+-- Volatile calls run from left to right
+CREATE SEQUENCE step
+CREATE FUNCTION step_plpgsql() RETURNS bigint LANGUAGE plpgsql AS $$ BEGIN RETURN nextval('step'); END $$
+CREATE FUNCTION step_query() RETURNS bigint LANGUAGE sql AS $$ SELECT nextval('step') FROM stock WHERE id = 1 $$
+CREATE FUNCTION doubled(bigint) RETURNS bigint LANGUAGE sql AS 'SELECT $1 + $1'
+SELECT step_plpgsql(), step_query(), nextval('step'), doubled(nextval('step')), doubled(step_plpgsql()), step_query()
+SELECT nextval('step'), step_query(), doubled(nextval('step')) FROM generate_series(1, 2)
+SELECT step_plpgsql(), (SELECT step_plpgsql()), (SELECT nextval('step') + n * 0), step_plpgsql() FROM generate_series(1, 2) n

@@ -1,9 +1,9 @@
 //! Replaces the call of a SQL function of one query by its body, as a view is expanded.
 //!
 //! A function that returns a set becomes a derived table. Otherwise a body without FROM becomes an expression, and
-//! any other a subquery. Either way it runs with the rights,
-//! policies and snapshot of the calling statement, and the planner sees into it. SQL that is only analyzed, such
-//! as the query of a new view, does not depend on the bodies and inlines none.
+//! any other a subquery, unless it is volatile. Either way it runs with the rights, policies and snapshot of the
+//! calling statement, and the planner sees into it. SQL that is only analyzed, such as the query of a new view, does
+//! not depend on the bodies and inlines none.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -204,6 +204,7 @@ impl Binder<'_> {
         let Some(query) = self.inlinable_query(function, false) else {
             return Ok(None);
         };
+        let earlier = self.requirements.count();
         let mut arguments = arguments.to_vec();
         let collation = match self.collation_of_type(function.result) {
             None => self.result_derivation(&arguments, self.base_type(function.result)),
@@ -251,6 +252,11 @@ impl Binder<'_> {
                 exprs: computed,
             };
             value = self.value_per_row(input, value);
+        }
+        // Subqueries run before the expressions around them, which would reorder the volatile calls of a statement.
+        if value.has_subquery() && is_volatile(&value) {
+            self.requirements.truncate(earlier);
+            return Ok(None);
         }
         Ok(Some(match self.derivation(&value) == collation {
             true => value,

@@ -415,11 +415,7 @@ impl Executor {
                 let _offered =
                     Vec::from_iter(ahead.iter_mut().filter_map(|ahead| ahead.next_run(self)));
                 let env = Env::new(slots, row, outer);
-                let results = subqueries.run(self, &env).await?;
-                let (env, mut values) = (env.with(&results), Vec::with_capacity(exprs.len()));
-                for expr in exprs {
-                    values.push(self.eval(expr, &env)?);
-                }
+                let values = subqueries.values(self, exprs, env).await?;
                 memory_limit::push_row(&mut out, values)?;
             }
         }
@@ -506,9 +502,7 @@ impl Executor {
         outer: Option<&Env<'_>>,
     ) -> Result<Values, SqlError> {
         let env = Env::new(slots, row, outer);
-        let results = Subqueries::of(exprs).run(self, &env).await?;
-        let env = env.with(&results);
-        exprs.iter().map(|e| self.eval(e, &env)).collect()
+        Subqueries::of(exprs).values(self, exprs, env).await
     }
 
     /// Calls a set-returning function.

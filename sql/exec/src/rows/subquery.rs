@@ -358,4 +358,23 @@ impl<'a> Subqueries<'a> {
         }
         Ok(found)
     }
+
+    /// Evaluates `exprs`, from which these were selected, from left to right. A subquery runs just before its
+    /// expression, so it follows the volatile calls of the earlier ones.
+    pub(super) async fn values(
+        &self,
+        executor: &Executor,
+        exprs: &[Expr],
+        env: Env<'_>,
+    ) -> Result<Values, SqlError> {
+        let (mut found, mut values) = (Results::new(), Vec::with_capacity(exprs.len()));
+        let mut selected = self.0.iter().peekable();
+        for expr in exprs {
+            if selected.next_if(|e| std::ptr::eq(**e, expr)).is_some() {
+                executor.gather(expr, &env, &mut found).await?;
+            }
+            values.push(executor.eval(expr, &env.with(&found))?);
+        }
+        Ok(values)
+    }
 }
