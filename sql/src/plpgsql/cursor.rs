@@ -7,12 +7,13 @@ use pontoon_bind::routines::variable::DeclaredType;
 use pontoon_parse::plpgsql::tree::{
     Command, FetchCursor, Flow, OpenCursor, Slot, Target, TypeOfVariable,
 };
-use pontoon_parse::statement::FetchDirection;
+use pontoon_parse::statement::{Fetch, FetchDirection};
 use pontoon_types::context::backend::ListedCursor;
 use pontoon_types::{Datum, Oid};
 
 use super::control::{LoopBody, no_rows};
 use super::frame::Frame;
+use super::host::StatementResult;
 use crate::engine::cursor_keys::no_cursor;
 use crate::engine::function_cursors::CursorRows;
 
@@ -34,9 +35,6 @@ impl Frame<'_> {
     /// The name of the cursor that FETCH, MOVE or CLOSE uses.
     fn used_cursor(&self, slot: Slot) -> Result<String, SqlError> {
         match self.cursor_name(slot)? {
-            Some(name) if self.env.runner.shared.cursor_keys.contains(&name) => Err(
-                SqlError::unsupported("the use of a client's cursor in a function"),
-            ),
             Some(name) => Ok(name),
             None => Err(SqlError::new(
                 SqlState::NULL_VALUE_NOT_ALLOWED,
@@ -107,18 +105,27 @@ impl Frame<'_> {
         direction: FetchDirection,
         targets: &[Target],
     ) -> Result<usize, SqlError> {
-        let mut state = self.env.runner.shared.state();
-        let cursor = state
-            .cursors
-            .find_mut(name)
-            .ok_or_else(|| no_cursor(name))?;
-        let mut rows = cursor.move_by(direction)?;
-        let (count, columns) = (rows.len(), Arc::clone(&cursor.content.columns));
-        drop(state);
-        if !targets.is_empty() {
-            self.assign_result(targets, &columns, rows.pop().unwrap_or_default())?;
+        let mut result = if self.env.runner.shared.cursor_keys.contains(name) {
+            self.host.fetch(&Fetch {
+                cursor: name.to_owned(),
+                direction,
+                is_move: targets.is_empty(),
+            })?
+        } else {
+            let mut state = self.env.runner.shared.state();
+            let cursor = state.cursors.find_mut(name);
+            let cursor = cursor.ok_or_else(|| no_cursor(name))?;
+            let rows = cursor.move_by(direction)?;
+            StatementResult {
+                columns: Some(Arc::clone(&cursor.content.columns)),
+                count: rows.len(),
+                rows,
+            }
+        };
+        if let Some(columns) = result.columns.filter(|_| !targets.is_empty()) {
+            self.assign_result(targets, &columns, result.rows.pop().unwrap_or_default())?;
         }
-        Ok(count)
+        Ok(result.count)
     }
 
     pub(super) fn fetch(&mut self, fetch: &FetchCursor) -> Result<(), SqlError> {
@@ -138,8 +145,11 @@ impl Frame<'_> {
         self.note_rows(count)
     }
 
-    pub(super) fn close(&self, slot: Slot) -> Result<(), SqlError> {
+    pub(super) fn close(&mut self, slot: Slot) -> Result<(), SqlError> {
         let name = self.used_cursor(slot)?;
+        if self.env.runner.shared.cursor_keys.contains(&name) {
+            return self.host.close_cursor(&name);
+        }
         self.env
             .runner
             .shared

@@ -7,6 +7,7 @@ use pontoon_bind::BindContext;
 use pontoon_bind::tree::OutputColumn;
 use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_parse::Statement;
+use pontoon_parse::statement::Fetch;
 use pontoon_types::Datum;
 use pontoon_types::registry::EvalContext;
 
@@ -77,6 +78,12 @@ pub(crate) trait Host {
 
     /// COMMIT or ROLLBACK.
     fn end_transaction(&mut self, commits: bool, chain: bool) -> Result<(), SqlError>;
+
+    /// FETCH of one row, or MOVE, in a cursor that the client has declared.
+    fn fetch(&mut self, fetch: &Fetch) -> Result<StatementResult, SqlError>;
+
+    /// Closes a cursor that the client has declared.
+    fn close_cursor(&mut self, name: &str) -> Result<(), SqlError>;
 
     /// Sets a savepoint.
     fn begin_block(&mut self) -> Result<(), SqlError>;

@@ -121,7 +121,7 @@ impl Session {
             {
                 self.log_level_of(&explain.statement)
             }
-            Statement::Execute(execute) => match self.statements.get(&execute.name) {
+            Statement::Execute(execute) => match self.named.statement(&execute.name) {
                 Some(prepared)
                     if !matches!(
                         prepared.parsed.statement,
@@ -141,16 +141,16 @@ impl Session {
 impl Session {
     /// Sets the key for `pg_stat_statements`. As in PostgreSQL, EXECUTE counts as the statement that it runs.
     pub(super) fn start_counting(&mut self, parsed: &Parsed) {
-        let counted = match &parsed.statement {
+        let key = |parsed: &Parsed| (parsed.fingerprint, Arc::clone(&parsed.text));
+        self.statistics_key = match &parsed.statement {
             Statement::Empty | Statement::Prepare(_) | Statement::Deallocate(_) => None,
             Statement::Execute(execute) => self
-                .statements
-                .get(&execute.name)
-                .map(|prepared| &*prepared.parsed),
-            _ => Some(parsed),
+                .named
+                .statement(&execute.name)
+                .map(|prepared| key(&prepared.parsed)),
+            _ => Some(key(parsed)),
         };
         self.last_rights.0 = self.shared.settings().current().identity.current();
-        self.statistics_key = counted.map(|parsed| (parsed.fingerprint, Arc::clone(&parsed.text)));
     }
 
     /// Counts the statement that has just ended, unless it has failed and so has no `rows`.

@@ -7,7 +7,7 @@
 //!   a cursor run during FETCH, which is not retried.
 //! * No function changes the definition of a table that an enclosing write uses.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use pontoon_base::error::{SqlError, SqlState};
@@ -25,6 +25,7 @@ use pontoon_types::defined::user_function::{CallSignature, Language, TriggerCall
 use pontoon_types::{Datum, FunctionDesc, Oid};
 use tokio::sync::{Semaphore, TryAcquireError};
 
+use super::named::NamedObjects;
 use super::nested::{FunctionSettings, NestedSession, collected};
 use super::state::Session;
 use super::transaction::Transaction;
@@ -75,6 +76,7 @@ pub(super) enum WriteAccess {
 #[derive(Clone, Default)]
 pub(super) struct Nesting {
     pub(super) routines: Arc<Routines>,
+    pub(super) named: Weak<NamedObjects>,
     pub(super) depth: usize,
     pub(super) access: WriteAccess,
     pub(super) trigger_depth: i32,

@@ -38,6 +38,8 @@ pub(crate) struct Cursor {
     /// transaction has committed.
     savepoints_before: Option<u64>,
     scroll: bool,
+    /// Its query may call functions that write, which continue from the state of the client's transaction.
+    may_write: bool,
     /// The rows not read yet; `None` once they are exhausted.
     source: Option<Box<dyn RowSource>>,
     /// A read of `source` has ended in an error or a cancel.
@@ -52,12 +54,12 @@ pub(crate) struct Cursor {
 impl Cursor {
     /// Whether it was declared after the open transaction set the savepoint of that number; 0 stands for
     /// the beginning of the transaction.
-    pub(super) fn is_declared_after(&self, savepoint: u64) -> bool {
+    fn is_declared_after(&self, savepoint: u64) -> bool {
         self.savepoints_before.is_some_and(|set| set >= savepoint)
     }
 
     /// Detaches a WITH HOLD cursor from its committed transaction.
-    pub(super) fn commit(&mut self) {
+    fn commit(&mut self) {
         self.savepoints_before
             .take_if(|_| self.with_hold && !self.has_failed);
         self.key.lock().is_held = true;
@@ -117,11 +119,7 @@ impl Cursor {
     /// Moves the cursor and returns the rows that FETCH sends. A negative `Forward` moves backward.
     async fn move_by(&mut self, direction: FetchDirection) -> Result<Vec<Vec<Datum>>, SqlError> {
         if self.has_failed {
-            let message = format!("portal \"{}\" cannot be run", self.key.lock().listed.name);
-            return Err(SqlError::new(
-                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-                message,
-            ));
+            return Err(cannot_run(&self.key.lock().listed.name));
         }
         let mut out = Vec::new();
         match direction {
@@ -181,6 +179,11 @@ impl Cursor {
     }
 }
 
+fn cannot_run(name: &str) -> SqlError {
+    let message = format!("portal \"{name}\" cannot be run");
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+}
+
 fn fetched(fetch: &Fetch, rows: Vec<Vec<Datum>>, columns: &Arc<[OutputColumn]>) -> Outcome {
     match fetch.is_move {
         true => Outcome::Done(CommandTag::counted("MOVE", rows.len() as u64)),
@@ -203,7 +206,7 @@ impl Session {
         if !declare.hold {
             self.require_block("DECLARE CURSOR")?;
         }
-        if self.cursors.contains_key(&declare.name)
+        if self.named.has_cursor(&declare.name)
             || self.shared.state().cursors.find(&declare.name).is_some()
             || self.portals.contains_key(&declare.name)
         {
@@ -244,6 +247,7 @@ impl Session {
             with_hold: declare.hold,
             savepoints_before: Some(self.transaction.as_ref().map_or(0, |tx| tx.savepoints_set)),
             scroll: listed.is_scrollable,
+            may_write: self.transaction().cursor_effects.is_some(),
             key: self.shared.cursor_keys.declare(listed, keys),
             source: Some(source),
             rows: Vec::new(),
@@ -255,20 +259,38 @@ impl Session {
             with_cursor_calls(self.transaction.as_mut(), cursor.read_to(i64::MAX)).await?;
             cursor.commit();
         }
-        self.cursors.insert(declare.name.clone(), cursor);
+        let name = declare.name.clone();
+        self.named.cursors.lock().insert(name, cursor);
         Ok(Outcome::Done("DECLARE CURSOR".into()))
     }
 
     /// Materializes WITH HOLD cursors before the transaction commits.
     pub(crate) async fn prepare_held_cursors(&mut self) -> Result<(), SqlError> {
-        for cursor in self
-            .cursors
-            .values_mut()
-            .filter(|c| c.with_hold && !c.has_failed)
-        {
-            with_cursor_calls(self.transaction.as_mut(), cursor.read_to(i64::MAX)).await?;
+        let held: Vec<String> = (self.named.cursors.lock().iter())
+            .filter(|(_, own)| own.with_hold && !own.has_failed && own.source.is_some())
+            .map(|(name, _)| name.clone())
+            .collect();
+        for name in held {
+            if let Some(cursor) = self.named.take_cursor(&name).get() {
+                with_cursor_calls(self.transaction.as_mut(), cursor.read_to(i64::MAX)).await?;
+            }
         }
         Ok(())
+    }
+
+    /// Follows a commit. A procedure commits only where all cursors are held already.
+    pub(super) fn commit_cursors(&self) {
+        let mut cursors = self.named.cursors.lock();
+        cursors.values_mut().for_each(Cursor::commit);
+    }
+
+    /// Closes the cursors that follow a savepoint; 0 stands for the beginning of the transaction. The savepoints of
+    /// a function follow all cursors of its client.
+    pub(super) fn close_cursors_after(&self, savepoint: u64) {
+        if self.is_client() {
+            let mut cursors = self.named.cursors.lock();
+            cursors.retain(|_, cursor| !cursor.is_declared_after(savepoint));
+        }
     }
 
     /// Replaces a portal whose statement is a query, or a write with RETURNING, by a cursor at its position. Starts
@@ -308,6 +330,7 @@ impl Session {
             with_hold: false,
             savepoints_before: Some(0),
             scroll: false,
+            may_write: false,
             source,
             rows,
             has_failed: false,
@@ -315,7 +338,7 @@ impl Session {
             at: sent,
         };
         self.portals.remove(name);
-        self.cursors.insert(name.to_owned(), cursor);
+        self.named.cursors.lock().insert(name.to_owned(), cursor);
         Ok(())
     }
 
@@ -329,7 +352,8 @@ impl Session {
             self.begin_command();
             self.check_not_failed(&Statement::Empty)?;
             let interrupts = self.interrupts();
-            let cursor = self.cursors.get_mut(name).ok_or_else(|| no_cursor(name))?;
+            let mut taken = self.named.take_cursor(name);
+            let cursor = taken.get().ok_or_else(|| no_cursor(name))?;
             let forward = FetchDirection::Forward(i64::try_from(rows_max).unwrap_or(i64::MAX));
             let moving = with_cursor_calls(self.transaction.as_mut(), cursor.move_by(forward));
             let rows = ReadyRows(Some(interrupts.run(moving).await?));
@@ -344,9 +368,7 @@ impl Session {
     /// The format of a statement's result in the simple protocol: binary only for FETCH from a BINARY cursor.
     pub fn simple_format(&self, statement: &Parsed) -> Format {
         let is_binary = |name| {
-            self.cursors
-                .get(name)
-                .is_some_and(|own| own.key.lock().listed.is_binary)
+            (self.named.cursors.lock().get(name)).is_some_and(|own| own.key.lock().listed.is_binary)
         };
         match &statement.statement {
             Statement::Fetch(fetch) if is_binary(&fetch.cursor) => Format::Binary,
@@ -364,13 +386,16 @@ impl Session {
                 &cursor.content.columns,
             ));
         }
-        if !self.cursors.contains_key(&fetch.cursor) {
+        if !self.shared.cursor_keys.contains(&fetch.cursor) {
             Box::pin(self.turn_into_cursor(&fetch.cursor)).await?;
         }
-        let interrupts = self.interrupts();
-        let Some(cursor) = self.cursors.get_mut(&fetch.cursor) else {
-            return Err(no_cursor(&fetch.cursor));
-        };
+        let (interrupts, mut taken) = (self.interrupts(), self.named.take_cursor(&fetch.cursor));
+        let cursor = taken.get().ok_or_else(|| cannot_run(&fetch.cursor))?;
+        if cursor.may_write && cursor.source.is_some() && !self.is_client() {
+            return Err(SqlError::unsupported(
+                "the use of a client's cursor with volatile functions in a function",
+            ));
+        }
         let moving = with_cursor_calls(self.transaction.as_mut(), cursor.move_by(fetch.direction));
         let rows = interrupts.run(moving).await?;
         Ok(fetched(fetch, rows, &cursor.columns))
@@ -386,14 +411,18 @@ impl Session {
                 Ok(Outcome::Done("CLOSE CURSOR".into()))
             }
             None => {
-                self.cursors.clear();
+                self.named.cursors.lock().clear();
                 self.shared.state().cursors.close_after(0);
                 Ok(Outcome::Done("CLOSE CURSOR ALL".into()))
             }
-            Some(name) if self.cursors.contains_key(name) || self.portals.contains_key(name) => {
+            Some(name) if self.named.has_cursor(name) || self.portals.contains_key(name) => {
                 self.close_portal(name);
                 Ok(Outcome::Done("CLOSE CURSOR".into()))
             }
+            Some(name) if self.shared.cursor_keys.contains(name) => Err(SqlError::new(
+                SqlState::INVALID_CURSOR_STATE,
+                format!("cannot drop active portal \"{name}\""),
+            )),
             Some(name) => Err(no_cursor(name)),
         }
     }

@@ -110,8 +110,8 @@ impl Session {
             self.shared.notice_all(&parsed.notices);
             self.check_not_failed(&parsed.statement)?;
             if name.is_empty() {
-                self.statements.remove("");
-            } else if self.statements.contains_key(name) {
+                self.named.statements.lock().remove("");
+            } else if self.named.statement(name).is_some() {
                 return Err(SqlError::new(
                     SqlState::DUPLICATE_PREPARED_STATEMENT,
                     format!("prepared statement \"{name}\" already exists"),
@@ -242,7 +242,7 @@ impl Session {
         result_formats: &[Format],
     ) -> Result<(), SqlError> {
         if !portal.is_empty()
-            && (self.portals.contains_key(portal) || self.cursors.contains_key(portal))
+            && (self.portals.contains_key(portal) || self.named.has_cursor(portal))
         {
             return Err(SqlError::new(
                 SqlState::DUPLICATE_CURSOR,
@@ -312,7 +312,7 @@ impl Session {
     /// Describe of a portal: its columns and their formats, `None` without rows.
     pub fn describe_portal(&mut self, name: &str) -> Result<Option<PortalColumns>, SqlError> {
         let Some(portal) = self.portals.get(name) else {
-            if let Some(cursor) = self.cursors.get(name) {
+            if let Some(cursor) = self.named.cursors.lock().get(name) {
                 return Ok(Some((Arc::clone(&cursor.columns), cursor.formats.clone())));
             }
             self.abort();
@@ -361,7 +361,7 @@ impl Session {
         rows_max: usize,
     ) -> Result<Option<Box<ResultStream>>, SqlError> {
         let Some(portal) = self.portals.get(name) else {
-            return match self.cursors.contains_key(name) {
+            return match self.named.has_cursor(name) {
                 true => self.execute_cursor(name, rows_max).await.map(Some),
                 false => Err(no_portal(name)),
             };
@@ -418,7 +418,7 @@ impl Session {
     /// Close of a portal or a cursor.
     pub fn close_portal(&mut self, name: &str) {
         self.portals.remove(name);
-        self.cursors.remove(name);
+        self.named.cursors.lock().remove(name);
     }
 }
 

@@ -1,20 +1,78 @@
-//! Fills the table of CREATE TABLE AS from a query that may write. It runs as a statement of its own, once the table
-//! exists, and is read like a cursor, so that its rows need not fit into memory.
+//! The forms of CREATE TABLE AS that need the session: from a prepared statement, and from a query that may write.
+//!
+//! Such a query runs as a statement of its own, once the table exists, and is read like a cursor, so that its rows
+//! need not fit into memory.
 
 use std::sync::Arc;
 
-use pontoon_base::error::SqlError;
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_bind::routines::variable::{VariableType, Variables};
 use pontoon_catalog::store::uncommitted::schema_conflict;
 use pontoon_exec::{insert_in_batches, is_rerun};
 use pontoon_parse::Statement;
+use pontoon_parse::plpgsql::dynamic_statements;
+use pontoon_parse::plpgsql::tree::{Embedded, NameConflict};
+use pontoon_parse::statement::{CreateTableAs, Execute, SchemaChange};
 use pontoon_plan::result::Outcome;
-use pontoon_types::Oid;
+use pontoon_types::{Oid, PgType};
 
 use super::calls::{table_in_use, with_cursor_calls};
 use super::state::{Session, StatementToRun};
 use crate::ddl::rows_to_store;
 
 impl Session {
+    /// CREATE TABLE AS EXECUTE: the prepared query takes the place of EXECUTE, with its parameters as constants.
+    pub(super) async fn create_table_as_execute(
+        &mut self,
+        create: &CreateTableAs,
+        execute: &Execute,
+        is_whole_txn: bool,
+    ) -> Result<Outcome, SqlError> {
+        let (prepared, params) = self.resolve_execute(execute).await?;
+        let is_select = |own: &Embedded| match &own.parsed.statement {
+            Statement::WithWrites(with) => matches!(with.body, Statement::Query(_)),
+            other => matches!(other, Statement::Query(_)),
+        };
+        let sql = dynamic_statements(&prepared.parsed.text, params.len())?.pop();
+        let sql = sql.filter(is_select).ok_or_else(|| {
+            let message = "prepared statement is not a SELECT";
+            SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+        })?;
+        let (declared, mut types, mut values) = (prepared.declared_params(), vec![], vec![]);
+        for &slot in &sql.slots {
+            let given = prepared.params.get(slot).zip(params.get(slot));
+            let (&base, value) =
+                given.ok_or_else(|| SqlError::internal("a parameter is missing"))?;
+            types.push(VariableType {
+                ty: PgType::new(base),
+                domain: declared.get(slot).copied().filter(|own| *own != base),
+                fields: None,
+                collation: None,
+                field_collations: None,
+            });
+            values.push(value.clone());
+        }
+        let outer = self.variables.replace(Arc::new(Variables {
+            references: sql.references,
+            types,
+            tables: Vec::new(),
+            conflict: NameConflict::Error,
+            collation: None,
+            constants: Some(values.into()),
+        }));
+        let change = SchemaChange::CreateTableAs(Box::new(CreateTableAs {
+            query: sql.parsed.statement.clone(),
+            ..create.clone()
+        }));
+        let outcome = self.run_ddl(&change, is_whole_txn).await;
+        self.variables = outer;
+        // A replay has only the text, and the name may mean another query by then.
+        if let Some(tx) = &mut self.transaction {
+            tx.replay_log = None;
+        }
+        outcome
+    }
+
     /// Returns the number of rows.
     pub(super) async fn fill_table(
         &mut self,

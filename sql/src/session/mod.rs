@@ -10,6 +10,7 @@
 //! * `extended`: the extended protocol. `state`: `Session` itself, and the retries of statements.
 //! * `temporary`: ON COMMIT of temporary tables, and DISCARD TEMP.
 //! * `notify`: LISTEN and NOTIFY. `calls`: statements that call functions. `nested`: the statements of functions.
+//! * `named`: the prepared statements and cursors, which a client shares with its functions.
 //! * `login`: admits a client and opens its session. `redact`: hides values in its errors.
 //! * `databases`: checks cluster-wide which sessions use one.
 
@@ -26,6 +27,7 @@ mod fill_table;
 mod lock_table;
 mod login;
 mod maintenance;
+mod named;
 mod nested;
 mod notify;
 mod operator;

@@ -11,6 +11,7 @@ use pontoon_catalog::settings::modes::is_mode_variable;
 use pontoon_catalog::settings::values::{SavedSettings, SessionRoles, SettingValues};
 use pontoon_kv::Txn;
 use pontoon_parse::Statement;
+use pontoon_parse::statement::{DiscardWhat, Execute, Fetch};
 use pontoon_plan::result::Outcome;
 use pontoon_types::{Datum, FunctionDesc};
 
@@ -81,6 +82,15 @@ fn check_utility(statement: &Statement, nesting: &Nesting) -> Result<(), SqlErro
         Statement::Reset(_) => "RESET",
         Statement::SetConstraints { .. } => "SET CONSTRAINTS",
         Statement::Do(_) => "DO",
+        Statement::Prepare(_) => "PREPARE",
+        Statement::Execute(_) => "EXECUTE",
+        Statement::Deallocate(Some(_)) => "DEALLOCATE",
+        Statement::Deallocate(None) => "DEALLOCATE ALL",
+        Statement::Fetch(fetch) if fetch.is_move => "MOVE",
+        Statement::Fetch(_) => "FETCH",
+        Statement::Close(Some(_)) => "CLOSE CURSOR",
+        Statement::Discard(DiscardWhat::Plans) => "DISCARD PLANS",
+        Statement::Discard(DiscardWhat::Sequences) => "DISCARD SEQUENCES",
         Statement::Explain(_) => "EXPLAIN",
         Statement::Maintenance(statement) => statement.command(),
         Statement::Lock(_) => "LOCK TABLE",
@@ -101,6 +111,30 @@ fn check_utility(statement: &Statement, nesting: &Nesting) -> Result<(), SqlErro
 fn is_repeatable(statement: &Statement) -> bool {
     use Statement::{Do, Notify, Reset, Set, Show};
     matches!(statement, Do(_) | Notify(..) | Reset(_) | Set(_) | Show(_))
+}
+
+/// A prepared statement outlives the call, so it sees no variables of the function.
+fn sees_variables(statement: &Statement) -> bool {
+    match statement {
+        Statement::Explain(explain) => sees_variables(&explain.statement),
+        other => !matches!(other, Statement::Prepare(_) | Statement::Execute(_)),
+    }
+}
+
+impl Session {
+    async fn execute_in_function(&mut self, execute: &Execute) -> Result<Outcome, SqlError> {
+        let (prepared, params) = self.resolve_execute(execute).await?;
+        // The extended protocol can prepare any statement.
+        if !is_query_or_dml(&prepared.parsed.statement) {
+            return Err(SqlError::unsupported("this statement in a function"));
+        }
+        let work = StatementToRun::Prepared(prepared);
+        Ok(match self.run_with_retries(&work, params, false).await? {
+            // As in PostgreSQL, ROW_COUNT is 0.
+            Outcome::Done(_) => Outcome::Empty,
+            rows => rows,
+        })
+    }
 }
 
 impl NestedSession {
@@ -188,11 +222,19 @@ impl Host for NestedSession {
             if !is_repeatable(statement) {
                 session.shared.before_unrecorded_effect()?;
             }
-            session.variables = Some(Arc::new(Variables {
-                constants: Some(values),
-                ..Variables::clone(&binding.variables)
-            }));
+            if let Statement::Prepare(prepare) = statement {
+                session.text = format!("PREPARE {} AS {}", prepare.name, prepare.text).into();
+            }
+            session.variables = sees_variables(statement).then(|| {
+                Arc::new(Variables {
+                    constants: Some(values),
+                    ..Variables::clone(&binding.variables)
+                })
+            });
             async {
+                if let Statement::Execute(execute) = statement {
+                    return session.execute_in_function(execute).await;
+                }
                 let outcome = session
                     .dispatch(statement, work, Arc::default(), false)
                     .await?;
@@ -213,6 +255,17 @@ impl Host for NestedSession {
         session.variables = None;
         // A handler can read the error's detail.
         result.map_err(|error| session.redacted(error))
+    }
+
+    fn fetch(&mut self, fetch: &Fetch) -> Result<StatementResult, SqlError> {
+        self.session.shared.before_unrecorded_effect()?;
+        let fetching = async { collected(self.session.fetch(fetch).await?, 1).await };
+        finish_blocking(fetching.boxed())
+    }
+
+    fn close_cursor(&mut self, name: &str) -> Result<(), SqlError> {
+        self.session.shared.before_unrecorded_effect()?;
+        self.session.close_cursor(Some(name)).map(drop)
     }
 
     fn begin_block(&mut self) -> Result<(), SqlError> {

@@ -34,7 +34,7 @@ impl Session {
     ) {
         let mut following = Vec::new();
         for (name, parameters) in next {
-            let known = self.statements.get(name).cloned();
+            let known = self.named.statement(name);
             let known = known.filter(|known| is_query_or_dml(&known.parsed.statement));
             let Some(prepared) = known else { break };
             match self.decode_parameters(&prepared, &parameters) {

@@ -196,17 +196,18 @@ impl Session {
                 .lock()
                 .insert(name.to_owned(), listed);
         }
-        self.statements.insert(name.to_owned(), Arc::new(prepared));
+        let (name, prepared) = (name.to_owned(), Arc::new(prepared));
+        self.named.statements.lock().insert(name, prepared);
     }
 
     pub(super) fn remove_statement(&mut self, name: &str) -> Option<Arc<Prepared>> {
-        let removed = self.statements.remove(name)?;
+        let removed = self.named.statements.lock().remove(name)?;
         self.shared.listed_statements.lock().remove(name);
         Some(removed)
     }
 
     pub(super) fn clear_statements(&mut self) {
         self.shared.listed_statements.lock().clear();
-        self.statements.clear();
+        self.named.statements.lock().clear();
     }
 }

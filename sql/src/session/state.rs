@@ -38,8 +38,8 @@ use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, Oid};
 
 use super::calls::{Caller, Nesting};
-use super::cursor::Cursor;
 use super::extended::Portal;
+use super::named::NamedObjects;
 use super::prepared::Prepared;
 use super::recent::{RecentStatement, RecentStatements};
 use super::transaction::Transaction;
@@ -122,12 +122,11 @@ pub struct Session {
     /// The state shared with running statements: settings, notices, advisory locks and the like.
     pub(crate) shared: Arc<SharedSession>,
     pub(crate) transaction: Option<Transaction>,
-    pub(crate) statements: HashMap<String, Arc<Prepared>>,
+    pub(super) named: Arc<NamedObjects>,
     pub(super) recent: RecentStatements,
     pub(crate) portals: HashMap<String, Portal>,
     /// In a function, the place of the running statement.
     pub(super) call_site: Option<Arc<CallSite>>,
-    pub(crate) cursors: HashMap<String, Cursor>,
     /// The text of the latest statement that is not a prepared query or write. A replay parses it again.
     pub(super) text: Arc<str>,
     /// An earlier statement of the transaction may still stream rows to the client.
@@ -159,15 +158,19 @@ pub struct Session {
     /// The variables of a function, while a utility statement of it runs.
     pub(super) variables: Option<Arc<Variables>>,
     /// Keeps a client's session in this node's list of open sessions.
-    _registration: Option<Registration>,
+    registration: Option<Registration>,
 }
 
 impl Session {
     pub(crate) fn new(shared: SharedSession) -> Self {
-        let shared = Arc::new(shared);
+        let (shared, named) = (Arc::new(shared), Arc::default());
+        let nesting = Nesting {
+            named: Arc::downgrade(&named),
+            ..Nesting::default()
+        };
         Self {
-            _registration: Some(Registration::of(&shared)),
-            ..Self::unregistered(shared, Nesting::default())
+            registration: Some(Registration::of(&shared)),
+            ..Self::unregistered(shared, nesting)
         }
     }
 
@@ -182,7 +185,8 @@ impl Session {
 
     fn unregistered(shared: Arc<SharedSession>, nesting: Nesting) -> Self {
         Self {
-            _registration: None,
+            registration: None,
+            named: nesting.named.upgrade().unwrap_or_default(),
             caller: Arc::new(Caller::within(nesting)),
             variables: None,
             last_rights: (shared.login_role, None),
@@ -190,11 +194,9 @@ impl Session {
             excludes_writers: false,
             shared,
             transaction: None,
-            statements: HashMap::new(),
             recent: RecentStatements::default(),
             portals: HashMap::new(),
             call_site: None,
-            cursors: HashMap::new(),
             text: Arc::from(""),
             has_open_readers: false,
             result_catalog: None,
@@ -804,15 +806,19 @@ impl Session {
     /// Whether a cursor, or a portal other than `portal`, may still read rows of an earlier statement.
     pub(super) fn has_open_portals(&self, portal: Option<&str>) -> bool {
         let mut portals = self.portals.iter();
-        !self.cursors.is_empty()
+        (self.is_client() && !self.named.cursors.lock().is_empty())
             || portals.any(|(name, other)| other.is_started() && Some(name.as_str()) != portal)
     }
 
     /// Closes all portals, and the cursors that do not outlive the transaction.
     pub(crate) fn drop_portals(&mut self) {
         self.portals.clear();
-        self.cursors
-            .retain(|_, cursor| !cursor.is_declared_after(0));
+        self.close_cursors_after(0);
+    }
+
+    /// Whether it is not the session of a function.
+    pub(super) fn is_client(&self) -> bool {
+        self.registration.is_some()
     }
 }
 

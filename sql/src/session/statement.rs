@@ -151,6 +151,11 @@ impl Session {
                 .boxed()
                 .await?;
         }
+        if let SchemaChange::CreateTableAs(create) = statement
+            && let Statement::Execute(execute) = &create.query
+        {
+            return Box::pin(self.create_table_as_execute(create, execute, is_whole_txn)).await;
+        }
         self.run_ddl(statement, is_whole_txn).await
     }
 
@@ -159,10 +164,12 @@ impl Session {
         match statement {
             Statement::Show(name) => Some(show_columns(name)),
             Statement::Explain(explain) => Some(super::explain::explain_columns(explain)),
-            Statement::Execute(e) => self.statements.get(&e.name).and_then(|p| p.output.clone()),
+            Statement::Execute(e) => self.named.statement(&e.name)?.output.clone(),
             Statement::Fetch(f) if !f.is_move => {
                 let of_portal = || self.portals.get(&f.cursor)?.prepared.output.clone();
-                let of_cursor = self.cursors.get(&f.cursor).map(|c| Arc::clone(&c.columns));
+                let cursors = self.named.cursors.lock();
+                let of_cursor = cursors.get(&f.cursor).map(|c| Arc::clone(&c.columns));
+                drop(cursors);
                 let of_function = || {
                     Some(Arc::clone(
                         &self.shared.state().cursors.find(&f.cursor)?.content.columns,
@@ -264,7 +271,7 @@ impl Session {
     }
 
     async fn prepare_sql(&mut self, prepare: &Prepare) -> Result<Outcome, SqlError> {
-        if self.statements.contains_key(&prepare.name) {
+        if self.named.statement(&prepare.name).is_some() {
             return Err(SqlError::new(
                 SqlState::DUPLICATE_PREPARED_STATEMENT,
                 format!("prepared statement \"{}\" already exists", prepare.name),
@@ -411,7 +418,7 @@ impl Session {
                 self.shared.temporary.discard();
                 self.shared.channels.discard();
                 self.portals.clear();
-                self.cursors.clear();
+                self.named.cursors.lock().clear();
                 self.recent = RecentStatements::default();
                 self.clear_statements();
                 self.shared.settings().discard_all();
@@ -436,10 +443,7 @@ impl Session {
 
     /// The prepared statement of that name, `26000` if there is none.
     pub(crate) fn statement_named(&self, name: &str) -> Result<Arc<Prepared>, SqlError> {
-        self.statements
-            .get(name)
-            .map(Arc::clone)
-            .ok_or_else(|| no_statement(name))
+        self.named.statement(name).ok_or_else(|| no_statement(name))
     }
 }
 

@@ -20,7 +20,6 @@ use pontoon_parse::statement::TransactionModes;
 use pontoon_types::Oid;
 
 use super::calls::CallEffects;
-use super::cursor::Cursor;
 use super::state::Session;
 use crate::ddl;
 use crate::engine::advisory;
@@ -386,7 +385,7 @@ impl Session {
     }
 
     async fn close_committed(&mut self) {
-        self.cursors.values_mut().for_each(Cursor::commit);
+        self.commit_cursors();
         if let Some(tx) = self.transaction.take() {
             if let Some(txn) = &tx.txn {
                 self.shared.temporary.keep(txn, tx.catalog.as_deref());
@@ -774,8 +773,7 @@ impl Session {
         // The log does not track rolled-back statements, so replay is disabled.
         (tx.failed, tx.replay_log) = (false, None);
         if let Some(number) = tx.savepoints.last().map(|entry| entry.number) {
-            self.cursors
-                .retain(|_, cursor| !cursor.is_declared_after(number));
+            self.close_cursors_after(number);
         }
         advisory::unlock(locks).boxed().await;
         shared.locks.roll_back_to(object_locks).boxed().await

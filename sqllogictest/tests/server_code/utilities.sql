@@ -61,3 +61,55 @@ CREATE MATERIALIZED VIEW never AS WITH gone AS (DELETE FROM calls RETURNING n) S
 DO $$ BEGIN COMMIT; SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; INSERT INTO sale VALUES (7); RAISE NOTICE '%', current_setting('transaction_isolation'); COMMIT AND CHAIN; RAISE NOTICE '%', current_setting('transaction_isolation'); END $$
 DO $$ BEGIN ROLLBACK; SET TRANSACTION READ ONLY; INSERT INTO sale VALUES (8); END $$
 SELECT * FROM sale
+-- A function uses the client's prepared statements
+CREATE TABLE part (id int PRIMARY KEY, name text)
+INSERT INTO part VALUES (1, 'bolt'), (2, 'nut'), (3, 'washer')
+CREATE FUNCTION run(command text) RETURNS bigint LANGUAGE plpgsql AS $$ DECLARE n bigint; BEGIN EXECUTE command; GET DIAGNOSTICS n = ROW_COUNT; RETURN n; END $$
+CREATE FUNCTION names(command text) RETURNS SETOF text LANGUAGE plpgsql AS $$ DECLARE c refcursor; t text; BEGIN OPEN c FOR EXECUTE command; LOOP FETCH c INTO t; EXIT WHEN NOT FOUND; RETURN NEXT t; END LOOP; END $$
+CREATE FUNCTION stable_run(command text) RETURNS void STABLE LANGUAGE plpgsql AS $$ BEGIN EXECUTE command; END $$
+PREPARE parts_from (int) AS SELECT name FROM part WHERE id >= $1 ORDER BY id
+PREPARE add_part (int, text) AS INSERT INTO part VALUES ($1, $2)
+SELECT names('EXECUTE parts_from (2)')
+SELECT run('EXECUTE add_part (4, ''pin'')')
+SELECT names('EXECUTE parts_from (3)')
+SELECT run('EXECUTE add_part (4, ''pin'')')
+SELECT run('EXECUTE missing')
+SELECT stable_run('EXECUTE parts_from (1)')
+DO $$ DECLARE id int := 7; BEGIN PREPARE counted AS SELECT count(*) FROM part WHERE id < 3; END $$
+EXECUTE counted
+SELECT name, statement FROM pg_prepared_statements WHERE name = 'counted'
+DO $$ BEGIN EXECUTE 'PREPARE counted AS SELECT 1'; END $$
+DO $$ BEGIN DEALLOCATE counted; DISCARD PLANS; DISCARD SEQUENCES; END $$
+EXECUTE counted
+-- CREATE TABLE AS EXECUTE
+CREATE TABLE late_parts (label) AS EXECUTE parts_from (1 + 2)
+SELECT * FROM late_parts ORDER BY 1
+PREPARE both_ways (int, text) AS SELECT $2 AS t, $1 + id AS n, $2 || name AS joined FROM part WHERE id <= $1
+DO $$ BEGIN EXECUTE 'CREATE TEMP TABLE both_made AS EXECUTE both_ways (2, ''x'')'; END $$
+SELECT *, pg_typeof(t), pg_typeof(n) FROM both_made ORDER BY n
+SELECT run('CREATE TABLE no_parts AS EXECUTE parts_from (1) WITH NO DATA')
+SELECT * FROM no_parts
+CREATE TABLE refused AS EXECUTE add_part (5, 'clip')
+CREATE TABLE refused AS EXECUTE parts_from
+CREATE TABLE refused AS EXECUTE missing
+-- A function uses the client's cursors
+CREATE FUNCTION next_name(c refcursor) RETURNS text LANGUAGE plpgsql AS $$ DECLARE t text; BEGIN FETCH c INTO t; RETURN t; END $$
+CREATE FUNCTION next_then_fail(c refcursor) RETURNS text LANGUAGE plpgsql AS $$ DECLARE t text; BEGIN FETCH c INTO t; PERFORM 1 / 0; EXCEPTION WHEN division_by_zero THEN RETURN t; END $$
+CREATE FUNCTION rewind_and_close(c refcursor) RETURNS text LANGUAGE plpgsql AS $$ DECLARE t text; BEGIN MOVE ABSOLUTE 0 IN c; FETCH c INTO t; CLOSE c; RETURN t; END $$
+BEGIN
+SAVEPOINT first
+SAVEPOINT second
+DECLARE by_id SCROLL CURSOR FOR SELECT name FROM part ORDER BY id
+INSERT INTO part VALUES (0, 'unseen')
+SELECT next_name('by_id'), next_then_fail('by_id')
+FETCH by_id
+SELECT run('FETCH ALL IN by_id'), next_name('by_id')
+SELECT rewind_and_close('by_id')
+SELECT name FROM pg_cursors WHERE name = 'by_id'
+DECLARE kept_open CURSOR WITH HOLD FOR SELECT name FROM part ORDER BY id
+COMMIT
+SELECT next_name('kept_open') FROM generate_series(1, 2)
+DO $$ BEGIN COMMIT; RAISE NOTICE '%', next_name('kept_open'); ROLLBACK; END $$
+FETCH kept_open
+CLOSE kept_open
+SELECT next_name('kept_open')

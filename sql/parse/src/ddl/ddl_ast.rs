@@ -203,7 +203,7 @@ pub struct CreateTableAs {
     pub if_not_exists: bool,
     /// Column names, if given.
     pub columns: Vec<Ident>,
-    /// The query, which may have writes in its WITH.
+    /// The query, which may have writes in its WITH, or an EXECUTE.
     pub query: crate::statement::Statement,
     /// WITH DATA (the default).
     pub with_data: bool,

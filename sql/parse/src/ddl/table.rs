@@ -43,10 +43,10 @@ pub(crate) fn create_table(p: &mut Parser<'_>, is_unlogged: bool) -> Parse<State
         };
         let (options, on_commit) = (storage_options(p)?, on_commit(p)?);
         p.expect_words(&["as"])?;
-        if p.at(&["execute"]) {
-            return refuse(p, "CREATE TABLE AS EXECUTE");
-        }
-        let query = query_with_writes(p)?;
+        let query = match p.eat(&["execute"]) {
+            true => crate::utility::execute(p)?,
+            false => query_with_writes(p)?,
+        };
         let with_data = with_data(p);
         return Ok(Statement::Ddl(SchemaChange::CreateTableAs(Box::new(
             CreateTableAs {

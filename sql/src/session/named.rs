@@ -1,0 +1,53 @@
+//! [`NamedObjects`]: the prepared statements and cursors of a client, which its functions can use too.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::cursor::Cursor;
+use super::prepared::Prepared;
+
+/// A cursor refers to its functions, so these hold only a weak reference.
+#[derive(Default)]
+pub(super) struct NamedObjects {
+    pub(super) statements: Mutex<HashMap<String, Arc<Prepared>>>,
+    /// A cursor is absent while a statement reads from it.
+    pub(super) cursors: Mutex<HashMap<String, Cursor>>,
+}
+
+/// A cursor that a statement reads from. Dropping it puts the cursor back.
+pub(super) struct TakenCursor {
+    owner: Arc<NamedObjects>,
+    entry: Option<(String, Cursor)>,
+}
+
+impl NamedObjects {
+    pub(super) fn statement(&self, name: &str) -> Option<Arc<Prepared>> {
+        self.statements.lock().get(name).cloned()
+    }
+
+    pub(super) fn has_cursor(&self, name: &str) -> bool {
+        self.cursors.lock().contains_key(name)
+    }
+
+    pub(super) fn take_cursor(self: &Arc<Self>, name: &str) -> TakenCursor {
+        TakenCursor {
+            owner: Arc::clone(self),
+            entry: self.cursors.lock().remove_entry(name),
+        }
+    }
+}
+
+impl TakenCursor {
+    /// `None` if no cursor has the name, or an enclosing statement reads from it.
+    pub(super) fn get(&mut self) -> Option<&mut Cursor> {
+        self.entry.as_mut().map(|(_, cursor)| cursor)
+    }
+}
+
+impl Drop for TakenCursor {
+    fn drop(&mut self) {
+        self.owner.cursors.lock().extend(self.entry.take());
+    }
+}
