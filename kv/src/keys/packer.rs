@@ -8,6 +8,8 @@ use bytes::{Bytes, BytesMut};
 const CHUNK_BYTES: usize = 32 << 10;
 /// A longer result gets a buffer of its own.
 const SHARED_BYTES_MAX: usize = 2 << 10;
+/// Most keys fit, so they are built without growing their buffer.
+const DRAFT_BYTES_MIN: usize = 32;
 /// In a batch with fewer results, each gets a buffer of its own.
 const BATCH_MIN: usize = if cfg!(test) { 3 } else { 32 };
 
@@ -34,6 +36,7 @@ impl Packer {
     /// An empty buffer for the next result, which [`Self::finish`] returns.
     pub fn begin(&mut self) -> &mut Vec<u8> {
         self.draft.clear();
+        self.draft.reserve(DRAFT_BYTES_MIN);
         &mut self.draft
     }
 

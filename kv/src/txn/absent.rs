@@ -4,6 +4,7 @@
 //! nothing. The cache only saves lookups, and may forget any key.
 
 use std::cell::Cell;
+use std::cmp::Ordering;
 
 use crate::keys::Key;
 use crate::timestamp::Timestamp;
@@ -27,8 +28,10 @@ pub(super) struct AbsentKeys {
 impl AbsentKeys {
     /// The index of a key, or where it would be inserted.
     fn search(&self, key: &[u8]) -> Result<usize, usize> {
-        if self.keys.last().is_none_or(|last| **last < *key) {
-            return Err(self.keys.len());
+        match self.keys.last().map(|last| (**last).cmp(key)) {
+            None | Some(Ordering::Less) => return Err(self.keys.len()),
+            Some(Ordering::Equal) => return Ok(self.keys.len() - 1),
+            Some(Ordering::Greater) => {}
         }
         match self.keys.get(self.next.get()) {
             Some(next) if next == key => Ok(self.next.get()),

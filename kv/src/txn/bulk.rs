@@ -2,7 +2,8 @@
 //!
 //! A read of a key that is then written needs no validation, because the write's conflict check covers it. A
 //! large load cannot list those keys, and the spans around them would conflict with a load that inserts
-//! between its rows. So its reads of free keys are set aside as *covered*.
+//! between its rows. So its reads of free keys are set aside as *covered*. That includes a load by single rows, as
+//! a trigger makes it.
 //!
 //! Invariant: a covered read is validated if its write is undone. The caller writes the keys at the same read
 //! timestamp or fails its statement, and the rollback to a savepoint moves the covered reads to the read set.
@@ -29,7 +30,8 @@ impl Txn {
         let taken: Vec<Key> = found
             .filter_map(|(key, value)| value.as_ref().map(|_| key.clone()))
             .collect();
-        if keys.len() < BATCH_KEYS_MIN || !taken.is_empty() {
+        let is_load = keys.len() >= BATCH_KEYS_MIN || self.inner.state.lock().reads.is_long();
+        if !(is_load && taken.is_empty()) {
             self.note_gets(keys, &read.is_own_write, read.at);
         } else if self.is_validated && self.inner.records_all_reads() {
             let index = |key: &Key| decode_table_prefix(&mut key.as_ref()).ok();
@@ -87,6 +89,22 @@ mod tests {
 
     fn key(n: u32) -> Key {
         [&table_prefix(7, 1)[..], &n.to_be_bytes()].concat().into()
+    }
+
+    #[tokio::test]
+    async fn loads_by_single_rows_between_each_other_commit() {
+        let db = Db::in_memory();
+        let (even, odd) = (begin(&db).await, begin(&db).await);
+        for (txn, first) in [(&even, 0), (&odd, 1)] {
+            for key in (first..20_000).step_by(2).map(key) {
+                txn.begin_statement(false).await.unwrap();
+                let taken = txn.taken_keys(std::slice::from_ref(&key)).await.unwrap();
+                assert_eq!(taken, [] as [Key; 0]);
+                txn.put(key.clone(), key).unwrap();
+            }
+        }
+        even.commit().await.unwrap();
+        odd.commit().await.unwrap();
     }
 
     /// Inserts every second key from `first` on, more than a read set lists singly.

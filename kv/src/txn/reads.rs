@@ -90,6 +90,11 @@ impl ReadSet {
         self.covered.push(ReadEntry { span, at });
     }
 
+    /// Whether it approaches the length at which entries are coalesced.
+    pub(crate) fn is_long(&self) -> bool {
+        self.earlier.len() + self.statement.len() >= ENTRIES_MAX / 8
+    }
+
     /// The number of covered spans so far.
     pub(crate) fn covered_count(&self) -> usize {
         self.covered.len()

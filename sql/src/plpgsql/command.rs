@@ -90,7 +90,18 @@ impl Frame<'_> {
             rows_max,
         );
         let result = result.map_err(|error| self.failure_of(sql, error))?;
-        self.renew_environment().map(|()| result)
+        let keeps_transaction = matches!(
+            sql.parsed.statement,
+            Statement::Query(_)
+                | Statement::Insert(_)
+                | Statement::Update(_)
+                | Statement::Delete(_)
+        );
+        self.integers.clear();
+        if !(keeps_transaction && self.host.is_current(&self.env)) {
+            self.renew_environment()?;
+        }
+        Ok(result)
     }
 
     /// Runs a statement of the body, and keeps its first `rows_max` rows.

@@ -21,7 +21,7 @@ pub(super) type StepPlace = (usize, &'static str);
 pub(super) struct Frame<'a> {
     pub(super) routine: &'a Routine,
     pub(super) host: &'a mut dyn Host,
-    /// Renewed after each statement.
+    /// Renewed after each statement that changes the settings, the catalog or the transaction.
     pub(super) env: Environment,
     /// By slot.
     pub(super) variables: Vec<Variable>,
@@ -41,7 +41,7 @@ pub(super) struct Frame<'a> {
     pub(super) tables: Vec<Datum>,
     /// Whether a loop has begun, so that expressions may be evaluated again.
     pub(super) is_looping: bool,
-    /// By the id of the expression. Renewing the environment empties it.
+    /// By the id of the expression. Each statement empties it.
     pub(super) integers: Vec<Option<Arc<IntegerExpression>>>,
 }
 
@@ -97,9 +97,11 @@ impl<'a> Frame<'a> {
         );
         variables.push(Variable::new(result_type.declared, Datum::Null, &env));
         let found = variables.len();
-        // Every other variable gets its type from the step that declares it.
-        let like_found = Variable::new(DeclaredType::plain(Oid::BOOL), Datum::Bool(false), &env);
-        variables.resize(routine.program.variables.len().max(found + 1), like_found);
+        variables.push(Variable::new(
+            DeclaredType::plain(Oid::BOOL),
+            Datum::Bool(false),
+            &env,
+        ));
         Ok(Self {
             routine,
             host,
@@ -126,15 +128,24 @@ impl<'a> Frame<'a> {
             .iter()
             .map(|row| (call.row_type, row))
             .chain(call.variables.iter().map(|(ty, value)| (*ty, value)));
-        for (variable, (ty, value)) in self.variables.iter_mut().skip(self.found + 1).zip(values) {
-            *variable = Variable::new(DeclaredType::plain(ty), value.clone(), &self.env);
-        }
+        self.variables.extend(
+            values.map(|(ty, value)| {
+                Variable::new(DeclaredType::plain(ty), value.clone(), &self.env)
+            }),
+        );
         self.tables
             .extend(call.tables.iter().map(|(_, rows)| rows.clone()));
         self
     }
 
     pub(super) fn run(mut self) -> Result<Vec<Datum>, SqlError> {
+        // Every other variable gets its type from the step that declares it.
+        let (count, like_found) = (
+            self.routine.program.variables.len(),
+            self.variable(self.found)?.clone(),
+        );
+        self.variables
+            .resize(count.max(self.variables.len()), like_found);
         match self
             .steps(&self.routine.program.steps)
             .and_then(|_| self.finish())

@@ -6,6 +6,7 @@ use pontoon_base::error::SqlError;
 use pontoon_bind::BindContext;
 use pontoon_bind::tree::OutputColumn;
 use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_catalog::settings::values::SettingValues;
 use pontoon_parse::Statement;
 use pontoon_parse::statement::Fetch;
 use pontoon_types::Datum;
@@ -39,6 +40,18 @@ impl Environment {
         }
     }
 
+    /// Whether it has these settings and this catalog.
+    pub(crate) fn has(
+        &self,
+        values: &Arc<SettingValues>,
+        catalog: &Arc<CatalogSnapshot>,
+        read_only: bool,
+    ) -> bool {
+        Arc::ptr_eq(&self.runner.values, values)
+            && Arc::ptr_eq(&self.catalog, catalog)
+            && self.runner.read_only == read_only
+    }
+
     pub(super) fn bind_context(&self) -> BindContext<'_> {
         BindContext {
             catalog: &self.catalog,
@@ -63,6 +76,9 @@ pub(crate) struct StatementResult {
 /// Runs the statements of one call, in the transaction of the calling statement. Each method blocks.
 pub(crate) trait Host {
     fn environment(&mut self) -> Result<Environment, SqlError>;
+
+    /// Whether an environment of the current transaction is still valid.
+    fn is_current(&self, environment: &Environment) -> bool;
 
     /// Runs a statement to its end, and keeps its first `rows_max` rows.
     fn run(

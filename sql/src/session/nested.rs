@@ -181,6 +181,17 @@ impl Host for NestedSession {
         ))
     }
 
+    fn is_current(&self, environment: &Environment) -> bool {
+        let session = &self.session;
+        let catalog = session
+            .transaction
+            .as_ref()
+            .and_then(|tx| tx.catalog.as_ref());
+        catalog.is_some_and(|catalog| {
+            environment.has(&session.shared.values(), catalog, session.is_read_only())
+        })
+    }
+
     fn caller(&self) -> Option<Arc<CallSite>> {
         self.session.caller.nesting.site.clone()
     }
