@@ -102,3 +102,10 @@ CREATE FUNCTION doubled(bigint) RETURNS bigint LANGUAGE sql AS 'SELECT $1 + $1'
 SELECT step_plpgsql(), step_query(), nextval('step'), doubled(nextval('step')), doubled(step_plpgsql()), step_query()
 SELECT nextval('step'), step_query(), doubled(nextval('step')) FROM generate_series(1, 2)
 SELECT step_plpgsql(), (SELECT step_plpgsql()), (SELECT nextval('step') + n * 0), step_plpgsql() FROM generate_series(1, 2) n
+-- Parentheses and an alias do not keep a star from expanding
+SELECT (s.*) AS ignored, ((s).*), s.* also FROM stock s ORDER BY 1
+SELECT v.*, ROW((s.*), 1) FROM stock s, LATERAL (VALUES (s.*), (0, 0, 0)) v ORDER BY s.id, 1
+SELECT (s.*)::text, ROW((s.*)) IS DISTINCT FROM ROW(1, 3, 6) FROM stock s ORDER BY 1
+CREATE VIEW starred AS SELECT (s.*) AS ignored FROM stock s
+SELECT * FROM starred ORDER BY 1
+SELECT pg_get_viewdef('starred')

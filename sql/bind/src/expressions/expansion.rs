@@ -12,14 +12,14 @@ use crate::scope::names::Level;
 use crate::syntax::position::strip_parens;
 
 pub(crate) fn is_expansion(item: &Ast) -> bool {
-    match item {
+    match strip_parens(item) {
         Ast::CompoundFieldAccess { root, access_chain } => {
             matches!(
                 strip_parens(root),
                 Ast::Identifier(_) | Ast::CompoundIdentifier(_) | Ast::Value(_)
             ) && matches!(access_chain.as_slice(), [AccessExpr::Dot(Ast::Wildcard(_))])
         }
-        _ => matches!(item, Ast::QualifiedWildcard(..)),
+        other => matches!(other, Ast::QualifiedWildcard(..)),
     }
 }
 
@@ -42,7 +42,7 @@ impl Binder<'_> {
             Ident::with_quote('"', &**name)
         });
         for item in items {
-            match item {
+            match strip_parens(item) {
                 Ast::QualifiedWildcard(name, _) => {
                     for column in self.star_columns(name, level)? {
                         let parts = name.0.iter().filter_map(|part| part.as_ident().cloned());

@@ -381,12 +381,6 @@ impl Binder<'_> {
             }
             let mut parts = Vec::new();
             for (l, r) in x.iter().zip(y) {
-                if [l, r]
-                    .iter()
-                    .any(|field| matches!(strip_parens(field), Ast::QualifiedWildcard(..)))
-                {
-                    return Err(SqlError::unsupported("a row expansion in this place").at(at));
-                }
                 parts.push(self.distinct(l, r, negated, level)?);
             }
             return Ok(if negated {

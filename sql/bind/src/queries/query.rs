@@ -16,6 +16,7 @@ use sqlparser::ast::{
 use super::lock::{TableKey, not_lockable};
 use crate::context::Binder;
 use crate::expressions::coerce::Context;
+use crate::expressions::expansion::is_expansion;
 use crate::position_of;
 use crate::scope::names::{Clause, Level, Namespace};
 use crate::state::columns::common_domain;
@@ -598,6 +599,13 @@ impl Binder<'_> {
         } = v;
         let level = Level::new(Namespace::default(), parent);
         level.clause.set(Clause::Plain("VALUES"));
+        if rows.iter().flat_map(|row| &row.content).any(is_expansion) {
+            let mut expanded = v.clone();
+            for row in &mut expanded.rows {
+                row.content = self.expanded(&row.content, &level)?.into_owned();
+            }
+            return self.values(&expanded, parent, resolves_unknown);
+        }
         let width = rows.first().map_or(0, |r| r.content.len());
         let mut by_column: Vec<Vec<Expr>> = vec![Vec::with_capacity(rows.len()); width];
         let mut positions = vec![0; width];

@@ -430,52 +430,39 @@ fn target(p: &mut Parser<'_>) -> Parse<SelectItem> {
         p.advance();
         return Ok(SelectItem::Wildcard(star(p)));
     }
-    let e = match expr(p)? {
-        Expr::QualifiedWildcard(name, _) => {
-            return Ok(SelectItem::QualifiedWildcard(
-                SelectItemQualifiedWildcardKind::ObjectName(name),
-                star(p),
-            ));
-        }
-        Expr::CompoundFieldAccess {
-            root,
-            mut access_chain,
-        } if matches!(
-            access_chain.last(),
-            Some(AccessExpr::Dot(Expr::Wildcard(_)))
-        ) =>
-        {
-            access_chain.pop();
-            let inner = if access_chain.is_empty() {
-                *root
-            } else {
-                Expr::CompoundFieldAccess { root, access_chain }
-            };
-            return Ok(SelectItem::QualifiedWildcard(
-                SelectItemQualifiedWildcardKind::Expr(inner),
-                star(p),
-            ));
-        }
-        e => e,
-    };
-    if p.eat(&["as"]) {
-        return Ok(SelectItem::ExprWithAlias {
-            expr: e,
-            alias: p.label()?,
-        });
-    }
-    let bare = match &p.peek().token {
-        Token::Word(w) => w.quote_style.is_some() || keywords::is_bare_label(&w.value),
-        _ => false,
-    };
-    Ok(if bare {
-        SelectItem::ExprWithAlias {
-            expr: e,
-            alias: p.label()?,
-        }
-    } else {
-        SelectItem::UnnamedExpr(e)
+    let e = expr(p)?;
+    let has_alias = p.eat(&["as"])
+        || matches!(&p.peek().token, Token::Word(w) if w.quote_style.is_some() || keywords::is_bare_label(&w.value));
+    let alias = has_alias.then(|| p.label()).transpose()?;
+    Ok(match (expanded_by_star(&e), alias) {
+        (Some(kind), _) => SelectItem::QualifiedWildcard(kind, star(p)),
+        (None, Some(alias)) => SelectItem::ExprWithAlias { expr: e, alias },
+        (None, None) => SelectItem::UnnamedExpr(e),
     })
+}
+
+/// What precedes `.*` in an item of a select list. As in PostgreSQL, parentheses and an alias change nothing.
+fn expanded_by_star(mut e: &Expr) -> Option<SelectItemQualifiedWildcardKind> {
+    while let Expr::Nested(inner) = e {
+        e = inner;
+    }
+    match e {
+        Expr::QualifiedWildcard(name, _) => {
+            Some(SelectItemQualifiedWildcardKind::ObjectName(name.clone()))
+        }
+        Expr::CompoundFieldAccess { root, access_chain } => {
+            let inner = match access_chain.as_slice() {
+                [AccessExpr::Dot(Expr::Wildcard(_))] => Expr::clone(root),
+                [path @ .., AccessExpr::Dot(Expr::Wildcard(_))] => Expr::CompoundFieldAccess {
+                    root: root.clone(),
+                    access_chain: path.to_vec(),
+                },
+                _ => return None,
+            };
+            Some(SelectItemQualifiedWildcardKind::Expr(inner))
+        }
+        _ => None,
+    }
 }
 
 fn group_item(p: &mut Parser<'_>) -> Parse<Expr> {
