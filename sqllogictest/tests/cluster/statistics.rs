@@ -231,9 +231,10 @@ fn query_node_reports_sizes_of_rows_history_and_dropped_tables() {
     client
         .query("UPDATE t SET v = reverse(v) WHERE k BETWEEN 500 AND 1499")
         .unwrap();
-    assert_eq!(
-        value(client, sizes),
-        "table t 3 1, index t t_n 0 0, table empty 0 0, dropped 0 0"
+    // A commit in two ranges resolves its intents after its answer.
+    wait_for(
+        "table t 3 1, index t t_n 0 0, table empty 0 0, dropped 0 0",
+        || value(client, sizes),
     );
     assert!(
         cluster
