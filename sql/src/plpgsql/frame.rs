@@ -138,6 +138,14 @@ impl<'a> Frame<'a> {
         self
     }
 
+    /// Whether a variable of a trigger function holds a row, and is neither OLD nor NEW, which follow FOUND.
+    pub(super) fn is_row_of_own(&self, slot: Slot) -> bool {
+        slot > self.found + 2
+            && self
+                .variable(slot)
+                .is_ok_and(|own| matches!(own.value, Datum::Record(_)))
+    }
+
     pub(super) fn run(mut self) -> Result<Vec<Datum>, SqlError> {
         // Every other variable gets its type from the step that declares it.
         let (count, like_found) = (

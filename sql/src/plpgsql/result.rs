@@ -156,10 +156,22 @@ impl Frame<'_> {
         memory_limit::push(&mut self.results, value, bytes)
     }
 
+    /// PostgreSQL copies a row into a variable, so a trigger that returns that variable has replaced its row.
+    fn returned_value(&mut self, sql: &Embedded) -> Result<TypedValue, SqlError> {
+        let (mut value, ty) = self.value(sql)?;
+        if let Datum::Record(row) = &mut value
+            && self.routine.function.result == Oid::TRIGGER
+            && sql.slots.iter().any(|slot| self.is_row_of_own(*slot))
+        {
+            Arc::make_mut(row);
+        }
+        Ok((value, ty))
+    }
+
     /// Adds the value of an expression to the result, or else the OUT parameters.
     pub(super) fn add_result(&mut self, sql: Option<&Embedded>) -> Result<(), SqlError> {
         let value = match (sql, self.outputs.as_slice()) {
-            (Some(sql), _) => self.value(sql)?,
+            (Some(sql), _) => self.returned_value(sql)?,
             (None, [one]) => self.variable(*one)?.typed_value(),
             (None, all) => {
                 let all = all.iter().filter_map(|slot| self.variables.get(*slot));

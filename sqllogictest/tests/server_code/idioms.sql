@@ -109,3 +109,10 @@ SELECT (s.*)::text, ROW((s.*)) IS DISTINCT FROM ROW(1, 3, 6) FROM stock s ORDER 
 CREATE VIEW starred AS SELECT (s.*) AS ignored FROM stock s
 SELECT * FROM starred ORDER BY 1
 SELECT pg_get_viewdef('starred')
+-- A row that a trigger returns from a variable counts as replaced
+CREATE TABLE ranged (id int) PARTITION BY RANGE (id)
+CREATE TABLE ranged_high PARTITION OF ranged FOR VALUES FROM (5) TO (9)
+CREATE FUNCTION same_row() RETURNS trigger LANGUAGE plpgsql AS $$ DECLARE r record := NEW; BEGIN IF NEW.id = 0 THEN RETURN r; END IF; RETURN coalesce(NEW, OLD); END $$
+CREATE TRIGGER same BEFORE INSERT ON ranged FOR EACH ROW EXECUTE FUNCTION same_row()
+INSERT INTO ranged_high VALUES (0)
+INSERT INTO ranged_high VALUES (1)
