@@ -119,7 +119,11 @@ impl Cursor {
     /// Moves the cursor and returns the rows that FETCH sends. A negative `Forward` moves backward.
     async fn move_by(&mut self, direction: FetchDirection) -> Result<Vec<Vec<Datum>>, SqlError> {
         if self.has_failed {
-            return Err(cannot_run(&self.key.lock().listed.name));
+            let message = format!("portal \"{}\" cannot be run", self.key.lock().listed.name);
+            return Err(SqlError::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                message,
+            ));
         }
         let mut out = Vec::new();
         match direction {
@@ -177,11 +181,6 @@ impl Cursor {
         out.extend(self.row(self.at));
         Ok(())
     }
-}
-
-fn cannot_run(name: &str) -> SqlError {
-    let message = format!("portal \"{name}\" cannot be run");
-    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
 }
 
 fn fetched(fetch: &Fetch, rows: Vec<Vec<Datum>>, columns: &Arc<[OutputColumn]>) -> Outcome {
@@ -386,16 +385,16 @@ impl Session {
                 &cursor.content.columns,
             ));
         }
-        if !self.shared.cursor_keys.contains(&fetch.cursor) {
+        if self.is_client() && !self.named.has_cursor(&fetch.cursor) {
             Box::pin(self.turn_into_cursor(&fetch.cursor)).await?;
         }
         let (interrupts, mut taken) = (self.interrupts(), self.named.take_cursor(&fetch.cursor));
-        let cursor = taken.get().ok_or_else(|| cannot_run(&fetch.cursor))?;
-        if cursor.may_write && cursor.source.is_some() && !self.is_client() {
-            return Err(SqlError::unsupported(
-                "the use of a client's cursor with volatile functions in a function",
-            ));
-        }
+        let is_readable =
+            |own: &&mut Cursor| self.is_client() || !own.may_write || own.source.is_none();
+        let cursor = taken
+            .get()
+            .filter(is_readable)
+            .ok_or_else(|| self.unusable_cursor(&fetch.cursor))?;
         let moving = with_cursor_calls(self.transaction.as_mut(), cursor.move_by(fetch.direction));
         let rows = interrupts.run(moving).await?;
         Ok(fetched(fetch, rows, &cursor.columns))
@@ -419,11 +418,14 @@ impl Session {
                 self.close_portal(name);
                 Ok(Outcome::Done("CLOSE CURSOR".into()))
             }
-            Some(name) if self.shared.cursor_keys.contains(name) => Err(SqlError::new(
-                SqlState::INVALID_CURSOR_STATE,
-                format!("cannot drop active portal \"{name}\""),
-            )),
-            Some(name) => Err(no_cursor(name)),
+            Some(name) => Err(self.unusable_cursor(name)),
+        }
+    }
+
+    fn unusable_cursor(&self, name: &str) -> SqlError {
+        match self.shared.cursor_keys.contains(name) {
+            true => SqlError::unsupported("the use of this cursor in a function"),
+            false => no_cursor(name),
         }
     }
 }
