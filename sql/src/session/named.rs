@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
@@ -14,6 +15,7 @@ pub(super) struct NamedObjects {
     pub(super) statements: Mutex<HashMap<String, Arc<Prepared>>>,
     /// A cursor is absent while a statement reads from it.
     pub(super) cursors: Mutex<HashMap<String, Cursor>>,
+    changes_by_functions: AtomicU64,
 }
 
 /// A cursor that a statement reads from. Dropping it puts the cursor back.
@@ -23,6 +25,15 @@ pub(super) struct TakenCursor {
 }
 
 impl NamedObjects {
+    pub(super) fn note_change_by_function(&self) {
+        self.changes_by_functions.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// No retry undoes such a change, so a statement is not run again if this count has grown since its start.
+    pub(super) fn changes_by_functions(&self) -> u64 {
+        self.changes_by_functions.load(Ordering::Relaxed)
+    }
+
     pub(super) fn statement(&self, name: &str) -> Option<Arc<Prepared>> {
         self.statements.lock().get(name).cloned()
     }

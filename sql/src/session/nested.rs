@@ -233,6 +233,13 @@ impl Host for NestedSession {
             if !is_repeatable(statement) {
                 session.shared.before_unrecorded_effect()?;
             }
+            if let Statement::Prepare(_)
+            | Statement::Deallocate(_)
+            | Statement::Fetch(_)
+            | Statement::Close(_) = statement
+            {
+                session.named.note_change_by_function();
+            }
             if let Statement::Prepare(prepare) = statement {
                 session.text = format!("PREPARE {} AS {}", prepare.name, prepare.text).into();
             }
@@ -270,12 +277,14 @@ impl Host for NestedSession {
 
     fn fetch(&mut self, fetch: &Fetch) -> Result<StatementResult, SqlError> {
         self.session.shared.before_unrecorded_effect()?;
+        self.session.named.note_change_by_function();
         let fetching = async { collected(self.session.fetch(fetch).await?, 1).await };
         finish_blocking(fetching.boxed())
     }
 
     fn close_cursor(&mut self, name: &str) -> Result<(), SqlError> {
         self.session.shared.before_unrecorded_effect()?;
+        self.session.named.note_change_by_function();
         self.session.close_cursor(Some(name)).map(drop)
     }
 

@@ -42,10 +42,11 @@ impl Session {
         is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
         self.replay_if_forced().await?;
-        let mut attempt = 0;
+        let (mut attempt, changes) = (0, self.named.changes_by_functions());
         loop {
             match self.try_ddl(statement, is_whole_txn).await {
                 Ok(tag) => return Ok(Outcome::Done(tag)),
+                Err(error) if self.named.changes_by_functions() != changes => return Err(error),
                 Err(error) => self.restart_or_replay(error, attempt).boxed().await?,
             }
             attempt += 1;
@@ -59,7 +60,11 @@ impl Session {
         is_whole_txn: bool,
     ) -> Result<CommandTag, SqlError> {
         let point = Box::new(self.shared.retry_point());
+        let changes = self.named.changes_by_functions();
         for run in 0..RUNS_MAX {
+            if self.named.changes_by_functions() != changes {
+                break;
+            }
             let result =
                 Box::pin(self.execute_ddl((statement, &point.state), is_whole_txn, run > 0)).await;
             if result

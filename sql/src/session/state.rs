@@ -587,7 +587,7 @@ impl Session {
         is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
         self.replay_if_forced().await?;
-        let mut attempt = 0;
+        let (mut attempt, changes) = (0, self.named.changes_by_functions());
         loop {
             self.excludes_writers = is_whole_txn && attempt >= EXCLUSIVE_ATTEMPT;
             let result = self
@@ -595,8 +595,10 @@ impl Session {
                 .await;
             self.excludes_writers = false;
             match result {
-                Ok(outcome) => return Ok(outcome),
-                Err(error) => self.restart_or_replay(error, attempt).boxed().await?,
+                Err(error) if self.named.changes_by_functions() == changes => {
+                    self.restart_or_replay(error, attempt).boxed().await?;
+                }
+                other => return other,
             }
             attempt += 1;
         }
@@ -609,8 +611,11 @@ impl Session {
         params: Arc<[Datum]>,
         is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
-        let point = self.shared.retry_point();
+        let (point, changes) = (self.shared.retry_point(), self.named.changes_by_functions());
         for _ in 0..ATTEMPTS_MAX {
+            if self.named.changes_by_functions() != changes {
+                break;
+            }
             let result = self
                 .try_bound((work, &point.state), Arc::clone(&params), is_whole_txn)
                 .await;

@@ -218,6 +218,33 @@ fn a_volatile_function_sees_later_commits_only_at_read_committed() {
 }
 
 #[test]
+fn a_conflict_does_not_make_a_function_fetch_twice() {
+    let server = Server::start(Engine::under_test()).unwrap();
+    let [mut reader, mut writer] = [(); 2].map(|()| server.session().unwrap());
+    for sql in [
+        "CREATE TABLE t AS SELECT 0 AS n",
+        "CREATE FUNCTION add_next(c refcursor) RETURNS int LANGUAGE plpgsql AS $$ DECLARE step int; total int;
+         BEGIN FETCH c INTO step; SELECT n INTO total FROM t; UPDATE t SET n = total + step; RETURN step; END $$",
+        "SET default_transaction_isolation = serializable",
+        "DECLARE c CURSOR WITH HOLD FOR SELECT generate_series(1, 3)",
+    ] {
+        reader.query_all(sql).unwrap();
+    }
+    writer.query_all("BEGIN; UPDATE t SET n = 10").unwrap();
+    let blocked = format!("SELECT pg_blocking_pids({})", reader.pid());
+    std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| format!("{:?}", reader.scalar("SELECT add_next('c')")));
+        while writer.scalar(&blocked).unwrap().unwrap() == "{}" {
+            assert!(!waiting.is_finished());
+        }
+        writer.query_all("COMMIT").unwrap();
+        let result = waiting.join().unwrap();
+        assert!(result.contains("40001"), "{result}");
+    });
+    assert_eq!(reader.scalar("FETCH c").unwrap().unwrap(), "2");
+}
+
+#[test]
 fn a_named_portal_is_listed_and_exit_on_error_ends_the_session() {
     let server = Server::start(Engine::under_test()).unwrap();
     let mut client = server.session().unwrap();
