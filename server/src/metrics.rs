@@ -33,6 +33,7 @@ pub(crate) struct Gauges {
     pub(crate) disk_space: DiskStats,
     /// The size of the column cache, which holds scanned table rows in columnar form.
     pub(crate) column_cache_bytes: u64,
+    pub(crate) column_cache_disk_bytes: u64,
     /// Successful replays of transactions.
     pub(crate) replays: u64,
 }
@@ -94,6 +95,7 @@ impl Metrics {
             ("errors_total", "counter", "Errors sent to clients.", Some(self.errors.value())),
             ("replays_total", "counter", "Conflicts that a replay of the transaction has resolved.", Some(gauges.replays)),
             ("column_cache_bytes", "gauge", "Memory of the column cache.", Some(cache)),
+            ("column_cache_disk_bytes", "gauge", "Files of the column cache.", Some(gauges.column_cache_disk_bytes)),
             ("disk_free_bytes", "gauge", "Free bytes on the disk of the data directory.", disk.free_bytes),
             ("disk_floor_bytes", "gauge", "Free bytes below which writes are refused.", floor),
             ("disk_full", "gauge", "1 while a full disk stops writes.", Some(disk.refuses.into())),

@@ -60,6 +60,9 @@ struct Options {
     /// Replay the transactions of our own cases wherever that is allowed. Fails if none is replayed.
     #[arg(long, requires = "cases", conflicts_with_all = ["connect", "rewrite", "with"])]
     force_replay: bool,
+    /// Run every scan of our own cases on DataFusion, with several partitions.
+    #[arg(long, requires = "cases", conflicts_with_all = ["force_replay", "rewrite", "with"])]
+    force_datafusion: bool,
     /// Run a sample of the SQLite files.
     #[arg(long)]
     sqlite: bool,
@@ -295,6 +298,9 @@ fn own_cases(
     let files = case_files(options)?;
     if options.force_replay {
         target.force_replay();
+    }
+    if options.force_datafusion {
+        target.force_datafusion();
     }
     let tally = run_cases(&options.case_dir, &files, target, &mut progress(options))?;
     for failure in tally.failures() {

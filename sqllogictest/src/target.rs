@@ -21,7 +21,7 @@ pub struct Target {
     /// The number of empty databases requested so far, one per test file.
     files: u64,
     restarts: u64,
-    forces_replay: bool,
+    settings: &'static [(&'static str, &'static str)],
     /// The replays of the servers that have been replaced.
     earlier_replays: u64,
 }
@@ -58,7 +58,7 @@ impl Target {
             wait_max,
             files: 0,
             restarts: 0,
-            forces_replay: false,
+            settings: &[],
             earlier_replays: 0,
         })
     }
@@ -73,7 +73,7 @@ impl Target {
             wait_max,
             files: 0,
             restarts: 0,
-            forces_replay: false,
+            settings: &[],
             earlier_replays: 0,
         }
     }
@@ -90,15 +90,22 @@ impl Target {
 
     /// Makes the sessions of our own cases replay their transactions wherever they may.
     pub fn force_replay(&mut self) {
-        self.forces_replay = true;
+        self.settings = &[("pontoon.force_replay", "on")];
+    }
+
+    /// Makes them run every scan on DataFusion, with several partitions.
+    pub fn force_datafusion(&mut self) {
+        self.settings = &[("pontoon.force_datafusion", "on"), ("pontoon.workers", "2")];
+    }
+
+    /// Whether they do.
+    pub fn forces_datafusion(&self) -> bool {
+        self.settings.contains(&("pontoon.force_datafusion", "on"))
     }
 
     /// The startup parameters of those sessions.
     pub(crate) fn settings(&self) -> &'static [(&'static str, &'static str)] {
-        match self.forces_replay {
-            true => &[("pontoon.force_replay", "on")],
-            false => &[],
-        }
+        self.settings
     }
 
     /// How many replays have succeeded on the servers that this runner has started.

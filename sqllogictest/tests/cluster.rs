@@ -418,7 +418,8 @@ const QUERIES: &[&str] = &[
     "SELECT count(*), sum(big), avg(big), min(name), max(day), sum(price), avg(price) FROM parts",
     "SELECT count(*) FROM parts WHERE price > 700 AND name LIKE '%7%'",
     "SELECT small, count(*), sum(price), max(big) FROM parts GROUP BY small ORDER BY small",
-    "SELECT name, avg(ratio) FROM parts WHERE id % 3 = 0 GROUP BY name ORDER BY 2 DESC, 1 LIMIT 7",
+    // Eighths have the same sum in any order.
+    "SELECT name, avg(floor(ratio * 8) / 8) FROM parts WHERE id % 3 = 0 GROUP BY name ORDER BY 2 DESC, 1 LIMIT 7",
     "SELECT count(DISTINCT name), count(name) FILTER (WHERE flag) FROM parts",
     "SELECT * FROM parts ORDER BY id",
     "SELECT id, price FROM parts WHERE id BETWEEN 2500 AND 9500 AND flag ORDER BY id DESC LIMIT 20",

@@ -30,7 +30,8 @@ impl ClusterVersion {
             | Feature::BatchedReads
             | Feature::Statistics
             | Feature::ServerCode
-            | Feature::Announcements => Self(3),
+            | Feature::Announcements
+            | Feature::NumericViews => Self(3),
         }
     }
 
@@ -90,6 +91,8 @@ pub enum Feature {
     ServerCode,
     /// Transactions list each other's locks, to wait for the writers of rows that exclude theirs.
     Announcements,
+    /// Plan fragments exchange numerics as Arrow views.
+    NumericViews,
 }
 
 impl NodeRow {

@@ -24,6 +24,8 @@ use crate::timestamp::Timestamp;
 const KEYS_MAX: usize = 8_192;
 /// Maximum bytes of those keys; more invalidate it too.
 const BYTES_MAX: usize = 1 << 20;
+/// What a recorded key takes beside its bytes.
+const KEY_OVERHEAD_BYTES: usize = 64;
 /// Maximum watches per replica; further ones start out invalid.
 const WATCHES_MAX: usize = 16_384;
 
@@ -161,6 +163,12 @@ impl Watch {
     /// The watched span.
     pub fn span(&self) -> &Span {
         &self.span
+    }
+
+    /// About how many bytes the recorded keys take; `None` if the watch is invalid.
+    pub fn memory(&self) -> Option<usize> {
+        let written = self.written.lock();
+        (!written.is_invalid).then(|| written.bytes + written.keys.len() * KEY_OVERHEAD_BYTES)
     }
 
     /// Splits the watch after its key `last` and returns the upper part; `None`, with no change, if that

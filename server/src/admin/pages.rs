@@ -141,6 +141,9 @@ fn metrics(sources: &PageSources) -> String {
     let mut text = sources.metrics.prometheus(Gauges {
         disk_space: sources.monitor.db().disk_stats(),
         replays: engine.as_ref().map_or(0, |engine| engine.replays()),
+        column_cache_disk_bytes: engine
+            .as_ref()
+            .map_or(0, |engine| engine.column_cache_disk_bytes()),
         column_cache_bytes: engine.map_or(0, |engine| engine.column_cache_bytes()),
     });
     cluster::metrics(&sources.monitor, sources.network.as_ref(), &mut text);

@@ -240,11 +240,16 @@ pub(crate) struct NodeArguments {
     /// larger; at most a quarter of it].
     #[arg(long, value_name = "SIZE", value_parser = bytes::<u64>)]
     pub(crate) disk_reserve_bytes: Option<u64>,
-    /// Memory for caching the columns of scanned tables; 0 disables it [default: 512 MiB].
+    /// Memory for caching the columns of scanned tables; 0 disables it [default: a fifth of the
+    /// memory of the machine or container].
     #[arg(long, value_name = "SIZE", value_parser = bytes::<usize>)]
     pub(crate) column_cache_bytes: Option<usize>,
-    /// Memory for the sorts, joins and groups of all queries; sorts and groups that need more use
-    /// the disk [default: 512 MiB].
+    /// Disk space for caching the columns of tables that are too large for that memory; 0 disables it
+    /// [default: 100 GiB].
+    #[arg(long, value_name = "SIZE", value_parser = bytes::<u64>)]
+    pub(crate) column_cache_disk_bytes: Option<u64>,
+    /// Memory for the sorts, joins and groups of all queries; those that need more use the disk
+    /// [default: a fifth of the memory of the machine or container].
     #[arg(long, value_name = "SIZE", value_parser = bytes::<usize>)]
     pub(crate) query_memory_bytes: Option<usize>,
     /// Sets default_transaction_isolation for the whole cluster, as ALTER SYSTEM does. Applications that

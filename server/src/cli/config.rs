@@ -104,6 +104,9 @@ impl NodeConfig {
             query_memory_bytes: args.query_memory_bytes.or(file.query_memory_bytes),
             default_isolation: args.default_isolation.or(file.default_isolation),
             memory_bytes: args.memory_bytes.or(file.memory_bytes),
+            column_cache_disk_bytes: args
+                .column_cache_disk_bytes
+                .or(file.column_cache_disk_bytes),
             query_disk_bytes: args.query_disk_bytes.or(file.query_disk_bytes),
             forget_dead_after: forget_dead_after.unwrap_or(FORGET_DEAD_AFTER_DEFAULT),
             log_format: args.log_format.or(file.log_format).unwrap_or_default(),

@@ -39,6 +39,8 @@ pub(super) struct File {
     #[serde(deserialize_with = "size")]
     pub(super) column_cache_bytes: Option<usize>,
     #[serde(deserialize_with = "size")]
+    pub(super) column_cache_disk_bytes: Option<u64>,
+    #[serde(deserialize_with = "size")]
     /// For all queries of the node together.
     pub(super) query_memory_bytes: Option<usize>,
     pub(super) default_isolation: Option<DefaultIsolation>,

@@ -61,6 +61,8 @@ pub(crate) struct NodeConfig {
     pub(crate) disk_reserve_bytes: Option<u64>,
     /// Memory for columnar copies of table data; `None`: the default.
     pub(crate) column_cache_bytes: Option<usize>,
+    /// Disk space for the files of the column cache.
+    pub(crate) column_cache_disk_bytes: Option<u64>,
     /// Memory for queries; `None`: the default.
     pub(crate) query_memory_bytes: Option<usize>,
     /// Becomes the default of the cluster at the start.

@@ -1,4 +1,4 @@
-//! The memory of a node: its default limit, and its release when the node is idle.
+//! The memory of a node: its default sizes, and its release when the node is idle.
 
 use std::fs;
 use std::sync::Weak;
@@ -14,6 +14,14 @@ use crate::allocator;
 const VALUES_BYTES: usize = 2 << 30;
 /// The least headroom, even on a small machine.
 const VALUES_BYTES_MIN: usize = 256 << 20;
+
+/// The column cache and the query memory each take one of this many parts of the machine's memory.
+const MACHINE_PARTS: usize = 5;
+
+/// The size of the column cache, and of the query memory, if the user has set none; `None` if the machine's is unknown.
+pub(super) fn default_share() -> Option<usize> {
+    machine_bytes().map(|bytes| bytes / MACHINE_PARTS)
+}
 
 /// The limit if the user has set none: the column cache and the memory for queries, plus [`VALUES_BYTES`]. It
 /// is capped at three quarters of the machine's memory, but always leaves [`VALUES_BYTES_MIN`] of headroom.

@@ -10,8 +10,7 @@
 //!
 //! The pool is the blocking pool of a current-thread Tokio runtime. That runtime's own thread runs no
 //! statements: it drives the timers, sockets and `tokio::spawn` tasks that statements create, so they
-//! progress under any load. DataFusion spawns no tasks on such a runtime and does all work in the thread that
-//! polls it, so query execution stays on the pool.
+//! progress under any load. DataFusion's tasks are moved to the pool, so query execution stays there.
 
 use std::future::Future;
 use std::io;
@@ -21,7 +20,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::task::{Context, Wake, Waker};
 
 use parking_lot::Mutex;
-use tokio::runtime::{Builder, Handle};
+use tokio::runtime::{Builder, EnterGuard, Handle};
 use tokio::sync::oneshot;
 
 /// Maximum number of concurrently running tasks; others queue until a thread is free.
@@ -67,6 +66,11 @@ impl LongThreads {
             runtime: handle,
             _alive: alive,
         }))
+    }
+
+    /// Makes `tokio::spawn` use the thread for timers and sockets, until the guard is dropped.
+    pub fn enter(&self) -> EnterGuard<'_> {
+        self.runtime.enter()
     }
 
     /// Runs a task on the pool.

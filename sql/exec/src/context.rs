@@ -6,10 +6,10 @@ use std::sync::{Arc, OnceLock};
 
 use datafusion::execution::TaskContext;
 use datafusion::execution::disk_manager::DiskManager;
-use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
-use datafusion::prelude::SessionConfig;
+use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use parking_lot::Mutex;
 use pontoon_base::error::SqlError;
+use pontoon_base::threads::LongThreads;
 use pontoon_bind::BindContext;
 use pontoon_bind::queries::table_tree::TableTree;
 use pontoon_bind::tree::Expr;
@@ -29,8 +29,9 @@ use crate::integrity::{Deferred, Events};
 use crate::memory::QueryMemory;
 use crate::remote::{FragmentId, FragmentStats, SqlPeers};
 use crate::spill::SpillFiles;
-use crate::vector::batch_size::BATCH_ROWS;
+use crate::vector::batch_size::context_with;
 use crate::vector::cache::ColumnCache;
+use crate::vector::optimizer::{self, Optimizer};
 use crate::write::table_lock::{ContendedTables, TransactionLocks};
 
 /// The context of one execution of a statement. Cheap to clone.
@@ -52,6 +53,10 @@ pub struct ExecContext {
     pub fast_path: bool,
     /// `enable_seqscan`.
     pub allows_full_scans: bool,
+    /// The most partitions of a scan; 0 for one on each core.
+    pub workers: usize,
+    /// `pontoon.force_datafusion`.
+    pub forces_datafusion: bool,
     /// Collects the rows and times of operators for EXPLAIN ANALYZE.
     pub measurements: Option<Arc<crate::measure::Measurements>>,
     /// Whether plan fragments may run on other nodes.
@@ -126,7 +131,9 @@ impl ExecContext {
             params: &self.params,
             has_peers: self.node_resources.has_peers(),
             allows_full_scans: self.allows_full_scans,
+            forces_batches: self.forces_datafusion,
             cache_bytes: self.node_resources.columns.budget() as f64,
+            cache_disk_bytes: self.node_resources.columns.disk_budget() as f64,
         })
     }
 
@@ -241,8 +248,12 @@ const CACHED_COLUMNS_MAX: usize = 1 << 17;
 
 /// State shared by all statements of a node: DataFusion's memory pool and spill files, and caches.
 pub struct NodeResources {
-    environment: Arc<RuntimeEnv>,
-    config: SessionConfig,
+    task_context: Arc<TaskContext>,
+    pub(crate) optimizer: Optimizer,
+    pub(crate) spill_files: SpillFiles,
+    /// The processors that the process may use.
+    pub(crate) cores: usize,
+    threads: OnceLock<Arc<LongThreads>>,
     /// Keyed by storage id (the table id in keys), because databases copied from one template share OIDs.
     tables: Mutex<HashMap<u32, TableCache>>,
     /// The statistics and sizes of the tables.
@@ -265,21 +276,18 @@ impl NodeResources {
         files: SpillFiles,
         columns: ColumnCache,
     ) -> Result<Self, SqlError> {
-        let disk = DiskManager::builder().with_temp_file_factory(Arc::new(files));
+        let disk = DiskManager::builder().with_temp_file_factory(Arc::new(files.clone()));
         let environment = RuntimeEnvBuilder::new()
             .with_memory_pool(Arc::new(QueryMemory::new(memory_max)))
             .with_disk_manager_builder(disk)
             .build_arc()
             .map_err(crate::error::from_datafusion)?;
-        let config = SessionConfig::new()
-            .with_target_partitions(1)
-            .with_batch_size(BATCH_ROWS)
-            .with_collect_statistics(false)
-            // `QueryMemory` reserves the memory that a sort needs to merge its spill files.
-            .with_sort_spill_reservation_bytes(0);
         Ok(Self {
-            environment,
-            config,
+            task_context: context_with(optimizer::config(1), Arc::clone(&environment)),
+            optimizer: Optimizer::new(environment),
+            spill_files: files,
+            cores: std::thread::available_parallelism().map_or(1, usize::from),
+            threads: OnceLock::new(),
             tables: Mutex::default(),
             statistics: Arc::default(),
             memory_max,
@@ -292,23 +300,19 @@ impl NodeResources {
         })
     }
 
-    /// A context for one execution by DataFusion.
+    /// The context in which DataFusion's operators run.
     pub fn task_context(&self) -> Arc<TaskContext> {
-        self.task_context_for(BATCH_ROWS)
+        Arc::clone(&self.task_context)
     }
 
-    /// A DataFusion context with a batch size of `batch_rows`.
-    pub fn task_context_for(&self, batch_rows: usize) -> Arc<TaskContext> {
-        let mut config = self.config.clone();
-        // Setting the batch size copies all options, which clones of the configuration otherwise share.
-        if batch_rows != config.batch_size() {
-            config = config.with_batch_size(batch_rows);
-        }
-        Arc::new(
-            TaskContext::default()
-                .with_session_config(config)
-                .with_runtime(Arc::clone(&self.environment)),
-        )
+    /// Registers the pool for parallel plans; set once. Without it, all plans have one partition.
+    pub fn set_threads(&self, threads: Arc<LongThreads>) {
+        // A second call is ignored: the pool never changes.
+        let _ = self.threads.set(threads);
+    }
+
+    pub(crate) fn threads(&self) -> Option<&Arc<LongThreads>> {
+        self.threads.get()
     }
 
     /// Registers the peers; set once.

@@ -14,7 +14,7 @@
 //! * `rerun`: the signal to retry a statement whose read timestamp has advanced.
 //! * `remote`: runs plan fragments on other nodes. `analyze`: computes the statistics of a table.
 //! * `measure`: the rows and times of operators, for EXPLAIN ANALYZE.
-//! * `ColumnCache`: caches table data as decoded columns for scans.
+//! * `ColumnCache`: caches table data as columns for scans, in memory and in Parquet files.
 //! * `delete_storage`: deletes all rows and index entries of a table.
 
 // Nested async state machines exceed the default recursion limit.

@@ -8,6 +8,9 @@ use parking_lot::Mutex;
 use pontoon_plan::node::Plan;
 
 use crate::context::ExecContext;
+use crate::rows::Executor;
+use crate::vector::operators::Operator;
+use crate::vector::translate;
 
 /// The sums over all runs of one operator. Its times include those of its inputs.
 #[derive(Clone, Copy, Debug, Default)]
@@ -16,6 +19,8 @@ pub(crate) struct Measured {
     pub(crate) rows: usize,
     /// The rows that the filter of a scan has rejected.
     pub(crate) removed: usize,
+    /// The chunks that a scan has skipped by their statistics.
+    pub(crate) pruned_chunks: usize,
     /// Until the first rows of a run.
     pub(crate) first: Duration,
     pub(crate) total: Duration,
@@ -23,15 +28,40 @@ pub(crate) struct Measured {
     pub(crate) is_distributed: bool,
 }
 
-/// What EXPLAIN ANALYZE collects.
+/// What DataFusion has chosen for an operator.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Choice {
+    /// The hash table of a join has its left side.
+    pub(crate) builds_left: bool,
+    /// The partitions of a scan.
+    pub(crate) workers: usize,
+    /// The columns of a scan that dynamic filters test.
+    pub(crate) filtered_columns: Vec<String>,
+}
+
+/// What EXPLAIN collects.
 #[derive(Default)]
 pub struct Measurements {
     /// In the order of their start.
     pub(crate) plans: Mutex<Vec<Arc<Plan>>>,
     /// By [`Plan::id`].
     pub(crate) operators: Mutex<HashMap<u64, Measured>>,
+    pub(crate) choices: Mutex<HashMap<u64, Choice>>,
+    /// A line for each operator of DataFusion in the statement's plan.
+    pub(crate) physical: Mutex<Vec<String>>,
     /// The number and the time of the calls of each trigger, by the names of its table and itself.
     pub(crate) triggers: Mutex<BTreeMap<(String, String), (usize, Duration)>>,
+}
+
+impl Executor {
+    /// Records DataFusion's plan, if it is that of a whole statement and measurements are taken.
+    pub(crate) fn record_operators(&self, root: &Operator) {
+        if let Some(all) = self.cx.measurements.as_ref().filter(|_| self.depth == 0) {
+            let mut lines = Vec::new();
+            translate::print(root, 1, &mut lines);
+            *all.physical.lock() = lines;
+        }
+    }
 }
 
 impl ExecContext {

@@ -1,13 +1,16 @@
 //! [`QueryMemory`]: the memory pool shared by the DataFusion operators of all queries on a node.
 //!
-//! When a reservation is refused, spillable operators (sorts, aggregates) spill to disk; the others (join
-//! hash tables, top-N sorts) fail with `53200`. These rules keep a large query from starving small ones:
+//! When a reservation is refused, *spillable* operators (sorts, aggregates) spill to disk. The others cannot give
+//! memory back: joins and stored batches then go to disk as a whole ([`try_hold`]), and top-N sorts fail with
+//! `53200`. These rules keep a large query from starving small ones:
 //!
 //! * every operator is always granted its first batch, which is already in memory, and
-//!   [`OPERATOR_BYTES_MIN`], like PostgreSQL's `work_mem`;
+//!   [`OPERATOR_BYTES_MIN`], like PostgreSQL's `work_mem`. A spillable one gets two batches;
 //! * spillable operators share evenly what the unspillable ones leave, at most three quarters of the pool;
 //! * unspillable operators can use at least half of the pool, even while sorts hold more than the other half:
-//!   the sorts spill at their next request.
+//!   the sorts spill at their next request;
+//! * merging sorted runs is never refused, since DataFusion would fail the query. It needs about as much as the runs
+//!   held, or a few batches.
 //!
 //! The pool's size is therefore a soft limit: the guarantees are granted beyond it, and an operator whose
 //! share shrinks because others start or grow keeps its memory until its next request.
@@ -32,7 +35,17 @@ pub const OPERATOR_BYTES_MIN: usize = 1 << 20;
 pub fn out_of_memory(detail: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
         .with_detail(detail)
-        .with_hint("Join fewer rows at once, or start the node with more --query-memory-bytes.")
+        .with_hint("Process fewer rows at once, or start the node with more --query-memory-bytes.")
+}
+
+/// Reserves `bytes` for rows that have another place if it fails. It leaves an eighth of the pool's `memory_max` to the
+/// operators that have none.
+pub(crate) fn try_hold(reservation: &MemoryReservation, bytes: usize, memory_max: usize) -> bool {
+    let spare = memory_max / 8;
+    reservation
+        .try_grow(bytes.saturating_add(spare))
+        .inspect(|()| reservation.shrink(spare))
+        .is_ok()
 }
 
 /// The query memory pool. It accounts for reservations and allocates nothing.
@@ -45,8 +58,8 @@ pub struct QueryMemory {
 /// Current reservations.
 #[derive(Debug, Default)]
 struct Reservations {
-    /// Bytes by operator id. An operator can have several reservations.
-    operators: HashMap<usize, usize>,
+    /// By operator id. An operator can have several reservations.
+    operators: HashMap<usize, Held>,
     /// Number of operators that can spill.
     spillable_operators: usize,
     /// Bytes reserved by spillable operators.
@@ -55,9 +68,34 @@ struct Reservations {
     unspillable: usize,
 }
 
+#[derive(Clone, Copy, Debug, Default)]
+struct Held {
+    bytes: usize,
+    /// Its first request, which is for one batch.
+    first_bytes: usize,
+}
+
+/// Whether a request comes from the merge of sorted runs or from its consumer, which holds one batch.
+///
+/// A sort and an aggregate make further reservations only for that. The merge of spill files asks until it is refused,
+/// but does so before any other reservation of its operator has memory.
+fn is_for_merge(reservation: &MemoryReservation, own: Held) -> bool {
+    let operator = reservation.consumer();
+    let merges = || {
+        ["ExternalSorterMerge", "SortPreservingMergeExec"]
+            .iter()
+            .any(|name| operator.name().starts_with(name))
+    };
+    own.bytes > reservation.size() && (operator.can_spill() || merges())
+}
+
 impl Reservations {
     fn add(&mut self, operator: &MemoryConsumer, bytes: usize) {
-        *self.operators.entry(operator.id()).or_default() += bytes;
+        let own = self.operators.entry(operator.id()).or_default();
+        own.bytes += bytes;
+        if own.first_bytes == 0 {
+            own.first_bytes = bytes;
+        }
         if operator.can_spill() {
             self.spillable += bytes;
         } else {
@@ -97,9 +135,6 @@ impl QueryMemory {
         if operator.can_spill() {
             return DataFusionError::ResourcesExhausted(detail);
         }
-        // Invariant: refusing an unspillable operator fails its query. On DataFusion's native error a
-        // nested-loop join would fall back to spilling: it executes its build side a second time, which its
-        // inputs do not support, and loses outer join rows (apache/datafusion #24676, #24745).
         into_datafusion(out_of_memory(detail))
     }
 }
@@ -126,7 +161,7 @@ impl MemoryPool for QueryMemory {
     fn shrink(&self, reservation: &MemoryReservation, bytes: usize) {
         let (mut held, operator) = (self.held.lock(), reservation.consumer());
         if let Some(own) = held.operators.get_mut(&operator.id()) {
-            *own -= bytes;
+            own.bytes -= bytes;
         }
         if operator.can_spill() {
             held.spillable -= bytes;
@@ -137,9 +172,24 @@ impl MemoryPool for QueryMemory {
 
     fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> Result<()> {
         let (mut held, operator) = (self.held.lock(), reservation.consumer());
-        let own = held.operators.get(&operator.id()).copied().unwrap_or(0);
-        let limit = self.limit(&held, operator, own).max(OPERATOR_BYTES_MIN);
-        if own == 0 || own.saturating_add(additional) <= limit {
+        let own = held
+            .operators
+            .get(&operator.id())
+            .copied()
+            .unwrap_or_default();
+        let two_batches = if operator.can_spill() {
+            own.first_bytes.saturating_mul(2)
+        } else {
+            0
+        };
+        let limit = self
+            .limit(&held, operator, own.bytes)
+            .max(OPERATOR_BYTES_MIN)
+            .max(two_batches);
+        if own.bytes == 0
+            || own.bytes.saturating_add(additional) <= limit
+            || is_for_merge(reservation, own)
+        {
             held.add(operator, additional);
             return Ok(());
         }
@@ -212,16 +262,26 @@ mod tests {
         table.try_grow(4 * MIB).unwrap();
         let small: Vec<_> = (0..100).map(|n| operator(&pool, n % 2 == 0)).collect();
         for operator in &small {
-            operator.try_grow(OPERATOR_BYTES_MIN / 2).unwrap();
-            // Counted together with the other reservations of the operator.
-            let part = operator.new_empty();
-            part.try_grow(OPERATOR_BYTES_MIN / 2).unwrap();
-            assert!(part.try_grow(1).is_err());
+            operator.try_grow(OPERATOR_BYTES_MIN / 4).unwrap();
+            operator.try_grow(OPERATOR_BYTES_MIN / 4 * 3).unwrap();
+            assert!(operator.try_grow(1).is_err());
         }
         for can_spill in [true, false] {
             let wide = operator(&pool, can_spill);
             wide.try_grow(8 * MIB).unwrap();
+            assert_eq!(wide.try_grow(8 * MIB).is_ok(), can_spill);
             assert!(wide.try_grow(1).is_err(), "the first rows only");
+        }
+    }
+
+    #[test]
+    fn an_aggregate_gets_memory_beside_the_merge_of_its_spill_files() {
+        let pool: Arc<dyn MemoryPool> = Arc::new(QueryMemory::new(64 * MIB));
+        for can_spill in [true, false] {
+            let groups = operator(&pool, can_spill);
+            let merge = groups.new_empty();
+            while merge.try_grow(MIB).is_ok() {}
+            assert_eq!(groups.try_grow(2 * MIB).is_ok(), can_spill);
         }
     }
 }

@@ -26,6 +26,11 @@ const WRITE_BYTES: usize = 1 << 20;
 /// Bytes that are read at once.
 const READ_BYTES: usize = 256 << 10;
 
+/// Commits are refused below a floor of free disk space. Spilling stops at this many floors.
+const SPILL_FLOORS: u64 = 2;
+/// The column cache drops its files below the first of these, and writes none below the second.
+const CACHE_FLOORS: (u64, u64) = (3, 4);
+
 /// Callback that reports free disk space.
 type DiskStatsFn = dyn Fn() -> DiskStats + Send + Sync;
 
@@ -36,7 +41,7 @@ pub struct SpillFiles(Arc<Shared>);
 /// The directory and the size limit that all spill files of a node share.
 struct Shared {
     scratch: Arc<dyn Scratch>,
-    disk_stats: Box<DiskStatsFn>,
+    disk_stats: Arc<DiskStatsFn>,
     bytes_max: u64,
     /// Bytes of all files.
     used: AtomicU64,
@@ -46,21 +51,59 @@ impl SpillFiles {
     /// Spills to the store's scratch directory, up to `bytes_max` in total.
     pub fn in_scratch_of(store: &Db, bytes_max: u64) -> Self {
         let (scratch, store) = (store.scratch(), store.clone());
-        Self::new(scratch, Box::new(move || store.disk_stats()), bytes_max)
+        Self::new(scratch, Arc::new(move || store.disk_stats()), bytes_max)
     }
 
     /// Files in memory, for tests.
     pub fn in_memory() -> Self {
-        let (scratch, disk_stats) = (Arc::new(MemoryScratch), Box::new(DiskStats::default));
+        let (scratch, disk_stats) = (Arc::new(MemoryScratch), Arc::new(DiskStats::default));
         Self::new(scratch, disk_stats, u64::MAX)
     }
 
-    fn new(scratch: Arc<dyn Scratch>, disk_stats: Box<DiskStatsFn>, bytes_max: u64) -> Self {
+    fn new(scratch: Arc<dyn Scratch>, disk_stats: Arc<DiskStatsFn>, bytes_max: u64) -> Self {
         Self(Arc::new(Shared {
             scratch,
             disk_stats,
             bytes_max,
             used: AtomicU64::new(0),
+        }))
+    }
+
+    /// Other files in the same place, up to `bytes_max` in total.
+    pub fn with_limit(&self, bytes_max: u64) -> Self {
+        Self::new(
+            Arc::clone(&self.0.scratch),
+            Arc::clone(&self.0.disk_stats),
+            bytes_max,
+        )
+    }
+
+    pub(crate) fn bytes_max(&self) -> u64 {
+        self.0.bytes_max
+    }
+
+    /// Whether the column cache may write `bytes` more.
+    pub(crate) fn has_room(&self, bytes: u64) -> bool {
+        self.used_bytes().saturating_add(bytes) <= self.0.bytes_max
+            && self.0.leaves_free(bytes, CACHE_FLOORS.1)
+    }
+
+    /// Whether commits and spills need the space of the column cache.
+    pub(crate) fn is_disk_low(&self) -> bool {
+        !self.0.leaves_free(0, CACHE_FLOORS.0)
+    }
+
+    /// An empty file.
+    pub(crate) fn create(&self) -> Result<RandomFile, SqlError> {
+        let file = self
+            .0
+            .scratch
+            .create()
+            .map_err(|error| io_error("create", &error))?;
+        Ok(RandomFile(Contents {
+            files: Arc::clone(&self.0),
+            file: RwLock::new(file),
+            length: AtomicU64::new(0),
         }))
     }
 
@@ -71,19 +114,20 @@ impl SpillFiles {
 }
 
 impl Shared {
+    fn leaves_free(&self, bytes: u64, floors: u64) -> bool {
+        let disk = (self.disk_stats)();
+        disk.free_bytes.is_none_or(|free| {
+            free >= disk
+                .floor_bytes
+                .saturating_mul(floors)
+                .saturating_add(bytes)
+        })
+    }
+
     /// Counts `bytes` against `bytes_max` before they are written. Fails at that limit or if the disk is
     /// nearly full.
     fn take(&self, bytes: u64) -> Result<(), SqlError> {
-        let disk_stats = (self.disk_stats)();
-        // Commits are refused below the free-space floor; spilling stops at twice the floor.
-        let free_bytes_min = disk_stats
-            .floor_bytes
-            .saturating_mul(2)
-            .saturating_add(bytes);
-        if disk_stats
-            .free_bytes
-            .is_some_and(|free| free < free_bytes_min)
-        {
+        if !self.leaves_free(bytes, SPILL_FLOORS) {
             return Err(full());
         }
         let add = |used: u64| Some(used.saturating_add(bytes)).filter(|sum| *sum <= self.bytes_max);
@@ -124,18 +168,59 @@ fn io_error(action: &str, error: &io::Error) -> SqlError {
 
 impl TempFileFactory for SpillFiles {
     fn create_temp_file(&self, _: &str) -> DfResult<Arc<dyn SpillFile>> {
-        let file = self.0.scratch.create();
-        let file = file.map_err(|error| into_datafusion_error(io_error("create", &error)))?;
-        Ok(Arc::new(Spilled(Arc::new(Contents {
-            files: Arc::clone(&self.0),
-            file: RwLock::new(file),
-            length: AtomicU64::new(0),
-        }))))
+        Ok(Arc::new(Spilled(Arc::new(
+            self.create().map_err(into_datafusion_error)?.0,
+        ))))
     }
 }
 
 fn into_datafusion_error(error: SqlError) -> DataFusionError {
     crate::error::into_datafusion(error)
+}
+
+/// A spill file that is read by position. Its methods block on the disk.
+pub(crate) struct RandomFile(Contents);
+
+/// The place of some bytes in a [`RandomFile`].
+#[derive(Clone, Copy)]
+pub(crate) struct Extent {
+    start: u64,
+    length: usize,
+}
+
+impl Extent {
+    pub(crate) fn length(self) -> usize {
+        self.length
+    }
+
+    pub(crate) fn end(self) -> u64 {
+        self.start + self.length as u64
+    }
+
+    pub(crate) fn part(self, offset: u64, length: usize) -> Self {
+        Self {
+            start: self.start + offset,
+            length,
+        }
+    }
+}
+
+impl RandomFile {
+    pub(crate) fn append(&mut self, bytes: &[u8]) -> Result<Extent, SqlError> {
+        let start = self.0.length.load(Ordering::Relaxed);
+        self.0.append(bytes).map(|()| Extent {
+            start,
+            length: bytes.len(),
+        })
+    }
+
+    pub(crate) fn read(&self, extent: Extent) -> Result<Bytes, SqlError> {
+        self.0
+            .file
+            .read()
+            .read(extent.start, extent.length)
+            .map_err(|error| io_error("read", &error))
+    }
 }
 
 /// DataFusion's handle of one spill file.
@@ -152,9 +237,9 @@ impl Contents {
     fn append(&self, bytes: &[u8]) -> Result<(), SqlError> {
         let length = bytes.len() as u64;
         self.files.take(length)?;
-        // The reservation is released with the file, even if the write fails.
-        self.length.fetch_add(length, Ordering::Relaxed);
         let written = self.file.write().append(bytes);
+        // The reservation is released with the file, even if the write fails.
+        self.length.fetch_add(length, Ordering::Release);
         written.map_err(|error| io_error("write to", &error))
     }
 }
@@ -173,11 +258,12 @@ impl SpillFile for Spilled {
 
     fn read_stream(&self) -> DfResult<Pin<Box<dyn Stream<Item = DfResult<Bytes>> + Send>>> {
         let contents = Arc::clone(&self.0);
-        let end = contents.length.load(Ordering::Relaxed);
         Ok(Box::pin(try_unfold(0, move |at: u64| {
             let contents = Arc::clone(&contents);
             async move {
-                let length = usize::try_from(end - at).unwrap_or(READ_BYTES);
+                // An exchange reads a file while it is still being written, so its end moves.
+                let length = usize::try_from(contents.length.load(Ordering::Acquire) - at)
+                    .unwrap_or(READ_BYTES);
                 let length = length.min(READ_BYTES);
                 if length == 0 {
                     return Ok(None);
@@ -257,6 +343,19 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_reader_gets_the_bytes_that_are_flushed_after_its_start() {
+        let file = SpillFiles::in_memory().create_temp_file("a test").unwrap();
+        let (mut writer, mut reader) = (file.open_writer().unwrap(), file.read_stream().unwrap());
+        for bytes in [b"first", b"later"] {
+            writer
+                .write_all(bytes)
+                .and_then(|()| writer.flush())
+                .unwrap();
+            assert_eq!(reader.try_next().await.unwrap().unwrap(), bytes.as_slice());
+        }
+    }
+
+    #[tokio::test]
     async fn bytes_round_trip_and_a_dropped_file_frees_its_space() {
         let files = SpillFiles::in_memory();
         let bytes: Vec<u8> = (0..3 * WRITE_BYTES + 7).map(|n| (n % 251) as u8).collect();
@@ -278,7 +377,7 @@ mod tests {
                 floor_bytes: 1_000,
                 ..DiskStats::default()
             };
-            SpillFiles::new(Arc::new(MemoryScratch), Box::new(disk_stats), bytes_max)
+            SpillFiles::new(Arc::new(MemoryScratch), Arc::new(disk_stats), bytes_max)
         };
         let files = with(u64::MAX, 10);
         let first = written(&files, b"123456").unwrap();

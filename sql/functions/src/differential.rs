@@ -4,6 +4,7 @@
 use pontoon_types::arrow::{build_array, datum_at};
 use pontoon_types::datetime::Zone;
 use pontoon_types::oid::{Oid, PgType};
+use pontoon_types::order::compare::are_identical;
 use pontoon_types::order::sort_key;
 use pontoon_types::registry::{FunctionBody, SetBody, registry};
 use pontoon_types::testing::FixedContext;
@@ -57,11 +58,13 @@ fn check(name: &str, table: &str) {
                 let columns: Vec<_> = columns
                     .map(|(v, t)| build_array(*t, std::iter::once(v)).unwrap())
                     .collect();
-                let again = datum_at(kernel(&cx, &columns, 1)?.as_ref(), 0, result);
-                assert!(
-                    compare(&value, &again).is_eq(),
-                    "{line}: {value:?} but {again:?}"
-                );
+                if let Some(again) = kernel(&cx, &columns, 1)? {
+                    let again = datum_at(again.as_ref(), 0, result);
+                    assert!(
+                        are_identical(&value, &again),
+                        "{line}: {value:?} but {again:?}"
+                    );
+                }
             }
             Ok(if value.is_null() {
                 "\\N".to_owned()

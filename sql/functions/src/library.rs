@@ -68,7 +68,7 @@ impl Bodies {
         Self {
             scalars: scalars.collect(),
             sets: sets.map(|set| (set.0, set)).collect(),
-            vectors: vector::VECTORS.iter().copied().collect(),
+            vectors: vector::VECTORS.into_iter().flatten().copied().collect(),
         }
     }
 

@@ -176,6 +176,7 @@ impl Planner<'_> {
                     Op::CteRef {
                         cte: *cte,
                         positions: (0..columns.len()).collect(),
+                        is_batched: self.batched_ctes.contains(cte) && !self.is_repeated,
                     },
                     rows,
                 )
@@ -413,11 +414,15 @@ impl Planner<'_> {
         else {
             return None;
         };
+        let may_be_batched = recursive.is_none() && !self.is_repeated && !free::has_effects(query);
         let query = Box::new(with_columns(
             self.build(query, Vec::new(), None),
             query.output(),
         ));
         self.ctes.insert(*cte, (query.rows, query.columns.clone()));
+        if may_be_batched && (query.rows > cost::BATCHED_ROWS_MIN || self.env.forces_batches) {
+            self.batched_ctes.insert(*cte);
+        }
         let recursive = recursive.as_ref().map(|(step, all)| {
             let plan = self.repeating(true, |planner| planner.build(step, Vec::new(), None));
             self.ctes.insert(

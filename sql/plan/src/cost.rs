@@ -3,6 +3,8 @@
 use pontoon_base::stack::with_stack;
 use pontoon_bind::routines::user_function::as_user_call;
 use pontoon_bind::tree::{CastKind, Column, Expr};
+use pontoon_catalog::statistics::TableEstimate;
+use pontoon_types::registry::Comparison;
 
 use crate::node::{Cost, HashedLookup, JoinType, Op, Plan};
 
@@ -10,11 +12,16 @@ use crate::node::{Cost, HashedLookup, JoinType, Op, Plan};
 pub(crate) const SEEK: f64 = 8.0;
 /// Reads a row or an index entry by its key.
 pub(crate) const GET: f64 = 1.6;
+/// Reads and decompresses a block for either, and the bytes of a table whose blocks stay cached.
+const BLOCK_READ: f64 = 20.0;
+const CACHED_BLOCK_BYTES: f64 = 64e6;
 /// Reads the next row of a span, and the next index entry.
 pub(crate) const NEXT_ROW: f64 = 0.7;
 pub(crate) const NEXT_ENTRY: f64 = 0.35;
 /// Reads a row from the column cache.
 pub(crate) const CACHED_ROW: f64 = 0.025;
+/// Reads a row from a file of that cache.
+pub(crate) const FILED_ROW: f64 = 0.06;
 /// Starts DataFusion.
 pub(crate) const BATCH_SETUP: f64 = 150.0;
 /// A request to another node, and each row in its answer.
@@ -36,9 +43,44 @@ pub(crate) const ROWS_MAX: f64 = 1e30;
 /// The assumed iterations of a recursive CTE.
 pub(crate) const ITERATIONS: f64 = 10.0;
 
+/// What a read at a random place of a table adds to [`SEEK`] or [`GET`].
+pub(crate) fn of_cache_miss(table: &TableEstimate) -> f64 {
+    let bytes = table
+        .statistics
+        .as_ref()
+        .map_or(0.0, |known| known.row_bytes * table.rows());
+    BLOCK_READ * (1.0 - CACHED_BLOCK_BYTES / bytes.max(CACHED_BLOCK_BYTES))
+}
+
 /// An operator handles `rows` rows.
 pub(crate) fn of_rows(rows: f64) -> f64 {
     rows.min(BATCHED_ROWS_MIN) * SINGLE_ROW + rows * BATCHED_ROW
+}
+
+/// The comparison that a call makes. A bound call names none for a date and a timestamp, whose sort keys differ.
+pub fn comparison_of(call: &Expr) -> Option<Comparison> {
+    let Expr::Call {
+        function,
+        comparison,
+        ..
+    } = call
+    else {
+        return None;
+    };
+    let between = |first, second| function.name.strip_prefix(first)?.strip_suffix(second);
+    comparison.or_else(|| {
+        Some(
+            match between("date_", "_timestamp").or_else(|| between("timestamp_", "_date"))? {
+                "eq" => Comparison::Eq,
+                "ne" => Comparison::Ne,
+                "lt" => Comparison::Lt,
+                "le" => Comparison::Le,
+                "gt" => Comparison::Gt,
+                "ge" => Comparison::Ge,
+                _ => return None,
+            },
+        )
+    })
 }
 
 /// Evaluates expressions for one row.
@@ -46,17 +88,16 @@ pub(crate) fn of_exprs<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> f64 {
     let one = |expr: &Expr| {
         let mut cost = match expr {
             Expr::Const(..) | Expr::Param(..) | Expr::Column(..) => return 0.0,
+            // It runs once.
+            Expr::Subquery(query) if crate::free::of_subquery(query).is_empty() => 0.1,
             Expr::Subquery(_) => 10.0,
             Expr::Call { function, args, .. }
                 if function.is_long || as_user_call(function, args).is_some() =>
             {
                 3.0
             }
-            Expr::Call {
-                comparison: Some(_),
-                ..
-            }
-            | Expr::And(_)
+            Expr::Call { .. } if comparison_of(expr).is_some() => 0.004,
+            Expr::And(_)
             | Expr::Or(_)
             | Expr::Not(_)
             | Expr::IsNull { .. }

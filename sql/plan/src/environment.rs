@@ -22,8 +22,12 @@ pub struct Environment<'a> {
     pub has_peers: bool,
     /// `enable_seqscan`.
     pub allows_full_scans: bool,
+    /// `pontoon.force_datafusion`.
+    pub forces_batches: bool,
     /// The capacity of the column cache.
     pub cache_bytes: f64,
+    /// The capacity of its files.
+    pub cache_disk_bytes: f64,
 }
 
 /// Whether the planner may evaluate an expression: it uses no row, has no effect and runs no statement.
@@ -56,6 +60,11 @@ pub(crate) fn is_known_early(expr: &Expr, allows_stable: bool) -> bool {
 }
 
 impl Environment<'_> {
+    /// The switches that a plan depends on.
+    pub(crate) fn settings(&self) -> [bool; 3] {
+        [self.has_peers, self.allows_full_scans, self.forces_batches]
+    }
+
     /// The value of an expression in this execution, if it is known before the first row. An error recurs when
     /// the plan runs.
     pub(crate) fn value(&self, expr: &Expr) -> Option<Datum> {

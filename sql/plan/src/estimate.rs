@@ -7,7 +7,7 @@ use pontoon_base::stack::with_stack;
 use pontoon_bind::analysis::comparable::strip_binary_casts;
 use pontoon_bind::analysis::same::same;
 use pontoon_bind::tree::{Column, Expr};
-use pontoon_catalog::statistics::{ColumnStatistics, TableEstimate};
+use pontoon_catalog::statistics::{ColumnStatistics, SampledValue, TableEstimate};
 use pontoon_types::Datum;
 use pontoon_types::registry::{Comparison, Function};
 
@@ -23,6 +23,8 @@ pub(crate) const NARROW_SHARE: f64 = 0.005;
 const WIDE_SHARE: f64 = 1.0 / 3.0;
 /// Without statistics, an equality is taken to match at most this many rows.
 const EQUAL_ROWS_MAX: f64 = 50.0;
+/// A shorter histogram counts as if it had this many bounds.
+const SAMPLED_TEXTS_MIN: usize = 50;
 /// The guessed length of a list, and the guessed rows of a function.
 const LIST_ITEMS: f64 = 10.0;
 const FUNCTION_ROWS: f64 = 100.0;
@@ -35,6 +37,8 @@ pub(crate) struct ColumnFacts {
     /// The share of them that was added after the sample.
     new_share: f64,
     is_unique: bool,
+    /// The number of columns in the table's key, if it is one of them.
+    pub(crate) key_columns: usize,
     statistics: Option<Arc<ColumnStatistics>>,
 }
 
@@ -54,6 +58,7 @@ impl ColumnFacts {
             rows,
             new_share,
             is_unique,
+            key_columns: 0,
             statistics: statistics.filter(|_| new_share < 0.9).cloned(),
         }
     }
@@ -73,6 +78,31 @@ impl ColumnFacts {
             .statistics
             .as_ref()
             .map_or(NARROW_SHARE, |statistics| statistics.null_share)
+    }
+
+    /// The share of the sampled texts for which `test` holds. A histogram has no bucket for those that lie close together.
+    fn share_of_texts(&self, test: impl Fn(&str) -> bool) -> f64 {
+        let holds =
+            |sampled: &SampledValue| matches!(&sampled.value, Datum::Text(text) if test(text));
+        self.statistics.as_ref().map_or(0.0, |known| {
+            let common = |only_matches: bool| {
+                known
+                    .common
+                    .iter()
+                    .filter(|(value, _)| !only_matches || holds(value))
+                    .map(|(_, share)| share)
+                    .sum::<f64>()
+            };
+            let others = (self.present_share() - common(false)).max(0.0);
+            // The first and the last bound are no random sample.
+            let inner = known
+                .bounds
+                .get(1..known.bounds.len().saturating_sub(1))
+                .unwrap_or_default();
+            common(true)
+                + others * inner.iter().filter(|bound| holds(bound)).count() as f64
+                    / inner.len().max(SAMPLED_TEXTS_MIN) as f64
+        })
     }
 
     /// The share that satisfies a constraint, if it depends on the values of its operands and these are known.
@@ -115,10 +145,35 @@ impl ColumnFacts {
                 let below = |bound: Option<Vec<u8>>, otherwise| {
                     bound.map_or(otherwise, |key| statistics.share_below(&key))
                 };
-                Some((below(end, self.present_share()) - below(start, 0.0)).max(new))
+                let by_prefix = match range.prefixes.as_slice() {
+                    [(pattern, is_like)] if range.low.is_empty() && range.high.is_empty() => {
+                        match env.value(pattern) {
+                            Some(Datum::Text(pattern)) => {
+                                let prefix = if *is_like {
+                                    literals(&pattern).next().unwrap_or_default()
+                                } else {
+                                    &pattern
+                                };
+                                self.share_of_texts(|text| text.starts_with(prefix))
+                            }
+                            _ => 0.0,
+                        }
+                    }
+                    _ => 0.0,
+                };
+                Some(
+                    (below(end, self.present_share()) - below(start, 0.0))
+                        .max(new)
+                        .max(by_prefix),
+                )
             }
         }
     }
+}
+
+/// The parts of a LIKE pattern between its wildcards and escapes.
+fn literals(pattern: &str) -> impl Iterator<Item = &str> {
+    pattern.split(['%', '_', '\\'])
 }
 
 impl Planner<'_> {
@@ -268,6 +323,17 @@ impl Planner<'_> {
                 comparison: None,
                 ..
             } if function.name.ends_with("nlike") || function.name.ends_with("regexne") => 0.9,
+            Expr::Call { function, args, .. } if function.name == "textlike" => match args
+                .as_slice()
+            {
+                [text, Expr::Const(Datum::Text(pattern), _)] => {
+                    let has_all = |text: &str| literals(pattern).all(|part| text.contains(part));
+                    self.facts(text)
+                        .map_or(0.0, |facts| facts.share_of_texts(has_all))
+                        .max(NARROW_SHARE)
+                }
+                _ => NARROW_SHARE,
+            },
             // The other boolean operators match patterns or test containment.
             Expr::Call {
                 function,

@@ -24,8 +24,8 @@ const FEW_ROWS: f64 = 10.0;
 
 #[derive(Debug)]
 pub(crate) enum Guard {
-    /// `has_peers` and `allows_full_scans`.
-    Settings(bool, bool),
+    /// [`Environment::settings`].
+    Settings([bool; 3]),
     /// The table with this storage id has the same statistics, and about the same size.
     Table(u32, TableEstimate),
     /// About this share of a column's rows satisfies the constraint.
@@ -73,9 +73,7 @@ impl Environment<'_> {
 impl Guard {
     pub(crate) fn holds(&self, env: &Environment<'_>) -> bool {
         match self {
-            Self::Settings(has_peers, allows) => {
-                (*has_peers, *allows) == (env.has_peers, env.allows_full_scans)
-            }
+            Self::Settings(assumed) => *assumed == env.settings(),
             Self::Table(storage, then) => {
                 let now = (env.table)(*storage);
                 now.statistics.as_ref().map(Arc::as_ptr)

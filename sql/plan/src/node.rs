@@ -269,6 +269,8 @@ pub enum Op {
         cte: u32,
         /// Which of its columns.
         positions: Vec<usize>,
+        /// It has so many rows that DataFusion reads it.
+        is_batched: bool,
     },
     /// In a fragment (the part of a distributed plan that one node runs): the rows received from other
     /// fragments. The number is the index among the fragment's inputs.

@@ -56,6 +56,8 @@ pub(crate) struct Planner<'a> {
     pub(crate) expressions: Vec<(Expr, ColumnFacts)>,
     /// The estimated rows and the columns of each CTE.
     pub(crate) ctes: BTreeMap<u32, (f64, Vec<Column>)>,
+    /// The CTEs that are kept as batches.
+    pub(crate) batched_ctes: BTreeSet<u32>,
     pub(crate) subplans: HashMap<SubqueryId, Arc<SubPlan>>,
     /// The columns that the statement needs anywhere.
     pub(crate) used: BTreeSet<ColId>,
@@ -72,12 +74,13 @@ impl<'a> Planner<'a> {
         free::add_used(rel, &mut used);
         Self {
             env,
-            guards: vec![Guard::Settings(env.has_peers, env.allows_full_scans)],
+            guards: vec![Guard::Settings(env.settings())],
             tables: BTreeMap::new(),
             indexes: BTreeMap::new(),
             columns: BTreeMap::new(),
             expressions: Vec::new(),
             ctes: BTreeMap::new(),
+            batched_ctes: BTreeSet::new(),
             subplans: HashMap::new(),
             used,
             is_repeated: false,

@@ -136,6 +136,7 @@ fn plan_of(sql: &str) -> String {
     let bound = bound.unwrap();
     let (rel, wanted) = bound.source().unwrap();
     let env = Environment {
+        forces_batches: false,
         table: &|_| TableEstimate {
             counted: Some(1e6),
             ..TableEstimate::default()
@@ -145,6 +146,7 @@ fn plan_of(sql: &str) -> String {
         has_peers: false,
         allows_full_scans: true,
         cache_bytes: 0.0,
+        cache_disk_bytes: 0.0,
     };
     shape(&pontoon_plan::plan(rel, &wanted, env).unwrap().plan)
 }

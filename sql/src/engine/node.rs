@@ -30,6 +30,8 @@ pub struct EngineConfig {
     pub disk_bytes: u64,
     /// Capacity in bytes of the column cache, which keeps scanned table rows in columnar form.
     pub columns_bytes: usize,
+    /// Bytes of the files in which the column cache keeps large tables.
+    pub columns_disk_bytes: u64,
 }
 
 impl Default for EngineConfig {
@@ -38,6 +40,7 @@ impl Default for EngineConfig {
             memory_bytes: 512 << 20,
             disk_bytes: 100 << 30,
             columns_bytes: 512 << 20,
+            columns_disk_bytes: 100 << 30,
         }
     }
 }
@@ -81,17 +84,26 @@ pub struct Engine {
     removal: Arc<Notify>,
 }
 
+async fn sweep_column_cache(engine: std::sync::Weak<Engine>) {
+    while let Some(()) = engine
+        .upgrade()
+        .map(|engine| engine.node_resources.column_cache().sweep())
+    {
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    }
+}
+
 impl Engine {
     /// Opens the SQL layer over a store; a new store gets its first catalog rows.
     pub fn open(db: Db, config: EngineConfig) -> BoxFuture<'static, Result<Arc<Self>, SqlError>> {
         Box::pin(async move {
             bootstrap(&db).await?;
-            let node_resources = exec::NodeResources::new(
-                config.memory_bytes,
-                exec::SpillFiles::in_scratch_of(&db, config.disk_bytes),
-                exec::ColumnCache::new(config.columns_bytes),
-            )?;
+            let files = exec::SpillFiles::in_scratch_of(&db, config.disk_bytes);
+            let columns = exec::ColumnCache::new(config.columns_bytes)
+                .with_files(files.with_limit(config.columns_disk_bytes));
+            let node_resources = exec::NodeResources::new(config.memory_bytes, files, columns)?;
             let threads = LongThreads::start().map_err(SqlError::internal)?;
+            node_resources.set_threads(Arc::clone(&threads));
             let engine = Arc::new(Self {
                 start_time: super::context::now_micros(),
                 notifier: Notifier::new(db.clone()),
@@ -117,6 +129,7 @@ impl Engine {
             )
             .await?;
             tokio::spawn(super::analyze::run(Arc::downgrade(&engine)));
+            tokio::spawn(sweep_column_cache(Arc::downgrade(&engine)));
             let wake = Arc::clone(&engine.removal);
             tokio::spawn(super::removal::run(Arc::downgrade(&engine), wake));
             engine.removal.notify_one();
@@ -132,6 +145,11 @@ impl Engine {
     /// Memory used by the column cache.
     pub fn column_cache_bytes(&self) -> u64 {
         self.node_resources.column_cache().memory() as u64
+    }
+
+    /// Disk space used by the column cache.
+    pub fn column_cache_disk_bytes(&self) -> u64 {
+        self.node_resources.column_cache().disk_bytes()
     }
 
     /// How many replays of transactions have succeeded.

@@ -86,6 +86,12 @@ impl Runner {
             node_resources: Arc::clone(&self.shared.engine.node_resources),
             fast_path: self.values.fast_path,
             allows_full_scans: self.values.allows_full_scans,
+            workers: if self.values.allows_workers {
+                self.values.workers
+            } else {
+                1
+            },
+            forces_datafusion: self.values.forces_datafusion,
             measurements: None,
             distribute: self.values.distribute,
             broadcast_max_bytes: self.values.broadcast_max_bytes,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrow::array::{
     Array, ArrayRef, AsArray, BooleanBuilder, FixedSizeBinaryBuilder, NullArray, PrimitiveBuilder,
 };
-use arrow::buffer::OffsetBuffer;
+use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::datatypes::{
     ArrowPrimitiveType, DataType, Date32Type, Float32Type, Float64Type, Int16Type, Int32Type,
     Int64Type, Time64MicrosecondType, TimeUnit, TimestampMicrosecondType, UInt32Type, UInt64Type,
@@ -17,7 +17,7 @@ use pontoon_base::{interrupt, memory_limit};
 use crate::array::{ArrayValue, read_record, write_record};
 use crate::column_builder::{BytesBuilder, TextBuilder};
 use crate::datum::{Datum, Interval};
-use crate::numeric::Numeric;
+use crate::numeric::{Numeric, NumericBuilder, numeric_at};
 use crate::oid::Oid;
 use crate::other::{OtherValue, is_other};
 use crate::representation::Representation;
@@ -77,7 +77,9 @@ pub fn datum_at(column: &dyn Array, row: usize, ty: Oid) -> Datum {
         DataType::FixedSizeBinary(_) => fixed(column.as_fixed_size_binary().value(row), ty),
         DataType::Binary => binary(column.as_binary::<i32>().value(row), ty),
         DataType::LargeBinary => binary(column.as_binary::<i64>().value(row), ty),
-        DataType::BinaryView => binary(column.as_binary_view().value(row), ty),
+        DataType::BinaryView => {
+            numeric_at(column.as_binary_view(), row).map_or(Datum::Null, Datum::Numeric)
+        }
         DataType::Dictionary(_, _) => arrow::compute::cast(&column.slice(row, 1), &arrow_type(ty))
             .map_or(Datum::Null, |plain| datum_at(&plain, 0, ty)),
         _ => Datum::Null,
@@ -91,6 +93,15 @@ pub fn value_offsets(column: &ArrayRef) -> Option<&OffsetBuffer<i32>> {
         DataType::Binary => Some(column.as_binary().offsets()),
         _ => None,
     }
+}
+
+/// The rows in which either column is NULL. A column of one row stands for all `rows`.
+pub fn nulls_of(columns: [&dyn Array; 2], rows: usize) -> Option<NullBuffer> {
+    let [a, b] = columns.map(|column| match column.len() {
+        1 => column.is_null(0).then(|| NullBuffer::new_null(rows)),
+        _ => column.nulls().cloned(),
+    });
+    NullBuffer::union(a.as_ref(), b.as_ref())
 }
 
 fn integer(v: i64, ty: Oid) -> Datum {
@@ -131,7 +142,6 @@ fn fixed(bytes: &[u8], ty: Oid) -> Datum {
 
 fn binary(bytes: &[u8], ty: Oid) -> Datum {
     match ty {
-        Oid::NUMERIC => Numeric::from_bytes(bytes).map_or(Datum::Null, Datum::Numeric),
         Oid::BYTEA => Datum::Bytea(Bytes::copy_from_slice(bytes)),
         _ if ty.is_record() => read_record(&mut &*bytes).unwrap_or_default(),
         _ if is_other(ty) => OtherValue::datum(ty, bytes),
@@ -218,9 +228,22 @@ pub fn build_array<'a>(
             builder.finish()
         }
         DataType::Binary => build_binary(values),
+        DataType::BinaryView => build_numeric(values),
         DataType::FixedSizeBinary(width) => build_fixed(width, values),
         _ => Ok(Arc::new(NullArray::new(values.count()))),
     }
+}
+
+fn build_numeric<'a>(values: impl Iterator<Item = &'a Datum>) -> Result<ArrayRef, SqlError> {
+    let mut builder = NumericBuilder::new(values.size_hint().0);
+    for value in values {
+        builder.push(match value {
+            Datum::Numeric(v) => Some(v),
+            Datum::Null => None,
+            other => return Err(mismatch(other)),
+        })?;
+    }
+    builder.finish()
 }
 
 fn build_binary<'a>(values: impl Iterator<Item = &'a Datum>) -> Result<ArrayRef, SqlError> {
@@ -232,10 +255,6 @@ fn build_binary<'a>(values: impl Iterator<Item = &'a Datum>) -> Result<ArrayRef,
             Datum::Null => builder.push(None)?,
             Datum::Bytea(v) => builder.push(Some(v))?,
             Datum::Other(v) => builder.push(Some(v.bytes()))?,
-            Datum::Numeric(v) => {
-                v.append_bytes(&mut buffer);
-                builder.push(Some(&buffer))?;
-            }
             Datum::Array(v) => {
                 interrupt::check()?;
                 let _reservation = memory_limit::reserve(value.estimated_memory())?;

@@ -8,7 +8,7 @@
 //! | int2, int4, int8 | Int16, Int32, Int64 | |
 //! | oid, reg*, xid | UInt32 | |
 //! | float4, float8 | Float32, Float64 | never -0.0 in keys |
-//! | numeric | Binary | [`crate::numeric`]'s form: bytes that sort by value, then the display scale |
+//! | numeric | BinaryView | digits and scale, inline if they fit ([`crate::numeric::ShortNumeric`]) |
 //! | text, varchar, bpchar, name, "char", unknown, json, jsonb | Utf8 | bpchar without its padding; jsonb in canonical text |
 //! | bytea | Binary | |
 //! | date | Date32 | days since 1970-01-01, extremes are the infinities |

@@ -59,9 +59,10 @@ pub enum Volatility {
 /// The body of a scalar function on single values.
 pub type ScalarFn = fn(&dyn EvalContext, &[Datum]) -> Result<Datum, SqlError>;
 
-/// A kernel on whole columns, in the Arrow form of [`crate::datum`]; the `usize` is their number of rows. A
-/// function without one has its [`ScalarFn`] called for each row.
-pub type VectorFn = fn(&dyn EvalContext, &[ArrayRef], usize) -> Result<ArrayRef, SqlError>;
+/// A kernel on whole columns, in the Arrow form of [`crate::datum`]; the `usize` is their number of rows. A column
+/// of one row stands for all rows, but some column has them all. Without a kernel, or if it returns `None`, a
+/// function has its [`ScalarFn`] called for each row.
+pub type VectorFn = fn(&dyn EvalContext, &[ArrayRef], usize) -> Result<Option<ArrayRef>, SqlError>;
 
 /// A running aggregate.
 pub trait AggregateState: Send + Sync {

@@ -128,9 +128,8 @@ impl Representation {
             Self::TimeTz => DataType::FixedSizeBinary(12),
             Self::Interval | Self::Uuid => DataType::FixedSizeBinary(16),
             Self::Text | Self::Json => DataType::Utf8,
-            Self::Bytea | Self::Numeric | Self::Array | Self::Record | Self::Other(_) => {
-                DataType::Binary
-            }
+            Self::Numeric => DataType::BinaryView,
+            Self::Bytea | Self::Array | Self::Record | Self::Other(_) => DataType::Binary,
         }
     }
 }

@@ -67,6 +67,10 @@ fn run_file(path: &Path, target: &mut Target, result: &mut FileResult) {
             let _ = runner.run(record);
             continue;
         };
+        if target.forces_datafusion() && sql.starts_with("EXPLAIN (COSTS") {
+            // The plan names its engine.
+            continue;
+        }
         result.counted += 1;
         if result.broken.is_some() {
             continue;

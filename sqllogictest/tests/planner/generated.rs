@@ -61,7 +61,7 @@ fn insert(table: &str, from: u64, to: u64, seed: u64) -> String {
 }
 
 /// The rows, or the error.
-fn answer(
+pub(crate) fn answer(
     client: &mut Client,
     sql: &str,
     is_ordered: bool,
@@ -159,8 +159,11 @@ impl Comparison {
     }
 }
 
-/// Compares this percentage of the statements.
-fn compare(node: &PontoonNode, percent: u64) {
+/// Runs every scan on DataFusion, with several partitions.
+const FORCED: &str = "SET pontoon.force_datafusion = on; SET pontoon.workers = 2";
+
+/// Compares this percentage of the statements, in a session with these settings.
+fn compare(node: &PontoonNode, percent: u64, settings: &str) {
     let number =
         |name, default| std::env::var(name).map_or(default, |value| value.parse().unwrap());
     let (first, count) = (
@@ -179,6 +182,7 @@ fn compare(node: &PontoonNode, percent: u64) {
         differences: Vec::new(),
         with_rows: 0,
     };
+    text(&mut both.clients[0], settings);
     let schemas = count.div_ceil(3 * STAGE_STATEMENTS_MAX);
     for seed in first..first + schemas {
         both.compare_schema(seed, count.div_ceil(3 * schemas));
@@ -200,13 +204,27 @@ fn compare(node: &PontoonNode, percent: u64) {
 #[test]
 fn on_one_node() {
     if !skips_without_postgres() {
-        compare(&PontoonNode::start_fresh().unwrap(), 80);
+        compare(&PontoonNode::start_fresh().unwrap(), 80, "RESET ALL");
     }
 }
 
 #[test]
 fn through_a_node_without_rows() {
     if !skips_without_postgres() {
-        compare(&TwoNodes::start().gateway, 20);
+        compare(&TwoNodes::start().gateway, 20, "RESET ALL");
+    }
+}
+
+#[test]
+fn on_datafusion() {
+    if !skips_without_postgres() {
+        compare(&PontoonNode::start_fresh().unwrap(), 50, FORCED);
+    }
+}
+
+#[test]
+fn on_datafusion_through_a_node_without_rows() {
+    if !skips_without_postgres() {
+        compare(&TwoNodes::start().gateway, 15, FORCED);
     }
 }

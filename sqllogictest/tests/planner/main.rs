@@ -3,6 +3,7 @@
 #![cfg(test)]
 
 mod generated;
+mod large;
 mod queues;
 mod rows_read;
 mod statements;

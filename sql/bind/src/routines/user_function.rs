@@ -87,7 +87,7 @@ pub(crate) struct UserCall {
 }
 
 /// Whether a built-in function of that name stands for a user-defined one.
-pub(crate) fn is_user_call(name: &str) -> bool {
+pub fn is_user_call(name: &str) -> bool {
     name.starts_with(CALL)
 }
 

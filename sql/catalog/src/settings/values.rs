@@ -108,6 +108,12 @@ pub struct SettingValues {
     pub fast_path: bool,
     /// `enable_seqscan`.
     pub allows_full_scans: bool,
+    /// `pontoon.workers`.
+    pub workers: usize,
+    /// `max_parallel_workers_per_gather` is not 0.
+    pub allows_workers: bool,
+    /// `pontoon.force_datafusion`.
+    pub forces_datafusion: bool,
     /// `pontoon.force_replay`.
     pub forces_replay: bool,
     /// `plpgsql.*`.
@@ -155,6 +161,9 @@ impl Default for SettingValues {
             distribute: true,
             fast_path: true,
             allows_full_scans: true,
+            workers: 0,
+            allows_workers: true,
+            forces_datafusion: false,
             forces_replay: false,
             plpgsql: BodySettings::default(),
             notices: true,
@@ -287,6 +296,9 @@ impl SettingValues {
             "pontoon.distribute" => self.distribute = canonical == "on",
             "enable_seqscan" => self.allows_full_scans = canonical == "on",
             "pontoon.fast_path" => self.fast_path = canonical == "on",
+            "pontoon.workers" => self.workers = canonical.parse().unwrap_or(0),
+            "max_parallel_workers_per_gather" => self.allows_workers = number() > 0,
+            "pontoon.force_datafusion" => self.forces_datafusion = canonical == "on",
             "pontoon.force_replay" => self.forces_replay = canonical == "on",
             "client_min_messages" => {
                 self.notices = !matches!(canonical, "warning" | "error");

@@ -10,6 +10,7 @@ use arrow::datatypes::{
 use pontoon_base::error::SqlError;
 use pontoon_types::column_builder::{BytesBuilder, TextBuilder};
 use pontoon_types::io::row_format::damaged;
+use pontoon_types::numeric::NumericBuilder;
 use pontoon_types::{Datum, Representation};
 
 use super::layout::{Field, Layout, RowView};
@@ -96,8 +97,12 @@ fn decode_column(
             source.each(|v| b.push(v.map(text).transpose()?))?;
             b.finish()
         }
+        Representation::Numeric => {
+            let mut b = NumericBuilder::new(rows.len());
+            source.each(|v| b.push_stored(v))?;
+            b.finish()
+        }
         Representation::Bytea
-        | Representation::Numeric
         | Representation::Array
         | Representation::Record
         | Representation::Other(_) => {

@@ -15,7 +15,7 @@ use serde_json::Value;
 use super::expression::Names;
 use super::report::ShownNode;
 use crate::context::ExecContext;
-use crate::measure::Measured;
+use crate::measure::{Choice, Measured};
 
 /// The width that a value of variable length is shown with.
 const VARIABLE_BYTES: u32 = 32;
@@ -30,6 +30,7 @@ pub(super) struct PlanPrinter<'a> {
     /// The CTEs whose recursive part is being printed.
     pub(super) recursions: Vec<u32>,
     measured: &'a HashMap<u64, Measured>,
+    pub(super) choices: &'a HashMap<u64, Choice>,
     is_verbose: bool,
     is_in_fragments: bool,
 }
@@ -57,7 +58,7 @@ impl<'a> PlanPrinter<'a> {
     pub(super) fn new(
         cx: &'a ExecContext,
         plans: &[Arc<Plan>],
-        measured: &'a HashMap<u64, Measured>,
+        (measured, choices): (&'a HashMap<u64, Measured>, &'a HashMap<u64, Choice>),
         is_verbose: bool,
     ) -> Self {
         let qualifies = plans.iter().map(|plan| source_count(plan)).sum::<usize>() > 1;
@@ -73,6 +74,7 @@ impl<'a> PlanPrinter<'a> {
             ctes: HashMap::new(),
             recursions: Vec::new(),
             measured,
+            choices,
             is_verbose,
             is_in_fragments: false,
         }
@@ -280,8 +282,11 @@ impl<'a> PlanPrinter<'a> {
 
     fn with_inputs(&mut self, plan: &Plan) -> ShownNode {
         let mut below = ShownNode::default();
-        for (at, input) in children(plan).into_iter().enumerate() {
-            let input = self.node(input);
+        let mut inputs = Vec::from_iter(children(plan).into_iter().map(|input| self.node(input)));
+        if self.builds_left(plan) {
+            inputs.reverse();
+        }
+        for (at, input) in inputs.into_iter().enumerate() {
             let (relationship, input) = match (&plan.op, at) {
                 (Op::Append { .. } | Op::SetOp { .. }, _) => ("Member", input),
                 (_, 0) => ("Outer", input),
@@ -302,6 +307,13 @@ impl<'a> PlanPrinter<'a> {
         }
     }
 
+    /// Whether a join is shown with its sides exchanged, so that the hashed one is the inner.
+    fn builds_left(&self, plan: &Plan) -> bool {
+        self.choices
+            .get(&plan.id)
+            .is_some_and(|choice| choice.builds_left)
+    }
+
     /// The title and details of an operator with inputs. It names the columns that the operator adds.
     fn heading(&mut self, plan: &Plan) -> ShownNode {
         match &plan.op {
@@ -310,7 +322,7 @@ impl<'a> PlanPrinter<'a> {
                 keys,
                 residual,
                 ..
-            } => self.join(*kind, keys, residual),
+            } => self.join(*kind, keys, residual, self.builds_left(plan)),
             Op::Aggregate {
                 input,
                 keys,
@@ -397,17 +409,34 @@ impl<'a> PlanPrinter<'a> {
             .with("Group Key", self.texts(keys))
     }
 
-    fn join(&mut self, kind: JoinType, keys: &[JoinKey], residual: &[Expr]) -> ShownNode {
+    fn join(
+        &mut self,
+        kind: JoinType,
+        keys: &[JoinKey],
+        residual: &[Expr],
+        is_mirrored: bool,
+    ) -> ShownNode {
+        let mirrored = Vec::from_iter(keys.iter().map(|key| JoinKey {
+            left: key.right.clone(),
+            right: key.left.clone(),
+        }));
+        let (kind, keys) = match kind {
+            _ if !is_mirrored => (format!("{kind:?}"), keys),
+            JoinType::Left => ("Right".to_owned(), &mirrored[..]),
+            JoinType::Right => ("Left".to_owned(), &mirrored[..]),
+            JoinType::Semi | JoinType::Anti => (format!("Right {kind:?}"), &mirrored[..]),
+            JoinType::Inner | JoinType::Full => (format!("{kind:?}"), &mirrored[..]),
+        };
         let method = if keys.is_empty() {
             "Nested Loop"
         } else {
             "Hash Join"
         };
-        let title = match kind {
-            JoinType::Inner => method.to_owned(),
-            other => format!("{} {other:?} Join", method.trim_end_matches(" Join")),
+        let title = match kind.as_str() {
+            "Inner" => method.to_owned(),
+            other => format!("{} {other} Join", method.trim_end_matches(" Join")),
         };
-        let mut node = ShownNode::new(method).titled(title, "Join Type", &format!("{kind:?}"));
+        let mut node = ShownNode::new(method).titled(title, "Join Type", &kind);
         node.details
             .extend((!keys.is_empty()).then(|| ("Hash Cond", self.hash_conditions(keys).into())));
         self.add_conditions(&mut node, "Join Filter", residual);

@@ -116,10 +116,15 @@ impl ShownNode {
                 rounded(all.per_loop(all.removed as f64), 0),
             )
         });
+        let pruned = self
+            .measured
+            .filter(|all| all.pruned_chunks > 0)
+            .map(|all| ("Chunks Pruned", json!(all.pruned_chunks)));
         output
             .into_iter()
             .chain(self.details.iter().cloned())
             .chain(removed)
+            .chain(pruned)
             .collect()
     }
 }
@@ -157,6 +162,8 @@ fn object(properties: Properties) -> Value {
 /// What EXPLAIN shows beside the plan.
 #[derive(Default)]
 pub(super) struct ExplainReport {
+    /// The lines of DataFusion's plan, with VERBOSE.
+    pub(super) physical: Vec<String>,
     pub(super) options: ExplainOptions,
     pub(super) properties: Vec<(&'static str, String)>,
     pub(super) times: Vec<(&'static str, Duration)>,
@@ -184,6 +191,9 @@ impl ExplainReport {
                     .analyze
                     .then(|| ("Triggers", self.triggers_json())),
             );
+            all.extend(
+                (!self.physical.is_empty()).then(|| ("DataFusion Plan", json!(self.physical))),
+            );
             all.extend(times.map(|(name, ms)| (name, rounded(ms, 3))));
             return vec![format!("{:#}", Value::Array(vec![object(all)]))];
         }
@@ -194,6 +204,8 @@ impl ExplainReport {
                 .iter()
                 .map(|(name, value)| format!("{name}: {value}")),
         );
+        lines.extend((!self.physical.is_empty()).then(|| "DataFusion Plan:".to_owned()));
+        lines.extend(self.physical.iter().cloned());
         let mut times = times.map(|(name, ms)| format!("{name}: {ms:.3} ms"));
         // The triggers stand between the times of planning and of execution.
         lines.extend(times.next());

@@ -174,6 +174,18 @@ impl PlanPrinter<'_> {
         self.add_subplans(plan, &mut node);
         self.add_conditions(&mut node, "Index Cond", conditions);
         self.add_conditions(&mut node, "Filter", &scan.filter);
+        let choice = self.choices.get(&plan.id).cloned().unwrap_or_default();
+        if !choice.filtered_columns.is_empty() {
+            node = node.with("Dynamic Filter", choice.filtered_columns);
+        }
+        if choice.workers > 1 {
+            node.title.insert_str(0, "Parallel ");
+            node.identity
+                .iter_mut()
+                .filter(|(name, _)| *name == "Parallel Aware")
+                .for_each(|(_, value)| *value = json!(true));
+            node = node.with("Workers Planned", choice.workers);
+        }
         node
     }
 }

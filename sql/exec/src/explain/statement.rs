@@ -17,10 +17,10 @@ use crate::context::ExecContext;
 use crate::measure::{Measured, Measurements};
 use crate::point::PointPlan;
 use crate::prepared::Executable;
-use crate::query::is_worth_vectorizing;
+use crate::query::runs_on_datafusion;
 use crate::remote::FragmentStats;
 use crate::rows::Executor;
-use crate::vector::explain_fragments::assign_fragments;
+use crate::vector::translate::Translator;
 
 /// Options of EXPLAIN.
 #[derive(Clone, Copy, Debug, Default)]
@@ -67,9 +67,11 @@ pub fn explain(
             times: vec![("Planning Time", started.elapsed())],
             ..ExplainReport::default()
         };
-        report
-            .properties
-            .extend(engine(executable.point().filter(|_| cx.fast_path), &plans));
+        report.properties.extend(engine(
+            executable.point().filter(|_| cx.fast_path),
+            &plans,
+            &cx,
+        ));
         report
             .properties
             .extend(settings.map(|text| ("Settings", text)));
@@ -100,19 +102,19 @@ pub fn explain(
                 .iter_mut()
                 .zip(measurements.plans.lock().drain(..))
                 .for_each(|(plan, used)| *plan = used);
+        } else {
+            plan_without_running(&plans, &cx, &measurements).await?;
+        }
+        if options.verbose {
+            report.physical = std::mem::take(&mut measurements.physical.lock());
         }
         // The nodes nest as deeply as the plan.
         let mut lines = with_ample_stack(|| {
-            let measured = measurements.operators.lock();
-            let mut printer = PlanPrinter::new(&cx, &plans, &measured, options.verbose);
+            let (measured, choices) = (measurements.operators.lock(), measurements.choices.lock());
+            let mut printer = PlanPrinter::new(&cx, &plans, (&measured, &choices), options.verbose);
             report.lines(&root(&mut printer, &executable.statement, &plans, whole))
         });
         if let Some(fragment_stats) = &cx.fragment_stats {
-            if !options.analyze
-                && let [plan] = plans.as_slice()
-            {
-                assign_fragments(&Executor::new(cx.clone()), plan)?;
-            }
             lines.extend(dist::lines(&DistReport::of(
                 &cx,
                 fragment_stats,
@@ -121,6 +123,32 @@ pub fn explain(
         }
         Ok(lines)
     })
+}
+
+/// Lets DataFusion plan what it would run, and assigns the fragments to nodes.
+async fn plan_without_running(
+    plans: &[Arc<Plan>],
+    cx: &ExecContext,
+    measurements: &Arc<Measurements>,
+) -> Result<(), SqlError> {
+    let fragment_stats = Some(
+        cx.fragment_stats
+            .clone()
+            .unwrap_or_else(|| FragmentStats::new(true)),
+    );
+    let executor = Executor::new(ExecContext {
+        measurements: Some(Arc::clone(measurements)),
+        fragment_stats,
+        ..cx.clone()
+    });
+    for plan in plans.iter().filter(|plan| runs_on_datafusion(plan, cx)) {
+        executor.record_operators(
+            &Translator::new(&executor, plan, true)
+                .whole(&plan.columns)
+                .await?,
+        );
+    }
+    Ok(())
 }
 
 /// The plan of a statement, or of each of its steps.
@@ -136,11 +164,15 @@ fn plans_of(executable: &Executable, cx: &ExecContext) -> Result<Vec<Arc<Plan>>,
 }
 
 /// How the statement runs, unless the row engine runs its plan.
-fn engine(point: Option<&PointPlan>, plans: &[Arc<Plan>]) -> Option<(&'static str, String)> {
+fn engine(
+    point: Option<&PointPlan>,
+    plans: &[Arc<Plan>],
+    cx: &ExecContext,
+) -> Option<(&'static str, String)> {
     let (name, value) = match (point, plans) {
         (Some(PointPlan::Insert { .. }), _) => ("Compiled", "insert of values"),
         (Some(_), _) => ("Compiled", "access by key"),
-        (None, [plan]) if is_worth_vectorizing(plan) => ("Engine", "vectorized"),
+        (None, [plan]) if runs_on_datafusion(plan, cx) => ("Engine", "vectorized"),
         _ => return None,
     };
     Some((name, value.to_owned()))

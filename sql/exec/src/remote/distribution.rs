@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::StreamExt;
 use pontoon_base::error::SqlError;
-use pontoon_kv::{NodeId, Timestamp};
+use pontoon_kv::{Feature, NodeId, Timestamp};
 use pontoon_plan::node::Plan;
 
 use super::SqlPeers;
@@ -20,7 +20,8 @@ use crate::remote::fragment::ExchangeInput;
 use crate::remote::operators::FragmentOperators;
 use crate::remote::stats::DistributionReport;
 use crate::rows::Executor;
-use crate::vector::lower::{lower, with_columns};
+use crate::vector::batch_size::bytes_of;
+use crate::vector::translate::operator_for;
 
 pub use super::draft::RequestedResult;
 
@@ -156,6 +157,7 @@ fn draft_with_spans<'p>(
     // Only the session's node sees the transaction's writes, including schema changes. An executor with
     // exchange inputs runs a fragment, which is never distributed again.
     let may_distribute = cx.distribute
+        && cx.txn.supports(Feature::NumericViews)
         && !cx.txn.has_writes()
         && !cx.catalog.is_uncommitted()
         && executor.exchange_inputs.is_empty();
@@ -195,15 +197,14 @@ async fn collect_broadcast(
     executor: &Arc<Executor>,
     plan: &Plan,
 ) -> Result<Option<Bytes>, SqlError> {
-    let lowered = lower(executor, plan).await?;
-    let exec = with_columns(lowered, &plan.columns)?;
+    let exec = operator_for(executor, plan, &plan.columns).await?;
     let stream = exec.execute(0, executor.cx.node_resources.task_context());
     let mut stream = stream.map_err(from_datafusion)?;
     let (mut batches, mut bytes) = (Vec::new(), 0);
     while let Some(batch) = stream.next().await {
         executor.cx.eval.check_cancelled()?;
         let batch = batch.map_err(from_datafusion)?;
-        bytes += super::produce::bytes_of(&batch);
+        bytes += bytes_of(&batch);
         if bytes > executor.cx.broadcast_max_bytes {
             return Ok(None);
         }

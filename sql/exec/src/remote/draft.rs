@@ -33,8 +33,7 @@ use super::portable::make_portable;
 use crate::remote::operators::{
     AggregateStage, FragmentOperators, Groups, Joined, Keys, Shuffle, Source, Step, TableRows, Top,
 };
-use crate::vector::expr::Form;
-use crate::vector::join::form_of;
+use crate::vector::form::Form;
 
 /// Assumed minimum size of a value, in bytes.
 const VALUE_BYTES: f64 = 8.0;
@@ -413,7 +412,7 @@ impl<'p> Draft<'p> {
         keys: &[JoinKey],
         side: impl Fn(&JoinKey) -> Expr,
     ) -> Option<Self> {
-        let form = |key: &JoinKey| -> (Expr, Form) { (side(key), form_of(key)) };
+        let form = |key: &JoinKey| -> (Expr, Form) { (side(key), Form::for_join(key)) };
         let keys: Vec<_> = keys.iter().map(form).collect();
         let is_distributable =
             !keys.is_empty() && self.returns_rows() && self.may_be_shuffled(broadcast_state);

@@ -17,7 +17,7 @@ use super::wire::decode_batches;
 use crate::error::into_datafusion;
 use crate::remote::fragment::ExchangeInput;
 use crate::rows::Executor;
-use crate::vector::custom::CustomExec;
+use crate::vector::operators::CustomExec;
 
 /// An operator over exchange input `number`, with this schema. The input is resolved at execution.
 pub fn exchange_input(
@@ -33,7 +33,7 @@ pub fn exchange_input(
             batches,
         )))
     };
-    CustomExec::plan("exchange input", schema, Vec::new(), Arc::new(start))
+    CustomExec::plan("ExchangeInputExec", schema, Vec::new(), Arc::new(start))
 }
 
 fn batches(executor: &Executor, number: usize, schema: &SchemaRef) -> Result<Batches, SqlError> {

@@ -26,7 +26,7 @@ use crate::error::into_datafusion;
 use crate::remote::fragment::PlanFragment;
 use crate::remote::stats::FragmentReport;
 use crate::rows::Executor;
-use crate::vector::custom::CustomExec;
+use crate::vector::operators::CustomExec;
 
 /// Fragments opened ahead of the reader, so that nodes work in parallel.
 const OPENED_AHEAD: usize = 4;
@@ -122,7 +122,7 @@ pub fn gather(
         let all = stream::select_all(all).boxed();
         Ok(read_state.clone().counted(all))
     };
-    CustomExec::plan("gather", schema, vec![local], Arc::new(start))
+    CustomExec::plan("GatherExec", schema, vec![local], Arc::new(start))
 }
 
 /// An operator that concatenates the rows of fragments in order.
@@ -156,7 +156,7 @@ pub fn in_order(
             });
         Ok(read_state.counted(rows.boxed()))
     };
-    CustomExec::plan("fragments", schema, Vec::new(), Arc::new(start))
+    CustomExec::plan("GatherInOrderExec", schema, Vec::new(), Arc::new(start))
 }
 
 fn execute(

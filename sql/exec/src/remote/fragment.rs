@@ -5,18 +5,17 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
 use bytes::Bytes;
-use datafusion::physical_plan::ExecutionPlan;
+use futures::FutureExt;
 use pontoon_base::error::SqlError;
 use pontoon_bind::tree::Column;
 use pontoon_kv::{NodeId, Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::serve::FragmentId;
-use crate::context::ExecContext;
 use crate::remote::operators::FragmentOperators;
 use crate::rows::Executor;
-use crate::vector::aggregate::aggregate_stage;
-use crate::vector::lower::{lower, with_columns};
+use crate::vector::operators::Operator;
+use crate::vector::translate::{Translator, operator_for};
 
 /// A plan fragment: operators and their input, which is spans of a table or the output of other fragments.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -49,30 +48,27 @@ pub enum ExchangeInput {
 }
 
 impl PlanFragment {
-    /// Lowers the fragment to physical operators, which count the table rows they read in `read`.
-    pub async fn lowered(
+    /// Plans the fragment for `executor`, which has its exchange inputs. The operator counts the table rows that it reads
+    /// in `read`.
+    pub(crate) async fn operator(
         &self,
-        cx: &ExecContext,
+        executor: &Arc<Executor>,
         read: &Arc<AtomicUsize>,
-    ) -> Result<Arc<dyn ExecutionPlan>, SqlError> {
+    ) -> Result<Operator, SqlError> {
         let plan = self.operators.plan(&self.spans, read);
-        let executor = self.executor(cx);
         match self.operators.stage() {
-            Some(stage) => aggregate_stage(&executor, &plan, stage).await,
-            None => {
-                let lowered = lower(&executor, &plan).await?;
-                with_columns(lowered, &plan.columns)
+            Some(stage) => {
+                Translator::new(executor, &plan, false)
+                    .aggregate_stage(stage)
+                    .boxed()
+                    .await
             }
+            None => operator_for(executor, &plan, &plan.columns).await,
         }
     }
 
     /// The columns of its rows.
     pub fn columns(&self) -> Vec<Column> {
         self.operators.plan(&[], &Arc::default()).columns
-    }
-
-    /// Creates the fragment's executor.
-    pub fn executor(&self, cx: &ExecContext) -> Arc<Executor> {
-        Executor::for_fragment(cx.clone(), self.exchange_inputs.clone())
     }
 }

@@ -76,6 +76,7 @@ pub use sessions::{
 };
 pub use shuffle::shuffle;
 pub use stats::{DistributionReport, FragmentReport, FragmentStats, Measured};
+pub(crate) use wire::{decode_batches, encode_batches};
 
 /// The transport between the SQL layers of nodes.
 pub trait SqlTransport: Send + Sync + 'static {

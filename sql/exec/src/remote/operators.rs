@@ -12,7 +12,7 @@ use pontoon_plan::node::{Access, JoinKey, JoinType, Op, Plan, SpanPart, TableSca
 use pontoon_types::{Datum, Oid, PgType};
 use serde::{Deserialize, Serialize};
 
-use crate::vector::expr::Form;
+use crate::vector::form::Form;
 
 /// The operators of a plan fragment, independent of its node and spans.
 #[derive(Clone, Debug, Serialize, Deserialize)]

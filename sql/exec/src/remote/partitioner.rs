@@ -3,24 +3,23 @@
 //! Every node computes the same partition for a row: the CRC-32C of its keys in Arrow's row format, modulo
 //! the number of partitions.
 
-use std::sync::Arc;
-
 use arrow::array::{ArrayRef, RecordBatch, UInt32Array};
 use arrow::compute::take_record_batch;
 use arrow::row::{RowConverter, SortField};
-use datafusion::physical_expr::PhysicalExpr;
 use parking_lot::Mutex;
 use pontoon_base::error::SqlError;
-use pontoon_bind::tree::Column;
+use pontoon_bind::tree::{Column, Expr};
 use tokio::sync::mpsc;
 
-use super::produce::{PAGE_BYTES, PageResult, bytes_of};
+use super::produce::{PAGE_BYTES, PageResult};
 use super::wire::{Failure, Finished, Page, encode_batches};
 use crate::context::ExecContext;
-use crate::error::{from_arrow, from_datafusion};
+use crate::error::from_arrow;
 use crate::remote::operators::{Keys, Shuffle};
+use crate::vector::batch_size::bytes_of;
+use crate::vector::columns::Columns;
 use crate::vector::evaluate::Evaluator;
-use crate::vector::expr::VectorExpr;
+use crate::vector::form::Form;
 
 /// Sends rows to partitions.
 pub(super) struct Partitioner<'a> {
@@ -33,7 +32,7 @@ pub(super) struct Partitioner<'a> {
 
 /// The partitioning key.
 enum PartitionKey {
-    By(Vec<Arc<dyn PhysicalExpr>>),
+    By(Box<Evaluator>, Vec<(Expr, Form)>),
     /// This many leading columns.
     First(usize),
 }
@@ -71,11 +70,10 @@ impl<'a> Partitioner<'a> {
                 return;
             }
         };
-        let evaluator = Arc::new(Evaluator::new(cx.clone(), columns, Vec::new()));
-        let keys = keys.iter().map(|(key, form)| {
-            VectorExpr::physical(Arc::clone(&evaluator), Arc::new(key.clone()), *form)
-        });
-        self.keys = PartitionKey::By(keys.collect());
+        self.keys = PartitionKey::By(
+            Box::new(Evaluator::new(cx.clone(), columns, Vec::new())),
+            keys.clone(),
+        );
     }
 
     /// Whether a send has found each consumer closed.
@@ -105,17 +103,17 @@ impl<'a> Partitioner<'a> {
 
     /// The row indexes for each partition.
     fn partition_indexes(&mut self, batch: &RecordBatch) -> Result<Vec<Vec<u32>>, SqlError> {
-        let evaluated = |key: &Arc<dyn PhysicalExpr>| {
-            let value = key.evaluate(batch)?;
-            value.into_array(batch.num_rows())
+        let columns = Columns {
+            arrays: batch.columns().to_vec(),
+            rows: batch.num_rows(),
         };
         let keys: Vec<ArrayRef> = match &self.keys {
-            PartitionKey::By(keys) => keys.iter().map(evaluated).collect::<Result<_, _>>(),
-            PartitionKey::First(count) => {
-                Ok(batch.columns().iter().take(*count).cloned().collect())
-            }
-        }
-        .map_err(from_datafusion)?;
+            PartitionKey::By(evaluator, keys) => keys
+                .iter()
+                .map(|(key, form)| form.apply(evaluator.array(key, &columns)?, key.ty().oid))
+                .collect::<Result<_, _>>()?,
+            PartitionKey::First(count) => columns.arrays.into_iter().take(*count).collect(),
+        };
         let converter = match &mut self.converter {
             Some(converter) => converter,
             none => {

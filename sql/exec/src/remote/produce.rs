@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use arrow::array::{Array, RecordBatch};
+use arrow::array::RecordBatch;
 use datafusion::execution::SendableRecordBatchStream;
 use futures::stream::{self, StreamExt};
 use parking_lot::Mutex;
@@ -18,6 +18,8 @@ use crate::context::ExecContext;
 use crate::error::from_datafusion;
 use crate::remote::fragment::PlanFragment;
 use crate::remote::operators::Shuffle;
+use crate::rows::Executor;
+use crate::vector::batch_size::bytes_of;
 
 /// Bytes of rows after which a page is sent.
 pub(super) const PAGE_BYTES: usize = 1 << 20;
@@ -58,7 +60,12 @@ async fn batches_of(
     cx: &ExecContext,
     rows_read: &Arc<AtomicUsize>,
 ) -> Result<SendableRecordBatchStream, SqlError> {
-    let exec = fragment.lowered(cx, rows_read).await?;
+    let exec = fragment
+        .operator(
+            &Executor::for_fragment(cx.clone(), fragment.exchange_inputs.clone()),
+            rows_read,
+        )
+        .await?;
     let stream = exec.execute(0, cx.node_resources.task_context());
     stream.map_err(from_datafusion)
 }
@@ -156,12 +163,6 @@ async fn to_partitions(
         progress.is_small.send_replace(Some(true));
         partitioner.fail(error).await;
     }
-}
-
-pub(super) fn bytes_of(batch: &RecordBatch) -> usize {
-    let columns = batch.columns().iter();
-    let bytes = columns.map(|column| column.to_data().get_slice_memory_size().unwrap_or_default());
-    bytes.sum()
 }
 
 /// Splits a batch into page-sized slices.

@@ -156,6 +156,9 @@ impl Cursors {
     ) -> Result<Bytes, SqlError> {
         let reply = match decode(peer_request)? {
             PeerRequest::Open(id, fragment) => match context(&fragment) {
+                Ok((cx, _)) if !cx.txn.supports(pontoon_kv::Feature::NumericViews) => {
+                    Reply::Refused("the nodes run different releases".into())
+                }
                 Ok((cx, interrupts)) => match self.open(id, fragment, cx, interrupts) {
                     Ok(cursor) if cursor.shuffles => Reply::Page(Page::default()),
                     Ok(_) => self.next(id, 0).await,

@@ -33,7 +33,7 @@ use crate::remote::fragment::{ExchangeInput, PlanFragment};
 use crate::remote::operators::AggregateStage;
 use crate::remote::stats::FragmentReport;
 use crate::rows::Executor;
-use crate::vector::custom::CustomExec;
+use crate::vector::operators::CustomExec;
 
 /// An operator that gathers the output of all consumers, in any order.
 pub fn shuffle(
@@ -59,7 +59,7 @@ pub fn shuffle(
             batches,
         )) as _)
     };
-    CustomExec::plan("shuffle", schema, Vec::new(), Arc::new(start))
+    CustomExec::plan("ShuffleExec", schema, Vec::new(), Arc::new(start))
 }
 
 /// An open producer.

@@ -18,7 +18,8 @@ use pontoon_types::context::statistics::StatementStatistics;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::error::from_arrow;
+use crate::error::{from_arrow, from_datafusion};
+use crate::vector::operators::custom::batch_with;
 
 /// A reply.
 #[derive(Debug, Serialize, Deserialize)]
@@ -135,7 +136,7 @@ pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, SqlError> {
 }
 
 /// Encodes batches as an Arrow IPC stream.
-pub(super) fn encode_batches(batches: &[RecordBatch]) -> Result<Bytes, SqlError> {
+pub(crate) fn encode_batches(batches: &[RecordBatch]) -> Result<Bytes, SqlError> {
     let Some(first) = batches.first() else {
         return Ok(Bytes::new());
     };
@@ -147,7 +148,7 @@ pub(super) fn encode_batches(batches: &[RecordBatch]) -> Result<Bytes, SqlError>
 }
 
 /// Decodes batches and checks their types against `schema`.
-pub(super) fn decode_batches(
+pub(crate) fn decode_batches(
     bytes: &Bytes,
     schema: &SchemaRef,
 ) -> Result<Vec<RecordBatch>, SqlError> {
@@ -165,9 +166,7 @@ pub(super) fn decode_batches(
     }
     let batches = reader.map(|batch| {
         let batch = batch.map_err(from_arrow)?;
-        batch
-            .with_schema(SchemaRef::clone(schema))
-            .map_err(from_arrow)
+        batch_with(schema, batch.columns().to_vec(), batch.num_rows()).map_err(from_datafusion)
     });
     batches.collect()
 }

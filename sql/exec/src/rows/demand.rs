@@ -7,10 +7,13 @@ use pontoon_bind::tree::{Expr, SetOp};
 use pontoon_kv::LockWait;
 use pontoon_plan::node::{JoinType, Op, Plan};
 use pontoon_plan::prune::{children, for_each_expr};
+use pontoon_types::Oid;
 use pontoon_types::registry::Volatility;
 
 /// The largest constant LIMIT that starts a pipeline. The row engine holds the result in memory.
 const LIMIT_MAX: i64 = 100_000;
+/// A shorter series does not repay the setup of DataFusion.
+const LONG_SERIES_ROWS_MIN: f64 = 20_000.0;
 
 /// The inputs that an operator takes one row at a time, in the order in which it reads them.
 pub(super) fn streamed_inputs(plan: &Plan) -> impl Iterator<Item = &Plan> {
@@ -151,9 +154,18 @@ pub fn works_by_row(plan: &Plan) -> bool {
     })
 }
 
+/// Whether a plan is a `generate_series` that DataFusion makes in batches.
+pub fn is_long_series(plan: &Plan) -> bool {
+    let is_fixed_integer = |arg: &Expr| matches!(arg, Expr::Const(_, ty) | Expr::Param(_, ty) if matches!(ty.oid, Oid::INT4 | Oid::INT8));
+    plan.rows >= LONG_SERIES_ROWS_MIN
+        && matches!(&plan.op, Op::Function { function, args, ordinality: false } if function.name == "generate_series" && args.iter().all(is_fixed_integer))
+}
+
 /// Whether a consumer that takes fewer rows of a plan causes fewer reads.
 pub(super) fn reads_on_demand(plan: &Plan) -> bool {
-    any_streamed(plan, &|own| matches!(own.op, Op::Scan(_))) || works_by_row(plan)
+    any_streamed(plan, &|own| {
+        matches!(own.op, Op::Scan(_)) || is_long_series(own)
+    }) || works_by_row(plan)
 }
 
 /// Whether a plan runs as a pipeline, for a consumer that does or does not stop early.

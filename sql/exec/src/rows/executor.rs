@@ -1,8 +1,8 @@
 //! The row engine's operator dispatch, row sources, filters and projections.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
@@ -27,7 +27,9 @@ use super::scan::{READ_AHEAD_RUNS, RowScan};
 use super::subquery::RunningSubquery;
 use crate::context::ExecContext;
 
-use crate::remote::ExchangeInput;
+use crate::remote::{ExchangeInput, PlanFragment};
+use crate::vector::store::BatchStore;
+use crate::vector::tasks::{TaskGroup, Workers};
 
 pub(super) use super::subquery::Subqueries;
 
@@ -40,11 +42,16 @@ const DEFERRED_CTES_MAX: usize = 4;
 
 static NEXT_GENERATION: AtomicU64 = AtomicU64::new(0);
 
+/// The batches of a CTE, which their first reader computes.
+pub(crate) type CteBatches = Shared<BoxFuture<'static, Result<Arc<BatchStore>, SqlError>>>;
+
 /// The rows of a CTE, with a generation that changes at each evaluation.
 #[derive(Clone)]
 struct CteRows {
     generation: u64,
     rows: Shared<BoxFuture<'static, Result<Arc<Vec<Values>>, SqlError>>>,
+    /// Set if DataFusion computes it.
+    batches: Option<CteBatches>,
 }
 
 /// One execution of a statement or plan fragment.
@@ -56,7 +63,7 @@ pub struct Executor {
     /// The subqueries of the operators that have started, shared with nested executors.
     pub(super) subqueries: Arc<Mutex<HashMap<SubqueryId, Arc<RunningSubquery>>>>,
     /// By operator id: the state of each lookup, and the scans that are opened for their next run.
-    pub(super) lookups: Mutex<BTreeMap<u64, LookupState>>,
+    lookups: Mutex<BTreeMap<u64, LookupState>>,
     pub(super) opened: Mutex<BTreeMap<u64, Box<RowScan>>>,
     /// By storage id.
     pub(super) layouts: Mutex<BTreeMap<u32, Arc<Layout>>>,
@@ -68,7 +75,11 @@ pub struct Executor {
     /// The cluster overview for virtual tables, fetched at most once.
     pub(super) cluster: Cluster,
     /// How many subqueries that run on DataFusion enclose this executor; 0 for the statement's own.
-    pub(super) depth: usize,
+    pub(crate) depth: usize,
+    /// The tasks of its parallel plans, shared with nested executors.
+    tasks: OnceLock<Arc<TaskGroup>>,
+    /// If it runs one partition of an operator: the executor whose lookups all partitions share.
+    whole: Option<Arc<Self>>,
 }
 
 impl Executor {
@@ -85,11 +96,52 @@ impl Executor {
     /// An executor for a vectorized part of this one's plan, which may read the CTEs computed so far.
     pub(super) fn nested(&self) -> Arc<Self> {
         Arc::new(Self {
+            depth: self.depth + 1,
+            ..self.sibling()
+        })
+    }
+
+    /// An executor for one partition of an operator, which runs beside the others.
+    pub(crate) fn for_partition(self: &Arc<Self>) -> Arc<Self> {
+        Arc::new(Self {
+            whole: Some(Arc::clone(self)),
+            ..self.sibling()
+        })
+    }
+
+    /// An executor for a fragment that this node runs as a part of this one's plan.
+    pub(crate) fn for_local_fragment(&self, fragment: &PlanFragment) -> Arc<Self> {
+        Arc::new(Self {
+            tasks: Arc::clone(self.tasks()).into(),
+            ..Self::outermost(self.cx.clone(), fragment.exchange_inputs.clone())
+        })
+    }
+
+    /// An executor with the same subqueries, tasks and CTEs so far.
+    fn sibling(&self) -> Self {
+        Self {
             subqueries: Arc::clone(&self.subqueries),
             ctes: Mutex::new(self.ctes.lock().clone()),
-            depth: self.depth + 1,
+            depth: self.depth,
+            tasks: Arc::clone(self.tasks()).into(),
             ..Self::outermost(self.cx.clone(), Vec::new())
-        })
+        }
+    }
+
+    pub(crate) fn tasks(&self) -> &Arc<TaskGroup> {
+        self.tasks.get_or_init(Arc::default)
+    }
+
+    /// Where its tasks run; `None` on a node without a pool.
+    pub(crate) fn workers(&self) -> Option<Workers> {
+        Some(Workers::new(
+            Arc::clone(self.tasks()),
+            Arc::clone(self.cx.node_resources.threads()?),
+        ))
+    }
+
+    pub(super) fn lookups(&self) -> &Mutex<BTreeMap<u64, LookupState>> {
+        &self.whole.as_deref().unwrap_or(self).lookups
     }
 
     /// An executor that runs the same plan again, without other nodes.
@@ -100,6 +152,7 @@ impl Executor {
         };
         Arc::new(Self {
             ctes: Mutex::new(self.ctes.lock().clone()),
+            tasks: Arc::clone(self.tasks()).into(),
             ..Self::outermost(cx, Vec::new())
         })
     }
@@ -121,6 +174,8 @@ impl Executor {
             reserved_bytes: AtomicUsize::new(0),
             cluster: Cluster::default(),
             depth: 0,
+            tasks: OnceLock::new(),
+            whole: None,
         }
     }
 
@@ -232,7 +287,7 @@ impl Executor {
     }
 
     /// Checks for an interrupt, and yields if this poll has run long.
-    pub(super) async fn pause(&self) -> Result<(), SqlError> {
+    pub(crate) async fn pause(&self) -> Result<(), SqlError> {
         self.cx.eval.check_cancelled()?;
         scheduling::yield_if_long().await;
         Ok(())
@@ -359,7 +414,7 @@ impl Executor {
                     .await?;
                 self.run(body, outer, wanted).await
             }
-            Op::CteRef { cte, positions } => {
+            Op::CteRef { cte, positions, .. } => {
                 let own = self.ctes.lock().get(cte).map(|c| c.rows.clone());
                 let rows = match own {
                     Some(rows) => Some(rows.await?),
@@ -468,13 +523,25 @@ impl Executor {
 
     /// Sets the rows of a CTE, invalidating cached results of the subqueries that read it.
     pub fn set_cte(&self, cte: u32, rows: Vec<Values>) {
-        self.defer_cte(cte, std::future::ready(Ok(rows)));
+        self.defer_cte(cte, std::future::ready(Ok(rows)), None);
     }
 
-    /// The executor for a CTE that runs when it is first read; `None` if such CTEs might nest deeply.
-    pub(crate) fn for_deferred_cte(&self) -> Option<Arc<Self>> {
-        let is_shallow = self.depth == 0 && self.ctes.lock().len() < DEFERRED_CTES_MAX;
-        is_shallow.then(|| self.nested())
+    /// Whether a CTE may run when it is first read; false if such CTEs might nest deeply.
+    pub(crate) fn may_defer_cte(&self) -> bool {
+        self.depth == 0 && self.ctes.lock().len() < DEFERRED_CTES_MAX
+    }
+
+    /// The executor for the query of a CTE, which this one will own.
+    pub(crate) fn for_cte(&self, is_deferred: bool) -> Arc<Self> {
+        Arc::new(Self {
+            depth: self.depth + usize::from(is_deferred),
+            ..self.sibling()
+        })
+    }
+
+    /// The batches of a CTE, if DataFusion computes it.
+    pub(crate) fn batches_of(&self, cte: u32) -> Option<CteBatches> {
+        self.ctes.lock().get(&cte)?.batches.clone()
     }
 
     /// [`Self::set_cte`] with rows that their first reader computes. They must not own this executor.
@@ -482,10 +549,18 @@ impl Executor {
         &self,
         cte: u32,
         rows: impl Future<Output = Result<Vec<Values>, SqlError>> + Send + 'static,
+        batches: Option<CteBatches>,
     ) {
         let generation = NEXT_GENERATION.fetch_add(1, Ordering::Relaxed);
         let rows = rows.map(|rows| rows.map(Arc::new)).boxed().shared();
-        self.ctes.lock().insert(cte, CteRows { generation, rows });
+        self.ctes.lock().insert(
+            cte,
+            CteRows {
+                generation,
+                rows,
+                batches,
+            },
+        );
     }
 
     /// The current generation of a CTE.

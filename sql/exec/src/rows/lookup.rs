@@ -28,7 +28,7 @@ const SPENT_MIN: f64 = 400.0;
 pub(super) struct LookupState {
     /// The generations of the CTEs that it holds for.
     generations: Vec<Option<u64>>,
-    /// The estimated cost of the runs so far; minus infinity if the hash table cannot be built.
+    /// The estimated cost of the runs so far; minus infinity once the hash table is begun.
     spent: f64,
     table: Option<Arc<LookupTable>>,
 }
@@ -41,7 +41,7 @@ struct LookupTable {
 
 impl Executor {
     pub(super) fn is_hashed(&self, lookup: &Plan) -> bool {
-        self.lookups
+        self.lookups()
             .lock()
             .get(&lookup.id)
             .is_some_and(|state| state.table.is_some())
@@ -54,8 +54,8 @@ impl Executor {
         wanted: Option<u64>,
     ) -> Result<Vec<Values>, SqlError> {
         let generations = Vec::from_iter(hashed.ctes.iter().map(|cte| self.generation_of(*cte)));
-        let (spent, mut table) = {
-            let mut lookups = self.lookups.lock();
+        let (builds, mut table) = {
+            let mut lookups = self.lookups().lock();
             let state = lookups.entry(id).or_default();
             if state.generations != generations {
                 *state = LookupState {
@@ -63,9 +63,14 @@ impl Executor {
                     ..LookupState::default()
                 };
             }
-            (state.spent, state.table.clone())
+            let builds = state.table.is_none() && state.spent > hashed.cost().max(SPENT_MIN);
+            // Other partitions go on with single runs meanwhile.
+            if builds {
+                state.spent = f64::NEG_INFINITY;
+            }
+            (builds, state.table.clone())
         };
-        if table.is_none() && spent > hashed.cost().max(SPENT_MIN) {
+        if builds {
             table = match Box::pin(self.lookup_table(single, hashed)).await {
                 // The single runs may never reach the row that fails. A context shows an error of a function.
                 Err(error)
@@ -77,9 +82,10 @@ impl Executor {
                 }
                 built => built?.map(Arc::new),
             };
-            self.lookups.lock().entry(id).and_modify(|state| {
-                (state.spent, state.table) = (f64::NEG_INFINITY, table.clone())
-            });
+            self.lookups()
+                .lock()
+                .entry(id)
+                .and_modify(|state| state.table = table.clone());
         }
         // A single run may not need the key that fails.
         if let (Some(table), Some(env)) = (table, outer)
@@ -93,7 +99,7 @@ impl Executor {
             .filter(|wanted| rows.len() as u64 >= *wanted)
             .map(|rows| rows as f64);
         let cost = pontoon_plan::cost::of_run(single, stopped_at, rows.len() as f64, is_read_ahead);
-        self.lookups
+        self.lookups()
             .lock()
             .entry(id)
             .and_modify(|state| state.spent += cost);

@@ -26,7 +26,7 @@ use super::join::HashedRows;
 use super::merge::{KeyedRow, MergedInputs, SortedRuns};
 use super::row_filter::{RowFilter, row_key};
 use super::scan::ScanCursor;
-use crate::query::{is_scan, is_worth_vectorizing};
+use crate::query::{is_scan, runs_on_datafusion};
 use crate::vector;
 
 /// The most rows that an operator passes on at a time.
@@ -261,7 +261,7 @@ impl<'a> Pipeline<'a> {
                 && any_streamed(plan, &|own| self.definition_of(own).is_some()));
         let is_batched = outer.is_none()
             && (executor.cx.node_resources.has_peers() || !is_scan(plan))
-            && is_worth_vectorizing(plan);
+            && runs_on_datafusion(plan, &executor.cx);
         let is_streamed = streamed_inputs(plan).next().is_some()
             && (self.is_exact
                 || is_always_streamed(plan)

@@ -119,7 +119,7 @@ impl ScanCursor {
             let before = out.len();
             match self {
                 Self::Batches(batches) => match Box::pin(batches.next()).await? {
-                    Some(batch) => rows_of(batch.columns(), batch.num_rows(), &plan.columns, out)?,
+                    Some(batch) => rows_of(&batch.arrays, batch.rows, &plan.columns, out)?,
                     None => return Ok(false),
                 },
                 Self::Rows(rows) => {

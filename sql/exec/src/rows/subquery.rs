@@ -32,7 +32,7 @@ use super::demand::works_by_row;
 use super::env::Env;
 use super::executor::Executor;
 
-use crate::query::{collect_by_batches, is_worth_vectorizing};
+use crate::query::{collect_by_batches, runs_on_datafusion};
 
 /// Cached results per subquery at which the cache is cleared.
 const CACHED_RESULTS_MAX: usize = 10_000;
@@ -160,7 +160,7 @@ impl Executor {
         };
         let is_vectorized = subplan.free.is_empty()
             && self.depth < VECTORIZED_DEPTH_MAX
-            && is_worth_vectorizing(plan)
+            && runs_on_datafusion(plan, &self.cx)
             && !(wanted.is_some() && works_by_row(plan))
             && !subplan.is_volatile;
         if !is_vectorized {

@@ -33,12 +33,29 @@ struct Fixture {
     rng: SmallRng,
     /// The last value written to column `c`; each write has a new one.
     last_c: i64,
+    /// The value of column `b`.
+    text: String,
 }
 
 impl Fixture {
     fn new(seed: u64) -> Self {
+        Self::with_cache(seed, ColumnCache::with_chunks(1 << 20, 8, 1))
+    }
+
+    /// With too little memory for the columns of all chunks.
+    fn with_files(seed: u64) -> Self {
+        let mut fixture = Self::with_cache(
+            seed,
+            ColumnCache::with_chunks(48 << 10, 8, 1)
+                .with_files(SpillFiles::in_memory().with_limit(1 << 20)),
+        );
+        fixture.text = "b".repeat(1_000);
+        fixture.scan.positions.push(1);
+        fixture
+    }
+
+    fn with_cache(seed: u64, cache: ColumnCache) -> Self {
         let mut db = Database::new();
-        let cache = ColumnCache::with_chunks(1 << 20, 8, 1);
         db.node_resources = Arc::new(
             NodeResources::new(64 << 20, SpillFiles::in_memory(), cache).expect("runtime"),
         );
@@ -48,6 +65,7 @@ impl Fixture {
             scan,
             rng: SmallRng::seed_from_u64(seed),
             last_c: 0,
+            text: "b".into(),
         }
     }
 
@@ -56,7 +74,8 @@ impl Fixture {
         for _ in 0..self.rng.random_range(1..6) {
             let a = self.rng.random_range(0..KEYS);
             self.last_c += 1;
-            let row = row_of(a, self.last_c);
+            let mut row = row_of(a, self.last_c);
+            row[1] = Datum::text(self.text.as_str());
             let key = key::row_key(&self.scan.table, &row).expect("key");
             if self.rng.random_bool(0.3) {
                 cx.txn.delete(key).expect("delete");
@@ -88,7 +107,7 @@ impl Fixture {
         let layout = cx.layout(&self.scan.table).expect("layout");
         let mut reader = ColumnReader::new(cx, &self.scan, layout, keys, None);
         let mut found = Vec::new();
-        while let Some(Columns { arrays, rows }) = reader.next().await.expect("columns") {
+        while let Some(Columns { arrays, rows }) = reader.next(|_| false).await.expect("columns") {
             let (c, a) = (
                 arrays[0].as_primitive::<Int64Type>(),
                 arrays[1].as_primitive::<Int32Type>(),
@@ -130,11 +149,21 @@ impl Fixture {
 #[tokio::test]
 async fn reads_match_the_transactions_view() {
     for seed in 0..12 {
-        let mut fixture = Fixture::new(seed);
+        let has_files = seed % 2 == 1;
+        let mut fixture = if has_files {
+            Fixture::with_files(seed)
+        } else {
+            Fixture::new(seed)
+        };
+        let mut disk_bytes = 0;
         // Transactions that stay open for a while: some read at an old timestamp, some have
         // writes of their own.
         let mut open: Vec<ExecContext> = Vec::new();
         for _ in 0..400 {
+            let cache = fixture.db.node_resources.column_cache();
+            cache.sweep();
+            assert!(cache.memory() <= cache.budget());
+            disk_bytes += cache.disk_bytes();
             match fixture.rng.random_range(0..10) {
                 0..3 => {
                     let cx = fixture.db.context(Vec::new()).await;
@@ -164,6 +193,7 @@ async fn reads_match_the_transactions_view() {
             fixture.db.node_resources.column_cache().memory() > 0,
             "nothing was kept"
         );
+        assert_eq!(disk_bytes > 0, has_files);
     }
 }
 

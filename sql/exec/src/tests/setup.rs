@@ -141,6 +141,8 @@ impl Database {
             broadcast_max_bytes: 8 << 20,
             fragment_stats: None,
             allows_full_scans: true,
+            workers: 0,
+            forces_datafusion: false,
             measurements: None,
             deferred: Arc::default(),
             locks: Arc::new(crate::write::table_lock::TransactionLocks::new(
@@ -387,12 +389,14 @@ pub(crate) fn query(rel: Rel, columns: &[Column]) -> BoundStatement {
 /// A plan for tables of unknown size, whose full scans run in batches.
 pub(crate) fn plan_of(rel: &Rel, wanted: &[Column]) -> Arc<pontoon_plan::node::Plan> {
     let env = pontoon_plan::Environment {
+        forces_batches: false,
         table: &|_| Default::default(),
         eval: &FixedContext::UTC,
         params: &[],
         has_peers: false,
         allows_full_scans: true,
         cache_bytes: 0.0,
+        cache_disk_bytes: 0.0,
     };
     pontoon_plan::plan(rel, wanted, env).unwrap().plan
 }

@@ -7,32 +7,34 @@
 use std::sync::Arc;
 
 use arrow::array::{
-    Array, ArrayRef, AsArray, BinaryArray, BooleanArray, Float32Array, Float64Array, RecordBatch,
-    Scalar, UInt32Array,
+    Array, ArrayRef, BooleanArray, BooleanBufferBuilder, NullArray, UInt32Array, new_empty_array,
 };
-use arrow::compute::kernels::{boolean, cmp};
-use arrow::compute::{filter_record_batch, interleave, take};
-use arrow::datatypes::DataType;
+use arrow::buffer::BooleanBuffer;
+use arrow::compute::kernels::boolean;
+use arrow::compute::{interleave, take};
 use pontoon_base::error::SqlError;
 use pontoon_base::memory_limit;
 use pontoon_base::stack::with_stack;
+use pontoon_bind::analysis::walk::is_volatile;
 use pontoon_bind::routines::user_function::as_user_call;
-use pontoon_bind::tree::{CastKind, ColId, Column, Expr, Subquery, SubqueryId};
-use pontoon_plan::eval::{NoRow, Row, SubqueryRows, eval, satisfies};
+use pontoon_bind::tree::{CastKind, ColId, Column, Expr, Subquery, SubqueryId, SubqueryKind};
+use pontoon_plan::cost::comparison_of;
+use pontoon_plan::eval::{NoRow, Row, SubqueryRows, eval};
 use pontoon_types::arrow::{arrow_type, build_array, datum_at};
-use pontoon_types::column_builder::BytesBuilder;
-use pontoon_types::order::sort_key;
 use pontoon_types::registry::{Comparison, Function, FunctionBody, VectorFn, Volatility};
 use pontoon_types::{Datum, Oid};
 
+use super::columns::Columns;
+use super::compare::{LIST_ITEMS_MAX, compared, compared_with_list, have_kernel};
+use super::form::{booleans, mask_of};
 use crate::context::ExecContext;
 use crate::error::from_arrow;
 use crate::rows::Slots;
 
 /// Rows between two interrupt checks in row-wise evaluation; a row may take milliseconds.
 const CHECK_ROWS: usize = 16;
-/// A longer list is searched row by row, in a hash set.
-const COMPARED_ITEMS_MAX: usize = 16;
+/// An operand that cannot fail is evaluated on all rows, unless only one in this many needs it.
+const FEW_ROWS_SHARE: usize = 16;
 
 /// Results of uncorrelated subqueries, by id.
 pub type SubqueryResults = Vec<(SubqueryId, Arc<SubqueryRows>)>;
@@ -56,6 +58,14 @@ enum Value {
 }
 
 impl Value {
+    /// The operand of a kernel, which has one row for a single value.
+    fn operand(&self, oid: Oid) -> Result<ArrayRef, SqlError> {
+        match self {
+            Self::Column(array) => Ok(Arc::clone(array)),
+            Self::Single(value) => build_array(oid, std::iter::once(value)),
+        }
+    }
+
     fn single(&self) -> Option<Datum> {
         match self {
             Self::Column(_) => None,
@@ -67,14 +77,14 @@ impl Value {
 /// One row of a batch.
 struct BatchRow<'a> {
     evaluator: &'a Evaluator,
-    batch: &'a RecordBatch,
+    batch: &'a Columns,
     row: usize,
 }
 
 impl Row for BatchRow<'_> {
     fn column(&self, id: ColId) -> Option<Datum> {
         let slot = self.evaluator.slots.get(id)?;
-        let column = self.batch.columns().get(slot)?;
+        let column = self.batch.arrays.get(slot)?;
         Some(datum_at(
             column.as_ref(),
             self.row,
@@ -101,40 +111,55 @@ impl Evaluator {
     }
 
     /// The values of an expression.
-    pub fn array(&self, expr: &Expr, batch: &RecordBatch) -> Result<ArrayRef, SqlError> {
-        let value = self.value(expr, batch)?;
-        self.to_array(value, expr.ty().oid, batch.num_rows())
-    }
-
-    /// The rows for which all conditions are true.
-    pub fn mask(&self, conditions: &[Expr], batch: &RecordBatch) -> Result<BooleanArray, SqlError> {
-        let value = self.connective(conditions, false, batch)?;
-        let array = self.to_array(value, Oid::BOOL, batch.num_rows())?;
-        let array = booleans(&array)?;
-        Ok(if array.null_count() == 0 {
-            array.clone()
-        } else {
-            arrow::compute::prep_null_mask_filter(array)
-        })
-    }
-
-    /// Encodes each value of an expression as bytes that compare as the value does in PostgreSQL.
-    pub fn sort_keys(&self, expr: &Expr, batch: &RecordBatch) -> Result<ArrayRef, SqlError> {
-        let array = self.array(expr, batch)?;
-        let oid = expr.ty().oid;
-        let mut out = BytesBuilder::new(array.len());
-        let mut bytes = Vec::new();
-        for row in 0..array.len() {
-            match datum_at(array.as_ref(), row, oid) {
-                Datum::Null => out.push(None)?,
-                value => {
-                    bytes.clear();
-                    sort_key::append(&value, oid, &mut bytes);
-                    out.push(Some(&bytes))?;
-                }
-            }
+    pub fn array(&self, expr: &Expr, batch: &Columns) -> Result<ArrayRef, SqlError> {
+        if batch.rows == 0 {
+            return Ok(new_empty_array(&arrow_type(expr.ty().oid)));
         }
-        out.finish()
+        let value = self.value(expr, batch)?;
+        self.to_array(value, expr.ty().oid, batch.rows)
+    }
+
+    /// The rows for which all conditions are true, among those of `wanted`, if given.
+    pub fn mask(
+        &self,
+        conditions: &[Expr],
+        batch: &Columns,
+        wanted: Option<BooleanArray>,
+    ) -> Result<BooleanArray, SqlError> {
+        let value = self.connective(conditions, false, batch, wanted)?;
+        Ok(mask_of(booleans(&self.to_array(
+            value,
+            Oid::BOOL,
+            batch.rows,
+        )?)?))
+    }
+
+    /// The columns that `expr` uses, at these rows.
+    fn subset(
+        &self,
+        expr: &Expr,
+        batch: &Columns,
+        rows: &UInt32Array,
+    ) -> Result<Columns, SqlError> {
+        let used = Vec::from_iter(
+            expr.columns()
+                .into_iter()
+                .filter_map(|id| self.slots.get(id)),
+        );
+        let column = |(at, all): (usize, &ArrayRef)| match used.contains(&at) {
+            _ if rows.len() == batch.rows => Ok(Arc::clone(all)),
+            true => take(all, rows, None).map_err(from_arrow),
+            false => Ok(Arc::new(NullArray::new(rows.len())) as _),
+        };
+        Ok(Columns {
+            arrays: batch
+                .arrays
+                .iter()
+                .enumerate()
+                .map(column)
+                .collect::<Result<_, _>>()?,
+            rows: rows.len(),
+        })
     }
 
     fn to_array(&self, value: Value, oid: Oid, rows: usize) -> Result<ArrayRef, SqlError> {
@@ -144,12 +169,12 @@ impl Evaluator {
         }
     }
 
-    fn value(&self, expr: &Expr, batch: &RecordBatch) -> Result<Value, SqlError> {
+    fn value(&self, expr: &Expr, batch: &Columns) -> Result<Value, SqlError> {
         // Expressions nest as deep as the parser allows.
         with_stack(|| self.value_inner(expr, batch))
     }
 
-    fn value_inner(&self, expr: &Expr, batch: &RecordBatch) -> Result<Value, SqlError> {
+    fn value_inner(&self, expr: &Expr, batch: &Columns) -> Result<Value, SqlError> {
         match expr {
             Expr::Const(..) | Expr::Param(..) => {
                 eval(expr, &NoRow, self.cx.eval.as_ref(), &self.cx.params).map(Value::Single)
@@ -157,11 +182,11 @@ impl Evaluator {
             Expr::Column(id, _) => self
                 .slots
                 .get(*id)
-                .and_then(|slot| batch.columns().get(slot))
+                .and_then(|slot| batch.arrays.get(slot))
                 .map(|column| Value::Column(Arc::clone(column)))
                 .ok_or_else(|| SqlError::internal(format!("column {} is not in scope", id.0))),
-            Expr::And(items) => self.connective(items, false, batch),
-            Expr::Or(items) => self.connective(items, true, batch),
+            Expr::And(items) => self.connective(items, false, batch, None),
+            Expr::Or(items) => self.connective(items, true, batch, None),
             Expr::Not(arg) => {
                 let array = self.array(arg, batch)?;
                 let not = boolean::not(booleans(&array)?).map_err(from_arrow)?;
@@ -179,29 +204,16 @@ impl Evaluator {
                 )))
             }
             Expr::Call {
-                function,
-                args,
-                comparison,
-                ty,
+                function, args, ty, ..
             } => {
-                if let (Some(comparison), [left, right]) = (comparison, args.as_slice())
-                    && let Some(done) = self.compare(*comparison, left, right, batch)?
+                if let (Some(comparison), [left, right]) = (comparison_of(expr), args.as_slice())
+                    && let Some(done) = self.compare(comparison, left, right, batch)?
                 {
                     return Ok(done);
                 }
                 self.call(function, args, ty.oid, batch)
             }
-            Expr::Cast {
-                arg,
-                kind: CastKind::Binary,
-                ty,
-                ..
-            } if arrow_type(arg.ty().oid) == arrow_type(ty.oid)
-                && !is_array(arg.ty().oid)
-                && !is_array(ty.oid) =>
-            {
-                self.value(arg, batch)
-            }
+            Expr::Cast { arg, .. } if keeps_values(expr) => self.value(arg, batch),
             Expr::Cast {
                 arg,
                 kind: CastKind::Function(function),
@@ -210,29 +222,45 @@ impl Evaluator {
             } if function.args.len() == 1 || kernel_of(function).is_some() => {
                 self.call(function, std::slice::from_ref(arg.as_ref()), ty.oid, batch)
             }
-            Expr::ArrayCompare {
-                left,
-                comparison: Some(comparison),
-                array,
-                all,
-                ..
-            } => self
-                .compare_with_list(*comparison, left, array, *all, batch)?
+            Expr::Subquery(query)
+                if matches!(
+                    query.kind,
+                    SubqueryKind::Scalar | SubqueryKind::Exists | SubqueryKind::Array
+                ) =>
+            {
+                self.first_row(expr, batch).map(Value::Single)
+            }
+            Expr::ArrayCompare { .. } | Expr::Subquery(_) => self
+                .compare_with_list(expr, batch)?
                 .map_or_else(|| self.by_rows(expr, batch), Ok),
             Expr::Case {
                 whens,
                 otherwise,
                 ty,
             } => self.case(whens, otherwise.as_deref(), ty.oid, batch),
+            Expr::Coalesce(items, ty) => self.coalesce(items, ty.oid, batch),
             _ => self.by_rows(expr, batch),
         }
     }
 
+    fn first_row(&self, expr: &Expr, batch: &Columns) -> Result<Datum, SqlError> {
+        eval(
+            expr,
+            &BatchRow {
+                evaluator: self,
+                batch,
+                row: 0,
+            },
+            self.cx.eval.as_ref(),
+            &self.cx.params,
+        )
+    }
+
     /// Row by row through the interpreter.
-    fn by_rows(&self, expr: &Expr, batch: &RecordBatch) -> Result<Value, SqlError> {
+    fn by_rows(&self, expr: &Expr, batch: &Columns) -> Result<Value, SqlError> {
         let (cx, params) = (self.cx.eval.as_ref(), &self.cx.params);
-        let mut values = Vec::with_capacity(batch.num_rows());
-        for row in 0..batch.num_rows() {
+        let mut values = Vec::with_capacity(batch.rows);
+        for row in 0..batch.rows {
             if row % CHECK_ROWS == CHECK_ROWS - 1 {
                 cx.check_cancelled()?;
             }
@@ -256,15 +284,14 @@ impl Evaluator {
         function: &Function,
         args: &[Expr],
         oid: Oid,
-        batch: &RecordBatch,
+        batch: &Columns,
     ) -> Result<Value, SqlError> {
         let columns = args
             .iter()
             .map(|a| self.value(a, batch))
             .collect::<Result<Vec<_>, _>>()?;
-        let (cx, rows) = (self.cx.eval.as_ref(), batch.num_rows());
-        if rows > 0
-            && function.volatility != Volatility::Volatile
+        let (cx, rows) = (self.cx.eval.as_ref(), batch.rows);
+        if function.volatility != Volatility::Volatile
             && as_user_call(function, args).is_none()
             && let Some(singles) = columns
                 .iter()
@@ -275,14 +302,16 @@ impl Evaluator {
         }
         if let Some(kernel) = kernel_of(function) {
             let arrays = columns
-                .into_iter()
+                .iter()
                 .zip(args)
-                .map(|(value, arg)| self.to_array(value, arg.ty().oid, rows));
-            return kernel(cx, &arrays.collect::<Result<Vec<_>, _>>()?, rows).map(Value::Column);
+                .map(|(value, arg)| value.operand(arg.ty().oid));
+            if let Some(done) = kernel(cx, &arrays.collect::<Result<Vec<_>, _>>()?, rows)? {
+                return Ok(Value::Column(done));
+            }
         }
         let mut values = Vec::with_capacity(rows);
         let mut row_args: Vec<Datum> = Vec::with_capacity(args.len());
-        for row in 0..batch.num_rows() {
+        for row in 0..batch.rows {
             if row % CHECK_ROWS == CHECK_ROWS - 1 {
                 self.cx.eval.check_cancelled()?;
             }
@@ -307,7 +336,7 @@ impl Evaluator {
     }
 
     /// An operand for an Arrow kernel, which would compare the trailing blanks of a `bpchar`.
-    fn compared_value(&self, expr: &Expr, batch: &RecordBatch) -> Result<Value, SqlError> {
+    fn compared_value(&self, expr: &Expr, batch: &Columns) -> Result<Value, SqlError> {
         Ok(match self.value(expr, batch)? {
             value if !expr.ty().has_blanks() => value,
             Value::Single(value) => Value::Single(value.without_blanks()),
@@ -327,14 +356,9 @@ impl Evaluator {
         comparison: Comparison,
         left: &Expr,
         right: &Expr,
-        batch: &RecordBatch,
+        batch: &Columns,
     ) -> Result<Option<Value>, SqlError> {
         let (a, b) = (left.ty().oid, right.ty().oid);
-        if (a, b) == (Oid::NUMERIC, Oid::NUMERIC) {
-            return self
-                .compare_numerics(comparison, [left, right], batch)
-                .map(Some);
-        }
         if !have_kernel(a, b) {
             return Ok(None);
         }
@@ -342,100 +366,100 @@ impl Evaluator {
             self.compared_value(left, batch)?,
             self.compared_value(right, batch)?,
         );
-        let rows = batch.num_rows();
-        let column = |truths: BooleanArray| Some(Value::Column(Arc::new(truths)));
-        if let (Value::Single(_), Value::Single(_)) = (&left, &right) {
-            let columns = [
-                self.to_array(left, a, rows)?,
-                self.to_array(right, b, rows)?,
-            ];
-            let [l, r] = &columns;
-            return compared(comparison, l, false, r, false).map(column);
-        }
-        let operand = |value: Value, oid: Oid| -> Result<(ArrayRef, bool), SqlError> {
-            Ok(match value {
-                Value::Column(array) => (array, false),
-                Value::Single(value) => (build_array(oid, std::iter::once(&value))?, true),
-            })
+        let left = match right {
+            Value::Single(_) => self.to_array(left, a, batch.rows)?,
+            Value::Column(_) => left.operand(a)?,
         };
-        let ((l, l_single), (r, r_single)) = (operand(left, a)?, operand(right, b)?);
-        compared(comparison, &l, l_single, &r, r_single).map(column)
+        Ok(Some(Value::Column(Arc::new(compared(
+            comparison,
+            &left,
+            &right.operand(b)?,
+            batch.rows,
+        )?))))
     }
 
-    /// The bytes of a `numeric` sort as its value does, except for the last two, which are its scale.
-    fn compare_numerics(
-        &self,
-        comparison: Comparison,
-        [left, right]: [&Expr; 2],
-        batch: &RecordBatch,
-    ) -> Result<Value, SqlError> {
-        fn key(values: &BinaryArray, row: usize) -> Option<&[u8]> {
-            let row = row.min(values.len() - 1);
-            Some(
-                values
-                    .is_valid(row)
-                    .then(|| values.value(row))?
-                    .split_last_chunk::<2>()?
-                    .0,
-            )
-        }
-        let operand = |expr| self.to_array(self.value(expr, batch)?, Oid::NUMERIC, 1);
-        let (left, right) = (operand(left)?, operand(right)?);
-        let (left, right) = (left.as_binary(), right.as_binary());
-        let truths = (0..batch.num_rows())
-            .map(|row| Some(satisfies(comparison, key(left, row)?.cmp(key(right, row)?))));
-        Ok(Value::Column(Arc::new(BooleanArray::from_iter(truths))))
-    }
-
-    /// ANY or ALL of a short list, as one comparison for each item; `None` for other arrays.
-    fn compare_with_list(
-        &self,
-        comparison: Comparison,
-        left: &Expr,
-        array: &Expr,
-        all: bool,
-        batch: &RecordBatch,
-    ) -> Result<Option<Value>, SqlError> {
-        let is_plain = |item: &Expr| {
-            matches!(item, Expr::Const(..) | Expr::Param(..))
-                && have_kernel(left.ty().oid, item.ty().oid)
-        };
-        let items = match array {
-            Expr::Array { items, .. }
-                if items.len() <= COMPARED_ITEMS_MAX && items.iter().all(is_plain) =>
+    /// ANY or ALL of a list or a subquery with the same items for all rows; `None` for others.
+    fn compare_with_list(&self, expr: &Expr, batch: &Columns) -> Result<Option<Value>, SqlError> {
+        let is_plain = |item: &Expr| matches!(item, Expr::Const(..) | Expr::Param(..));
+        let (left, comparison, all, oid, items) = match expr {
+            Expr::ArrayCompare {
+                left,
+                comparison: Some(comparison),
+                array,
+                all,
+                ..
+            } => {
+                let is_fixed = is_plain(array)
+                    || matches!(&**array, Expr::Array { items, .. } if items.len() <= LIST_ITEMS_MAX && items.iter().all(is_plain));
+                let Some(Datum::Array(list)) =
+                    is_fixed.then(|| self.first_row(array, batch)).transpose()?
+                else {
+                    return Ok(None);
+                };
+                (
+                    &**left,
+                    comparison,
+                    all,
+                    list.element,
+                    Vec::from_iter(list.items.iter().take(LIST_ITEMS_MAX + 1).cloned()),
+                )
+            }
+            Expr::Subquery(query)
+                if let SubqueryKind::Compare {
+                    left,
+                    comparison,
+                    all,
+                    ..
+                } = &query.kind
+                    && let ([left], [column]) = (left.as_slice(), query.columns.as_slice())
+                    && let Some((_, found)) =
+                        self.subqueries.iter().find(|(id, _)| *id == query.id) =>
             {
-                items
+                (
+                    left,
+                    comparison,
+                    all,
+                    column.ty.oid,
+                    Vec::from_iter(
+                        found
+                            .rows
+                            .iter()
+                            .flatten()
+                            .take(LIST_ITEMS_MAX + 1)
+                            .cloned(),
+                    ),
+                )
             }
             _ => return Ok(None),
         };
-        let column = self.to_array(
-            self.compared_value(left, batch)?,
-            left.ty().oid,
-            batch.num_rows(),
-        )?;
-        let mut result = BooleanArray::from(vec![all; column.len()]);
-        for item in items {
-            let item = self.to_array(self.compared_value(item, batch)?, item.ty().oid, 1)?;
-            let next = compared(comparison, &column, false, &item, true)?;
-            let join = if all {
-                boolean::and_kleene
-            } else {
-                boolean::or_kleene
-            };
-            result = join(&result, &next).map_err(from_arrow)?;
+        // The interpreter evaluates `left` again if the kernel declines.
+        if items.len() > LIST_ITEMS_MAX || !have_kernel(left.ty().oid, oid) || is_volatile(left) {
+            return Ok(None);
         }
-        Ok(Some(Value::Column(Arc::new(result))))
+        let items = Vec::from_iter(items.into_iter().map(|item| {
+            if oid == Oid::BPCHAR {
+                item.without_blanks()
+            } else {
+                item
+            }
+        }));
+        let values = self.to_array(self.compared_value(left, batch)?, left.ty().oid, batch.rows)?;
+        Ok(
+            compared_with_list(*comparison, &values, &build_array(oid, items.iter())?, *all)?
+                .map(|truths| Value::Column(Arc::new(truths))),
+        )
     }
 
-    /// AND or OR. `decisive` is the operand value that decides the result: false for AND, true for OR.
+    /// AND or OR. `decisive` is the operand value that decides the result: false for AND, true for OR. `state` is
+    /// the value of any earlier operands.
     fn connective(
         &self,
         items: &[Expr],
         decisive: bool,
-        batch: &RecordBatch,
+        batch: &Columns,
+        mut state: Option<BooleanArray>,
     ) -> Result<Value, SqlError> {
-        let rows = batch.num_rows();
-        let mut state: Option<BooleanArray> = None;
+        let rows = batch.rows;
         for item in items {
             let Some(before) = state else {
                 state = Some(booleans(&self.array(item, batch)?)?.clone());
@@ -455,12 +479,17 @@ impl Evaluator {
             if undecided_count == 0 {
                 return Ok(Value::Column(Arc::new(before)));
             }
-            let next = if undecided_count == rows || is_infallible(item) {
+            let next = if undecided_count == rows
+                || (undecided_count > rows / FEW_ROWS_SHARE && is_infallible(item))
+            {
                 booleans(&self.array(item, batch)?)?.clone()
             } else {
-                let subset = filter_record_batch(batch, &undecided).map_err(from_arrow)?;
-                let found = self.array(item, &subset)?;
-                booleans(&scattered(&found, &undecided)?)?.clone()
+                let needed = UInt32Array::from_iter_values(undecided.values().set_indices_u32());
+                scattered(
+                    booleans(&self.array(item, &self.subset(item, batch, &needed)?)?)?,
+                    &needed,
+                    rows,
+                )
             };
             let joined = if decisive {
                 boolean::or_kleene(&before, &next)
@@ -480,48 +509,127 @@ impl Evaluator {
         whens: &[(Expr, Expr)],
         otherwise: Option<&Expr>,
         oid: Oid,
-        batch: &RecordBatch,
+        batch: &Columns,
     ) -> Result<Value, SqlError> {
-        let rows = batch.num_rows();
-        let null = build_array(oid, std::iter::once(&Datum::Null))?;
-        let mut parts: Vec<ArrayRef> = vec![null];
-        // For each row, which of `parts` has its result and at what index; initially the NULL.
-        let mut sources = vec![(0_usize, 0_usize); rows];
-        let mut unmatched: Vec<usize> = (0..rows).collect();
-        let always = Expr::Const(Datum::Bool(true), pontoon_types::PgType::new(Oid::BOOL));
-        let last = otherwise.map(|o| (&always, o));
-        for (condition, result) in whens.iter().map(|(c, r)| (c, r)).chain(last) {
-            if unmatched.is_empty() {
-                break;
-            }
-            let subset = take_rows(batch, &unmatched)?;
-            let truth = self.array(condition, &subset)?;
-            let truth = booleans(&truth)?;
-            let (mut hit, mut rest) = (Vec::new(), Vec::new());
-            for (i, row) in unmatched.iter().enumerate() {
-                if truth.is_valid(i) && truth.value(i) {
-                    &mut hit
-                } else {
-                    &mut rest
-                }
-                .push(*row);
-            }
-            unmatched = rest;
-            if hit.is_empty() {
-                continue;
-            }
-            let values = self.array(result, &take_rows(batch, &hit)?)?;
-            for (i, row) in hit.iter().enumerate() {
-                if let Some(source) = sources.get_mut(*row) {
-                    *source = (parts.len(), i);
-                }
-            }
-            parts.push(values);
+        let mut choice = Choice::new(oid, batch.rows)?;
+        for (condition, result) in whens
+            .iter()
+            .map(|(condition, result)| (Some(condition), result))
+            .chain(otherwise.map(|result| (None, result)))
+        {
+            let truths = match condition {
+                _ if choice.open.is_empty() => break,
+                Some(condition) => Some(mask_of(booleans(
+                    &self.array(condition, &self.subset(condition, batch, &choice.open)?)?,
+                )?)),
+                None => None,
+            };
+            let rows = choice.close(|at| truths.as_ref().is_none_or(|truths| truths.value(at)));
+            choice.assign(
+                &rows,
+                self.array(result, &self.subset(result, batch, &rows)?)?,
+            );
         }
-        let parts: Vec<&dyn Array> = parts.iter().map(AsRef::as_ref).collect();
-        interleave(&parts, &sources)
-            .map(Value::Column)
-            .map_err(from_arrow)
+        choice.finish()
+    }
+
+    fn coalesce(&self, items: &[Expr], oid: Oid, batch: &Columns) -> Result<Value, SqlError> {
+        let mut choice = Choice::new(oid, batch.rows)?;
+        for item in items {
+            let rows = choice.open.clone();
+            let values = self.array(item, &self.subset(item, batch, &rows)?)?;
+            let nulls = values.logical_nulls();
+            choice.close(|at| nulls.as_ref().is_none_or(|nulls| nulls.is_valid(at)));
+            choice.assign(&rows, values);
+        }
+        choice.finish()
+    }
+}
+
+/// The result of an expression that takes each row's value from one of its operands.
+struct Choice {
+    /// The rows without a value so far.
+    open: UInt32Array,
+    parts: Vec<ArrayRef>,
+    /// For each row, which of `parts` has its value and at what index; initially a NULL.
+    sources: Vec<(usize, usize)>,
+}
+
+impl Choice {
+    fn new(oid: Oid, rows: usize) -> Result<Self, SqlError> {
+        Ok(Self {
+            open: UInt32Array::from_iter_values(0..u32::try_from(rows).unwrap_or(u32::MAX)),
+            parts: vec![build_array(oid, std::iter::once(&Datum::Null))?],
+            sources: vec![(0, 0); rows],
+        })
+    }
+
+    /// Removes and returns the open rows at whose index among them `is_decided` holds.
+    fn close(&mut self, is_decided: impl Fn(usize) -> bool) -> UInt32Array {
+        let (mut decided, mut open) = (
+            Vec::with_capacity(self.open.len()),
+            Vec::with_capacity(self.open.len()),
+        );
+        for (at, row) in self.open.values().iter().enumerate() {
+            if is_decided(at) {
+                &mut decided
+            } else {
+                &mut open
+            }
+            .push(*row);
+        }
+        self.open = open.into();
+        decided.into()
+    }
+
+    fn assign(&mut self, rows: &UInt32Array, values: ArrayRef) {
+        for (at, row) in rows.values().iter().enumerate() {
+            if let Some(source) = self.sources.get_mut(*row as usize) {
+                *source = (self.parts.len(), at);
+            }
+        }
+        self.parts.push(values);
+    }
+
+    fn finish(self) -> Result<Value, SqlError> {
+        interleave(
+            &Vec::from_iter(self.parts.iter().map(AsRef::as_ref)),
+            &self.sources,
+        )
+        .map(Value::Column)
+        .map_err(from_arrow)
+    }
+}
+
+/// Whether an expression is a cast that leaves the Arrow column as it is.
+fn keeps_values(expr: &Expr) -> bool {
+    match expr {
+        Expr::Cast {
+            kind: CastKind::Collate(_),
+            ..
+        } => true,
+        Expr::Cast {
+            arg,
+            kind: CastKind::Binary,
+            ty,
+            ..
+        } => {
+            arrow_type(arg.ty().oid) == arrow_type(ty.oid)
+                && !is_array(arg.ty().oid)
+                && !is_array(ty.oid)
+        }
+        _ => false,
+    }
+}
+
+/// The column whose values an expression has.
+pub(super) fn as_column(mut expr: &Expr) -> Option<ColId> {
+    loop {
+        match expr {
+            Expr::Column(id, _) => return Some(*id),
+            Expr::Cast { arg, .. } if keeps_values(expr) => expr = arg,
+            _ => return None,
+        }
     }
 }
 
@@ -530,16 +638,6 @@ fn kernel_of(function: &Function) -> Option<VectorFn> {
         FunctionBody::Scalar { vector, .. } => vector,
         _ => None,
     }
-}
-
-/// Whether Arrow compares values of these types as PostgreSQL does.
-fn have_kernel(a: Oid, b: Oid) -> bool {
-    let is_integer = |oid| matches!(oid, Oid::INT2 | Oid::INT4 | Oid::INT8);
-    // `FixedSizeBinary(12)` is timetz.
-    let is_native =
-        |oid| !sort_key::needs_key(oid) && arrow_type(oid) != DataType::FixedSizeBinary(12);
-    (is_integer(a) && is_integer(b))
-        || (arrow_type(a) == arrow_type(b) && is_native(a) && is_native(b))
 }
 
 fn is_array(oid: Oid) -> bool {
@@ -561,99 +659,25 @@ fn is_infallible(expr: &Expr) -> bool {
         | Expr::And(args)
         | Expr::Or(args) => args.iter().all(is_infallible),
         Expr::Not(arg) | Expr::IsNull { arg, .. } | Expr::IsBool { arg, .. } => is_infallible(arg),
+        Expr::Cast { arg, .. } => keeps_values(expr) && is_infallible(arg),
         _ => false,
     }
 }
 
-fn booleans(array: &ArrayRef) -> Result<&BooleanArray, SqlError> {
-    array
-        .as_any()
-        .downcast_ref::<BooleanArray>()
-        .ok_or_else(|| SqlError::internal("a condition is not boolean"))
-}
-
-fn take_rows(batch: &RecordBatch, rows: &[usize]) -> Result<RecordBatch, SqlError> {
-    if rows.len() == batch.num_rows() {
-        return Ok(batch.clone());
-    }
-    let indices: UInt32Array = rows
-        .iter()
-        .map(|r| u32::try_from(*r).unwrap_or(u32::MAX))
-        .collect::<Vec<_>>()
-        .into();
-    let columns = batch
-        .columns()
-        .iter()
-        .map(|c| take(c.as_ref(), &indices, None))
-        .collect::<Result<Vec<_>, _>>()
-        .map_err(from_arrow)?;
-    let options = arrow::array::RecordBatchOptions::new().with_row_count(Some(rows.len()));
-    RecordBatch::try_new_with_options(batch.schema(), columns, &options).map_err(from_arrow)
-}
-
-/// Scatters `values` to the rows where `mask` is true; other rows are NULL.
-fn scattered(values: &ArrayRef, mask: &BooleanArray) -> Result<ArrayRef, SqlError> {
-    let mut next = 0_u32;
-    let indices: UInt32Array = mask
-        .iter()
-        .map(|m| {
-            (m == Some(true)).then(|| {
-                next += 1;
-                next - 1
-            })
-        })
-        .collect();
-    take(values.as_ref(), &indices, None).map_err(from_arrow)
-}
-
-/// Runs a comparison kernel. A side marked `_single` holds one value for all rows; at most one side is.
-fn compared(
-    comparison: Comparison,
-    left: &ArrayRef,
-    left_single: bool,
-    right: &ArrayRef,
-    right_single: bool,
-) -> Result<BooleanArray, SqlError> {
-    if left.data_type() != right.data_type() {
-        let widened =
-            |integers| arrow::compute::cast(integers, &DataType::Int64).map_err(from_arrow);
-        return compared(
-            comparison,
-            &widened(left)?,
-            left_single,
-            &widened(right)?,
-            right_single,
-        );
-    }
-    // In PostgreSQL -0 equals 0 and every NaN is the largest value; Arrow orders both by their sign.
-    let (left, right) = (&canonical_floats(left), &canonical_floats(right));
-    let kernel = match comparison {
-        Comparison::Eq => cmp::eq,
-        Comparison::Ne => cmp::neq,
-        Comparison::Lt => cmp::lt,
-        Comparison::Le => cmp::lt_eq,
-        Comparison::Gt => cmp::gt,
-        Comparison::Ge => cmp::gt_eq,
+/// A column of `count` rows with `truths` at `rows`, and false elsewhere.
+fn scattered(truths: &BooleanArray, rows: &UInt32Array, count: usize) -> BooleanArray {
+    let spread = |bits: &BooleanBuffer, others: bool| {
+        let mut all = BooleanBufferBuilder::new(count);
+        all.append_n(count, others);
+        bits.iter()
+            .zip(rows.values())
+            .for_each(|(bit, row)| all.set_bit(*row as usize, bit));
+        all.finish()
     };
-    let done = match (left_single, right_single) {
-        (true, _) => kernel(&Scalar::new(left), right),
-        (_, true) => kernel(left, &Scalar::new(right)),
-        _ => kernel(left, right),
-    };
-    done.map_err(from_arrow)
-}
-
-fn canonical_floats(array: &ArrayRef) -> ArrayRef {
-    // Adding zero turns -0 into +0; NaN is canonicalized to its positive form.
-    if let Some(floats) = array.as_any().downcast_ref::<Float64Array>() {
-        Arc::new(floats.unary::<_, arrow::datatypes::Float64Type>(|v| {
-            if v.is_nan() { f64::NAN.abs() } else { v + 0.0 }
-        }))
-    } else if let Some(floats) = array.as_any().downcast_ref::<Float32Array>() {
-        Arc::new(floats.unary::<_, arrow::datatypes::Float32Type>(|v| {
-            if v.is_nan() { f32::NAN.abs() } else { v + 0.0 }
-        }))
-    } else {
-        Arc::clone(array)
-    }
+    BooleanArray::new(
+        spread(truths.values(), false),
+        truths
+            .nulls()
+            .map(|nulls| spread(nulls.inner(), true).into()),
+    )
 }

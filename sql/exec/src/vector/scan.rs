@@ -1,70 +1,53 @@
-//! The operator that scans a stored table: batches of the columns asked for, filtered, streamed.
+//! [`BatchedScan`]: a running scan of a stored table, or of one partition of it, that filters batches of columns.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
-use arrow::array::{RecordBatch, RecordBatchOptions};
-use arrow::compute::filter_record_batch;
-use arrow::datatypes::SchemaRef;
-use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use futures::stream::try_unfold;
-use futures::{TryFutureExt, TryStreamExt};
+use arrow::array::BooleanArray;
+use arrow::compute::FilterBuilder;
 use pontoon_base::error::SqlError;
 use pontoon_base::scheduling;
 use pontoon_plan::access::Keys;
-use pontoon_plan::node::{Access, Op, Plan, TableScan};
+use pontoon_plan::node::{Access, Plan, TableScan};
 
-use super::columns::{ColumnReader, Columns};
-use super::custom::{CustomExec, schema_of};
+use super::cache::{Chunk, Pruner};
+use super::columns::{ColumnReader, Columns, SpanQueue};
 use super::evaluate::Evaluator;
-use super::lower::{Lowered, unexpected};
 use crate::context::ExecContext;
-use crate::error::{from_arrow, into_datafusion};
-use crate::rows::Executor;
+use crate::error::from_arrow;
 
-/// The operator of a scan. `limit` may be given only if the scan has no filter.
-pub(super) fn scan(executor: &Arc<Executor>, plan: &Plan, limit: Option<u64>) -> Lowered {
-    let (executor, shared, schema) = (
-        Arc::clone(executor),
-        Arc::new(plan.clone()),
-        schema_of(&plan.columns),
-    );
-    let start_schema = Arc::clone(&schema);
-    let start = move |_| {
-        let (executor, plan) = (Arc::clone(&executor), Arc::clone(&shared));
-        let opened = async move {
-            let Op::Scan(scan) = &plan.op else {
-                return Err(unexpected());
-            };
-            let keys = executor.keys_of((&plan, scan), None).await?;
-            let running =
-                BatchedScan::new(&executor.cx, &plan, TableScan::clone(scan), keys, limit)?;
-            Ok(try_unfold(running, |mut running| async move {
-                Ok(running.next().await?.map(|batch| (batch, running)))
-            }))
-        };
-        let batches = opened.try_flatten_stream().map_err(into_datafusion);
-        Ok(Box::pin(RecordBatchStreamAdapter::new(
-            Arc::clone(&start_schema),
-            batches,
-        )) as _)
-    };
-    Lowered {
-        exec: CustomExec::plan("scan", schema, Vec::new(), Arc::new(start)),
-        columns: plan.columns.clone(),
+/// What all partitions of a scan have read.
+pub(crate) struct ScanProgress {
+    rows: AtomicUsize,
+    unfinished: AtomicUsize,
+}
+
+impl ScanProgress {
+    pub(crate) fn new(partitions: usize) -> Arc<Self> {
+        Arc::new(Self {
+            rows: AtomicUsize::new(0),
+            unfinished: AtomicUsize::new(partitions),
+        })
+    }
+
+    fn count(&self, scan: &TableScan, rows: usize) {
+        self.rows.fetch_add(rows, Ordering::Relaxed);
+        // A plan fragment reports the rows it has read. Count per batch, because under a limit the scan
+        // might never reach its end.
+        if let Access::Part(part) = &scan.access {
+            part.read.fetch_add(rows, Ordering::Relaxed);
+        }
     }
 }
 
-/// A running scan that filters batches of columns.
 pub(crate) struct BatchedScan {
     reader: ColumnReader,
     /// Its [`Plan::id`].
     operator: u64,
     scan: TableScan,
     evaluator: Evaluator,
-    schema: SchemaRef,
-    /// Rows read so far.
-    read: usize,
+    pub(crate) pruner: Pruner,
+    progress: Arc<ScanProgress>,
     /// The scan covers the whole table, so its row count updates the table's estimate.
     whole: bool,
 }
@@ -82,53 +65,89 @@ impl BatchedScan {
             reader: ColumnReader::new(cx, &scan, cx.layout(&scan.table)?, keys, limit),
             operator: plan.id,
             evaluator: Evaluator::new(cx.clone(), &plan.columns, Vec::new()),
-            schema: schema_of(&plan.columns),
-            read: 0,
+            pruner: Pruner::default(),
+            progress: ScanProgress::new(1),
             whole: limit.is_none() && matches!(scan.access, Access::Full),
             scan,
         })
     }
 
-    pub(crate) async fn next(&mut self) -> Result<Option<RecordBatch>, SqlError> {
-        loop {
-            let Some(columns) = self.reader.next().await? else {
-                if self.whole {
-                    self.evaluator
-                        .cx
-                        .note_count(self.scan.table.storage, self.read);
-                }
-                return Ok(None);
-            };
-            self.read += columns.rows;
-            // A plan fragment reports the rows it has read. Count per batch, because under a limit the scan
-            // might never reach its end.
-            if let Access::Part(part) = &self.scan.access {
-                part.read.fetch_add(columns.rows, Ordering::Relaxed);
-            }
-            self.evaluator.cx.eval.check_cancelled()?;
-            scheduling::yield_if_long().await;
-            let batch = self.filtered(columns)?;
-            if batch.num_rows() > 0 {
-                return Ok(Some(batch));
-            }
-        }
+    /// Makes it a partition, which also reads from `spans`.
+    pub(crate) fn sharing(
+        mut self,
+        spans: Option<Arc<SpanQueue>>,
+        progress: Arc<ScanProgress>,
+    ) -> Self {
+        self.reader.shared_spans = spans;
+        Self { progress, ..self }
     }
 
-    fn filtered(&self, columns: Columns) -> Result<RecordBatch, SqlError> {
-        let Columns { arrays, rows } = columns;
-        let options = RecordBatchOptions::new().with_row_count(Some(rows));
-        let batch = RecordBatch::try_new_with_options(Arc::clone(&self.schema), arrays, &options)
-            .map_err(from_arrow)?;
-        if self.scan.filter.is_empty() {
-            return Ok(batch);
+    /// The next rows that satisfy the filter.
+    pub(crate) async fn next(&mut self) -> Result<Option<Columns>, SqlError> {
+        while let Some(all) = self.read().await? {
+            let kept = self.filtered(&all, None, all.clone())?;
+            if kept.rows > 0 {
+                return Ok(Some(kept));
+            }
         }
-        let mask = self.evaluator.mask(&self.scan.filter, &batch)?;
-        if mask.true_count() == rows {
-            return Ok(batch);
+        Ok(None)
+    }
+
+    /// The next rows, before the filter.
+    pub(crate) async fn read(&mut self) -> Result<Option<Columns>, SqlError> {
+        let is_pruned = |chunk: &Chunk| {
+            let is_pruned = self.pruner.excludes(chunk, &self.scan, &self.evaluator);
+            if is_pruned {
+                self.progress.count(&self.scan, chunk.len());
+                self.evaluator
+                    .cx
+                    .measure(self.operator, |measured| measured.pruned_chunks += 1);
+            }
+            is_pruned
+        };
+        let Some(columns) = self.reader.next(is_pruned).await? else {
+            if std::mem::take(&mut self.whole)
+                && self.progress.unfinished.fetch_sub(1, Ordering::AcqRel) == 1
+            {
+                self.evaluator.cx.note_count(
+                    self.scan.table.storage,
+                    self.progress.rows.load(Ordering::Relaxed),
+                );
+            }
+            return Ok(None);
+        };
+        self.progress.count(&self.scan, columns.rows);
+        self.evaluator.cx.eval.check_cancelled()?;
+        scheduling::yield_if_long().await;
+        Ok(Some(columns))
+    }
+
+    /// `output` at the rows where `all`, the scan's columns, satisfy the filter. Only `wanted` rows count, if given.
+    pub(crate) fn filtered(
+        &self,
+        all: &Columns,
+        wanted: Option<BooleanArray>,
+        output: Columns,
+    ) -> Result<Columns, SqlError> {
+        if self.scan.filter.is_empty() && wanted.is_none() {
+            return Ok(output);
         }
+        let mask = self.evaluator.mask(&self.scan.filter, all, wanted)?;
+        let filter = if output.arrays.len() > 1 {
+            FilterBuilder::new(&mask).optimize().build()
+        } else {
+            FilterBuilder::new(&mask).build()
+        };
         self.evaluator.cx.measure(self.operator, |measured| {
-            measured.removed += rows - mask.true_count()
+            measured.removed += all.rows - filter.count()
         });
-        filter_record_batch(&batch, &mask).map_err(from_arrow)
+        let arrays = output
+            .arrays
+            .iter()
+            .map(|array| filter.filter(array).map_err(from_arrow));
+        Ok(Columns {
+            arrays: arrays.collect::<Result<_, _>>()?,
+            rows: filter.count(),
+        })
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use arrow::array::ArrayRef;
+use arrow::array::{ArrayRef, RecordBatch};
 use datafusion::execution::SendableRecordBatchStream;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
@@ -14,11 +14,10 @@ use pontoon_plan::result::{RowBatch, RowSource};
 use pontoon_types::Datum;
 use pontoon_types::arrow::{datum_at, value_offsets};
 
-use super::lower::lower;
+use super::translate::operator_for;
 use crate::error::from_datafusion;
-use crate::query::column_positions;
 use crate::remote::is_lost;
-use crate::rows::{Executor, Slots};
+use crate::rows::Executor;
 
 /// Starts a plan and streams its `wanted` columns. If a plan fragment on another node is lost before the
 /// first batch is produced, the whole plan is retried on this node at the same snapshot.
@@ -78,8 +77,6 @@ impl RowSource for StartedStream {
 /// The result of a running DataFusion plan.
 struct Batches {
     stream: SendableRecordBatchStream,
-    /// For each result column, its position in the stream's batches.
-    order: Vec<usize>,
     executor: Arc<Executor>,
 }
 
@@ -89,15 +86,15 @@ impl Batches {
         plan: &Plan,
         wanted: &[Column],
     ) -> Result<Self, SqlError> {
-        let lowered = lower(executor, plan).await?;
-        let order = column_positions(&Slots::new(&lowered.columns), wanted)?;
-        let stream = lowered
-            .exec
-            .execute(0, executor.cx.node_resources.task_context())
-            .map_err(from_datafusion)?;
+        let started = async {
+            let operator = operator_for(executor, plan, wanted).await?;
+            executor.record_operators(&operator);
+            operator
+                .execute(0, executor.cx.node_resources.task_context())
+                .map_err(from_datafusion)
+        };
         Ok(Self {
-            stream,
-            order,
+            stream: executor.tasks().run_until(started).await?,
             executor: Arc::clone(executor),
         })
     }
@@ -105,30 +102,28 @@ impl Batches {
 
 impl RowSource for Batches {
     fn next(&mut self) -> BoxFuture<'_, Result<Option<RowBatch>, SqlError>> {
-        async move {
+        let Self { stream, executor } = self;
+        let next = executor.tasks().run_until(async {
             loop {
-                self.executor.cx.eval.check_cancelled()?;
+                executor.cx.eval.check_cancelled()?;
                 scheduling::move_to_pool().await;
-                let Some(batch) = self.stream.next().await else {
-                    return Ok(None);
-                };
-                let batch = batch.map_err(from_datafusion)?;
-                if batch.num_rows() == 0 {
-                    continue;
+                match stream
+                    .next()
+                    .await
+                    .transpose()
+                    .map_err(from_datafusion)?
+                    .map(RecordBatch::into_parts)
+                {
+                    Some((_, _, 0)) => {}
+                    parts => {
+                        return Ok(
+                            parts.map(|(_, columns, rows)| RowBatch::Columns { columns, rows })
+                        );
+                    }
                 }
-                let columns = self
-                    .order
-                    .iter()
-                    .map(|i| batch.columns().get(*i).cloned())
-                    .collect::<Option<Vec<_>>>()
-                    .ok_or_else(|| SqlError::internal("a batch lacks a column"))?;
-                return Ok(Some(RowBatch::Columns {
-                    columns,
-                    rows: batch.num_rows(),
-                }));
             }
-        }
-        .boxed()
+        });
+        next.boxed()
     }
 }
 

@@ -69,7 +69,7 @@ impl<'a> BatchedWrite<'a> {
             savepoint: None,
             is_stale: false,
         };
-        if in_one_batch || !query::is_worth_vectorizing(&plan) {
+        if in_one_batch || !query::runs_on_datafusion(&plan, cx) {
             batches.collected = query::collect(plan, wanted, cx).await?.into_iter();
         } else {
             let reader = ExecContext {

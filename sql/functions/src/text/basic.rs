@@ -21,7 +21,7 @@ pub(super) fn char_count(text: &str) -> usize {
 }
 
 /// The characters from `from` up to `to`, counted from 0.
-pub(super) fn slice(text: &str, from: usize, to: usize) -> &str {
+pub(crate) fn slice(text: &str, from: usize, to: usize) -> &str {
     if text.is_ascii() {
         let end = to.min(text.len());
         return text.get(from.min(end)..end).unwrap_or("");
@@ -106,7 +106,7 @@ fn negative_length() -> SqlError {
 
 /// The zero-based bounds of `substr(x, from, for)`; positions before the start count towards the length, as
 /// in PostgreSQL.
-pub(super) fn substr_bounds(a: &[Datum]) -> Result<(usize, usize), SqlError> {
+pub(crate) fn substr_bounds(a: &[Datum]) -> Result<(usize, usize), SqlError> {
     let start = a.int(1)?;
     let end = if a.len() > 2 {
         let count = a.int(2)?;

@@ -3,7 +3,7 @@
 //! `regexp_functions` has the `regexp_*` SQL functions. `pattern` has LIKE, SIMILAR TO and the `~` operators.
 //! `basic` has length, substring, concatenation and the like; `bytes` has bytea, encodings, digests, quoting.
 
-mod basic;
+pub(crate) mod basic;
 mod bytes;
 pub(crate) mod case;
 mod format;

@@ -11,7 +11,7 @@ use pontoon_bind::analysis::same::same;
 use pontoon_bind::analysis::walk::is_volatile;
 use pontoon_bind::definitions::index::{BoundIndex, normalized};
 use pontoon_bind::tree::{ColId, Column, Expr};
-use pontoon_catalog::desc::TableDesc;
+use pontoon_catalog::desc::{IndexDesc, TableDesc};
 use pontoon_catalog::statistics::{IndexStatistics, TableEstimate};
 use pontoon_catalog::table::entry::EntryDecoder;
 
@@ -62,6 +62,25 @@ pub(super) struct ScanChoice<'a> {
     pub(super) goal: Goal<'a>,
     /// The estimated rows that satisfy all conditions.
     rows: f64,
+}
+
+impl ScanChoice<'_> {
+    /// The share of an index's entries whose row lies far from that of the previous one.
+    fn scattered_share(&self, index: &IndexDesc) -> f64 {
+        let first = index
+            .columns
+            .first()
+            .filter(|first| first.expression.is_none())
+            .and_then(|first| self.scanned.table.columns.get(first.column));
+        let correlation = first.and_then(|column| {
+            self.estimate
+                .statistics
+                .as_ref()?
+                .column(column)?
+                .correlation
+        });
+        1.0 - correlation.unwrap_or(0.0).powi(2)
+    }
 }
 
 /// One way to find the rows.
@@ -165,14 +184,15 @@ impl Planner<'_> {
                 .statistics
                 .as_ref()
                 .and_then(|known| known.column(table.columns.get(*position)?));
-            self.columns.insert(
-                column.id,
-                ColumnFacts::new(
-                    estimate,
-                    statistics,
-                    is_unique(&Expr::Column(column.id, column.ty)),
-                ),
+            let mut facts = ColumnFacts::new(
+                estimate,
+                statistics,
+                is_unique(&Expr::Column(column.id, column.ty)),
             );
+            if table.storage_key.contains(position) {
+                facts.key_columns = table.storage_key.len();
+            }
+            self.columns.insert(column.id, facts);
         }
         for index in indexes.iter().filter(|_| !is_known) {
             for (at, key) in index
@@ -276,7 +296,8 @@ impl Planner<'_> {
         let ((cost, is_batched), path) =
             priced.min_by(|a, b| a.0.0.of_share(wanted).total_cmp(&b.0.0.of_share(wanted)))?;
         let (mut scan, above) = scan_by(scanned, path, conditions);
-        (scan.is_batched, scan.is_ordered) = (is_batched, is_ordered);
+        let is_forced = self.env.forces_batches && !self.is_repeated;
+        (scan.is_batched, scan.is_ordered) = (is_batched || is_forced, is_ordered);
         let scanned_rows = (rows / self.share(&above, &is_own).max(1e-9)).min(estimate.rows());
         let columns = scanned
             .columns
@@ -343,7 +364,9 @@ impl Planner<'_> {
         let rows = (choice.estimate.rows() * share)
             .min(if access.unique { lookups } else { f64::MAX })
             .max(1.0);
-        let seeks = lookups * if access.unique { cost::GET } else { cost::SEEK };
+        let seeks = lookups
+            * (cost::of_cache_miss(choice.estimate)
+                + if access.unique { cost::GET } else { cost::SEEK });
         let access = if matched.is_empty() && index.desc.is_none() {
             Access::Full
         } else {
@@ -356,7 +379,8 @@ impl Planner<'_> {
     }
 
     /// The cost of reading one row of a path from the store, and the requests before its first row.
-    fn read_cost(&self, scanned: ScannedTable<'_>, access: &Access) -> (f64, f64) {
+    fn read_cost(&self, choice: &ScanChoice<'_>, access: &Access) -> (f64, f64) {
+        let scanned = choice.scanned;
         match access {
             Access::Key(keys) if let Some(index) = &keys.index => {
                 let needed = scanned
@@ -369,7 +393,12 @@ impl Planner<'_> {
                     &Vec::from_iter(needed.map(|(at, _)| *at)),
                 ) {
                     Some(_) => (cost::NEXT_ENTRY, 1.0),
-                    None => (cost::NEXT_ENTRY + cost::GET, 2.0),
+                    None => (
+                        cost::NEXT_ENTRY
+                            + cost::GET
+                            + cost::of_cache_miss(choice.estimate) * choice.scattered_share(index),
+                        2.0,
+                    ),
                 }
             }
             Access::Search(search) => (cost::GET, 1.0 + search.search.leaves().len() as f64),
@@ -390,7 +419,7 @@ impl Planner<'_> {
             filters.clone().next().is_some(),
             cost::of_exprs(filters.filter(|own| !own.has_subquery())),
         );
-        let (read, requests) = self.read_cost(choice.scanned, &path.access);
+        let (read, requests) = self.read_cost(choice, &path.access);
         let (is_full, remote) = (
             matches!(path.access, Access::Full),
             f64::from(self.env.has_peers),
@@ -417,15 +446,16 @@ impl Planner<'_> {
             return (by_rows, false);
         }
         // Only full scans fill the column cache. It holds just the columns that they need.
-        let fits = choice
+        let bytes = choice
             .estimate
             .statistics
             .as_ref()
-            .is_some_and(|known| known.row_bytes * path.rows < 2.0 * self.env.cache_bytes);
-        let read = if is_full && fits && !path.reverse {
-            cost::CACHED_ROW
-        } else {
-            read
+            .filter(|_| is_full && !path.reverse)
+            .map(|known| known.row_bytes * path.rows);
+        let read = match bytes {
+            Some(bytes) if bytes < 2.0 * self.env.cache_bytes => cost::CACHED_ROW,
+            Some(bytes) if bytes < self.env.cache_disk_bytes => cost::FILED_ROW,
+            _ => read,
         };
         let first = first + cost::BATCH_SETUP + remote * cost::ROUND_TRIP;
         let batched = Cost {

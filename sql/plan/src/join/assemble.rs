@@ -26,6 +26,27 @@ fn join(
         true => (Vec::new(), conditions),
         false => keys_and_residual(conditions, &free::ids(&right.columns)),
     };
+    // DataFusion cannot run a subquery for each pair within a join.
+    if kind == JoinType::Inner && !keys.is_empty() && residual.iter().any(Expr::has_subquery) {
+        let columns = left.columns.iter().chain(&right.columns).cloned().collect();
+        let (left, right) = (Box::new(left), Box::new(right));
+        let pairs = Plan::new(
+            Op::Join {
+                kind,
+                left,
+                right,
+                keys,
+                residual: Vec::new(),
+                lateral,
+            },
+            columns,
+            rows,
+        );
+        return pairs.below(rows, |input| Op::Filter {
+            input,
+            conditions: residual,
+        });
+    }
     let joined = right
         .columns
         .iter()

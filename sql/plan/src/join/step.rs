@@ -26,6 +26,8 @@ struct EdgeEstimate {
     share: f64,
     /// The rows of the larger table of an equality; 0 for another condition.
     table_rows: f64,
+    /// For each side of an equality that is part of a composite key: its leaf, and the columns and rows of that key.
+    key_parts: SmallVec<[(Leaves, usize, f64); 2]>,
     /// The leaves for which it is a hash key.
     hashes: Leaves,
     cost: f64,
@@ -142,6 +144,22 @@ impl<'g, 'e> JoinPricer<'g, 'e> {
                 })
             }
         };
+        let key_part = |expr: &Expr| {
+            let facts = self
+                .planner
+                .facts(expr)
+                .filter(|facts| facts.key_columns > 1)?;
+            Some((
+                graph.leaves_of(&expr.columns()),
+                facts.key_columns,
+                facts.rows,
+            ))
+        };
+        let key_parts = key
+            .iter()
+            .flat_map(|key| [&key.left, &key.right])
+            .filter_map(key_part)
+            .collect();
         let (share, table_rows) = match key.map(|key| (side(&key.left), side(&key.right))) {
             Some(_) if edge.is_settled => (1.0, 0.0),
             Some((a, b)) => (a.2 * b.2 / a.0.max(b.0), a.1.max(b.1)),
@@ -164,6 +182,7 @@ impl<'g, 'e> JoinPricer<'g, 'e> {
         EdgeEstimate {
             share,
             table_rows,
+            key_parts,
             hashes,
             cost: cost::of_exprs([&edge.condition]),
             may_push,
@@ -213,7 +232,16 @@ impl<'g, 'e> JoinPricer<'g, 'e> {
             }
             classes.extend(edge.class);
         }
-        f64::max(equal, 1.0 / table_rows) * other
+        // Columns that match a whole key are likely to reference it.
+        let parts = || {
+            self.estimates_of(edges)
+                .flat_map(|estimate| &estimate.key_parts)
+        };
+        let whole_keys = parts().filter(|(leaf, columns, _)| {
+            parts().filter(|(own, ..)| own == leaf).count() >= *columns
+        });
+        let key_rows = whole_keys.map(|(.., rows)| *rows).reduce(f64::max);
+        f64::max(equal, 1.0 / key_rows.unwrap_or(table_rows).max(1.0)) * other
     }
 
     pub(super) fn conditions(&self, edges: &[usize]) -> Vec<Expr> {

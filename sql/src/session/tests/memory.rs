@@ -54,10 +54,9 @@ const NON_EQUI_JOINS: &[(&str, u32)] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn non_equi_joins_are_correct_or_run_out_of_memory() {
+async fn non_equi_joins_are_correct_in_memory_and_on_disk() {
     let db = Db::in_memory();
     three_tables(&db).await;
-    let mut refused = 0;
     for (join, rows) in NON_EQUI_JOINS {
         let sql = format!(
             "{} SELECT count(*), max(length(r.pad)) FROM {join}",
@@ -67,17 +66,11 @@ async fn non_equi_joins_are_correct_or_run_out_of_memory() {
         let mut client = connect(&with_memory(&db, 512 * MIB).await);
         client.check(&sql, &correct).await;
         let mut client = connect(&with_memory(&db, 2 * MIB).await);
-        let found = client.sql(&sql).await;
-        refused += usize::from(found.starts_with("53200 out of memory"));
-        let is_acceptable = found == correct || found.starts_with("53200 out of memory");
-        assert!(is_acceptable, "{sql}\n{found}");
+        client.check(&sql, &correct).await;
     }
-    assert!(refused > 0, "memory was never short");
 }
 
-/// DataFusion's join can lose the unmatched rows of `l` if memory runs out at its last input batch; the query
-/// must fail instead. The columns are numbers because rows with text run out of memory before the join, in
-/// the read-ahead that measures row width.
+/// DataFusion's join can lose the unmatched rows of `l` if memory runs out at its last input batch.
 #[tokio::test(flavor = "multi_thread")]
 async fn outer_joins_of_numbers_lose_no_rows_when_memory_is_short() {
     let db = Db::in_memory();
@@ -97,8 +90,7 @@ async fn outer_joins_of_numbers_lose_no_rows_when_memory_is_short() {
         let mut client = connect(&with_memory(&db, 512 * MIB).await);
         client.check(&sql, &format!("{rows}|10\nSELECT 1")).await;
         let mut client = connect(&with_memory(&db, MIB).await);
-        let found = client.sql(&sql).await;
-        assert!(found.starts_with("53200 out of memory"), "{sql}\n{found}");
+        client.check(&sql, &format!("{rows}|10\nSELECT 1")).await;
     }
 }
 
@@ -145,7 +137,9 @@ async fn a_large_sort_does_not_make_small_queries_fail() {
 
 async fn sorted_on_disk(client: &mut Client) -> String {
     client
-        .sql("SELECT w, length(pad) FROM r ORDER BY pad, w DESC OFFSET 9999")
+        .sql(
+            "SELECT w, length(pad) FROM r, generate_series(1, 4) ORDER BY pad, w DESC OFFSET 39999",
+        )
         .await
 }
 
@@ -172,6 +166,48 @@ async fn sorts_spill_into_the_data_directory() {
     let expected = "53400 temporary file size exceeds the limit of this node (1024kB)";
     assert!(refused.starts_with(expected), "{refused}");
     db.shutdown().await.unwrap();
+}
+
+/// Without disk space each query fails, which shows that it spills.
+#[tokio::test(flavor = "multi_thread")]
+async fn joins_windows_set_operations_and_ctes_spill() {
+    let db = Db::in_memory();
+    three_tables(&db).await;
+    let without_disk = EngineConfig {
+        memory_bytes: 2 * MIB,
+        disk_bytes: 0,
+        ..EngineConfig::default()
+    };
+    let mut clients = [
+        connect(&with_memory(&db, 2 * MIB).await),
+        connect(&Engine::open(db.clone(), without_disk).await.unwrap()),
+    ];
+    let wide = "SELECT w, pad || w AS pad FROM r, (VALUES (1), (2)) twice";
+    for (query, rows) in [
+        (
+            format!("SELECT a.pad FROM ({wide}) a JOIN ({wide}) b USING (pad)"),
+            40_000,
+        ),
+        (
+            format!("SELECT lag(pad, 15000) OVER (ORDER BY w) FROM ({wide}) a"),
+            5_000,
+        ),
+        (
+            format!(
+                "SELECT pad || n FROM ({wide}) a, generate_series(1, 3) n EXCEPT ALL SELECT pad || w || 1 FROM r"
+            ),
+            50_000,
+        ),
+        (
+            format!("WITH a AS MATERIALIZED ({wide}) SELECT pad FROM a"),
+            20_000,
+        ),
+    ] {
+        let sql = format!("SELECT count(pad) FROM ({query}) q (pad)");
+        clients[0].check(&sql, &format!("{rows}\nSELECT 1")).await;
+        let refused = clients[1].sql(&sql).await;
+        assert!(refused.starts_with("53400"), "{sql}\n{refused}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,4 @@
-//! The encoding of numerics. Keys hold order-preserving bytes. Arrow columns and stored rows hold the *full
+//! The encoding of numerics. Keys hold order-preserving bytes. Stored rows hold the *full
 //! form*: those bytes, then two bytes of display scale.
 //!
 //! ```text
@@ -11,6 +11,7 @@
 
 use num_bigint::BigInt;
 
+use super::column::ShortNumeric;
 use super::value::{Numeric, pow10};
 
 const NEG_INFINITY: u8 = 0x10;
@@ -131,5 +132,38 @@ impl Numeric {
             if mask == 0 { value } else { -value },
             scale,
         ))
+    }
+}
+
+impl ShortNumeric {
+    /// Decodes the full form of a number of up to 18 digits; `None` for any other bytes.
+    #[inline]
+    pub(super) fn of_bytes(bytes: &[u8]) -> Option<Self> {
+        let (key, scale) = bytes.split_last_chunk::<2>()?;
+        let scale = u16::from_be_bytes(*scale);
+        let (mask, exponent, pairs) = match key {
+            [ZERO] => return Some(Self { unscaled: 0, scale }),
+            [POSITIVE, a, b, c, pairs @ .., _] => (0, [0, *a, *b, *c], pairs),
+            [NEGATIVE, a, b, c, pairs @ .., _] => (0xFF, [0, !a, !b, !c], pairs),
+            _ => return None,
+        };
+        if pairs.len() > 9 {
+            return None;
+        }
+        let digits = pairs.iter().fold(0_i64, |value, pair| {
+            value * 100 + i64::from(pair ^ mask) - 1
+        });
+        let magnitude =
+            match i64::from(u32::from_be_bytes(exponent)) - BIAS - 2 * pairs.len() as i64
+                + i64::from(scale)
+            {
+                // Drops the zero that pads an odd number of digits.
+                -1 => digits / 10,
+                shift => Self::shifted(digits, usize::try_from(shift).ok()?)?,
+            };
+        Some(Self {
+            unscaled: if mask == 0 { magnitude } else { -magnitude },
+            scale,
+        })
     }
 }

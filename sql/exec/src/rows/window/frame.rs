@@ -28,7 +28,7 @@ enum Bound {
 }
 
 /// The frame clause of a call, its offsets computed.
-pub(super) struct Frame {
+pub(crate) struct Frame {
     unit: FrameUnit,
     start: Bound,
     end: Bound,
@@ -40,7 +40,7 @@ pub(super) struct Frame {
 impl Executor {
     /// Computes the offsets of a call's frame, which are the same for all rows. `None`: the call has
     /// PostgreSQL's default frame, up to the last peer of the row.
-    pub(super) async fn frame_of(
+    pub(crate) async fn frame_of(
         &self,
         call: &WindowCall,
         outer: Option<&Env<'_>>,
@@ -106,48 +106,65 @@ impl Executor {
 /// The frames of the rows of one partition.
 pub(super) struct Frames<'a> {
     frame: Option<&'a Frame>,
-    partition: &'a Partition,
     /// Start and end of the previous RANGE frame.
     head: usize,
     tail: usize,
 }
 
 impl<'a> Frames<'a> {
-    pub(super) fn new(frame: Option<&'a Frame>, partition: &'a Partition) -> Self {
+    pub(super) fn new(frame: Option<&'a Frame>) -> Self {
         Self {
             frame,
-            partition,
             head: 0,
             tail: 0,
         }
     }
 
     /// The frame of the row at `at`, as positions within the partition. Rows are asked for in order.
-    pub(super) fn of(&mut self, at: usize, cx: &dyn EvalContext) -> Result<Range<usize>, SqlError> {
+    pub(super) fn of(
+        &mut self,
+        partition: &mut Partition,
+        at: usize,
+        cx: &dyn EvalContext,
+    ) -> Result<Range<usize>, SqlError> {
         let Some(frame) = self.frame else {
-            return Ok(0..self.partition.peers_of(at).end);
+            return Ok(0..partition.peers_of(at)?.end);
         };
         let start = match &frame.start {
             Bound::Unbounded => 0,
             Bound::Current if frame.unit == FrameUnit::Rows => at,
-            Bound::Current => self.partition.peers_of(at).start,
+            Bound::Current => partition.peers_of(at)?.start,
             Bound::Count { count, preceding } => {
-                self.counted(frame.unit, at, *count, *preceding).start
+                Self::counted(partition, frame.unit, at, *count, *preceding)?.start
             }
             Bound::Value { offset, preceding } => {
-                self.head = self.by_value(frame, at, self.head, (offset, *preceding, true), cx)?;
+                self.head = Self::by_value(
+                    partition,
+                    frame,
+                    at,
+                    self.head,
+                    (offset, *preceding, true),
+                    cx,
+                )?;
                 self.head
             }
         };
         let end = match &frame.end {
-            Bound::Unbounded => self.partition.rows.len(),
+            Bound::Unbounded => partition.len(),
             Bound::Current if frame.unit == FrameUnit::Rows => at + 1,
-            Bound::Current => self.partition.peers_of(at).end,
+            Bound::Current => partition.peers_of(at)?.end,
             Bound::Count { count, preceding } => {
-                self.counted(frame.unit, at, *count, *preceding).end
+                Self::counted(partition, frame.unit, at, *count, *preceding)?.end
             }
             Bound::Value { offset, preceding } => {
-                self.tail = self.by_value(frame, at, self.tail, (offset, *preceding, false), cx)?;
+                self.tail = Self::by_value(
+                    partition,
+                    frame,
+                    at,
+                    self.tail,
+                    (offset, *preceding, false),
+                    cx,
+                )?;
                 self.tail
             }
         };
@@ -155,32 +172,37 @@ impl<'a> Frames<'a> {
     }
 
     /// The row or peer group at offset `count`; an empty range at the partition's edge if out of bounds.
-    fn counted(&self, unit: FrameUnit, at: usize, count: usize, preceding: bool) -> Range<usize> {
-        let rows = self.partition.rows.len();
+    fn counted(
+        partition: &mut Partition,
+        unit: FrameUnit,
+        at: usize,
+        count: usize,
+        preceding: bool,
+    ) -> Result<Range<usize>, SqlError> {
+        let rows = partition.len();
         let from = if unit == FrameUnit::Rows {
             at
         } else {
-            self.partition.group_of(at)
+            partition.group_of(at)?
         };
         let place = if preceding {
             match from.checked_sub(count) {
                 Some(place) => place,
-                None => return 0..0,
+                None => return Ok(0..0),
             }
         } else {
             from.saturating_add(count)
         };
         if unit == FrameUnit::Rows {
-            return place.min(rows)..place.saturating_add(1).min(rows);
+            return Ok(place.min(rows)..place.saturating_add(1).min(rows));
         }
-        let group = self.partition.groups.get(place);
-        group.cloned().unwrap_or(rows..rows)
+        partition.group(place)
     }
 
     /// Finds a RANGE bound for the row at `at`, searching from `from`: with `start` the frame's first row,
     /// otherwise the first row after the frame.
     fn by_value(
-        &self,
+        partition: &mut Partition,
         frame: &Frame,
         at: usize,
         from: usize,
@@ -188,13 +210,13 @@ impl<'a> Frames<'a> {
         cx: &dyn EvalContext,
     ) -> Result<usize, SqlError> {
         check_offset(offset)?;
-        let keys = &self.partition.keys;
-        let current = keys.get(at).unwrap_or(&Datum::Null);
+        let current = &partition.key_at(at)?.clone();
         let edge = Edge {
             subtract: preceding != frame.descending,
             less: start == frame.descending,
         };
-        for (i, key) in keys.iter().enumerate().skip(from) {
+        for i in from..partition.len() {
+            let key = partition.key_at(i)?;
             // NULLs are peers of each other and lie beyond every offset of a value.
             let is_before_edge = match (key.is_null(), current.is_null()) {
                 (false, false) => in_range(key, current, offset, edge, cx)? != start,
@@ -207,6 +229,6 @@ impl<'a> Frames<'a> {
                 return Ok(i);
             }
         }
-        Ok(keys.len())
+        Ok(partition.len())
     }
 }

@@ -1,8 +1,11 @@
 //! Window functions: sorts each partition, computes each row's frame, and evaluates the function over it.
 //!
 //! `ranking` has all functions that are not aggregates, including `lag`, `lead` and `nth_value`.
+//! `partition` holds the sorted rows, in the lists of `paged`.
 
 mod frame;
+mod paged;
+mod partition;
 mod ranking;
 
 use std::collections::BTreeMap;
@@ -11,7 +14,6 @@ use std::ops::Range;
 use pontoon_base::error::SqlError;
 use pontoon_base::{interrupt, memory_limit};
 use pontoon_bind::tree::{Column, WindowCall};
-use pontoon_parse::Exclusion;
 use pontoon_plan::node::Plan;
 use pontoon_types::Datum;
 use pontoon_types::registry::FunctionBody;
@@ -20,7 +22,11 @@ use super::Values;
 use super::aggregate::{aggregate_impl, initial_state};
 use super::env::{Env, Slots};
 use super::executor::{Executor, Subqueries};
-use frame::{Frame, Frames};
+use frame::Frames;
+
+pub(crate) use frame::Frame;
+pub(crate) use paged::PagedList;
+pub(crate) use partition::Partition;
 
 /// Rows between two interrupt checks.
 const PAUSE_ROWS: usize = 1_024;
@@ -35,72 +41,6 @@ struct RowKeys {
     key: Datum,
     /// Position of the row in the input.
     row: usize,
-}
-
-/// One sorted partition.
-struct Partition {
-    /// The rows' positions in the input, in window order.
-    rows: Vec<usize>,
-    /// For each of them the number of its peer group.
-    peers: Vec<usize>,
-    /// The bounds of each peer group, as indexes into `rows`.
-    groups: Vec<Range<usize>>,
-    /// For each row the value of the first key in ORDER BY.
-    keys: Vec<Datum>,
-}
-
-impl Partition {
-    /// Sorts the rows of a partition.
-    fn new(mut members: Vec<RowKeys>) -> Result<Self, SqlError> {
-        interrupt::sort_by(&mut members, |a, b| a.order.cmp(&b.order))?;
-        let mut groups: Vec<Range<usize>> = Vec::new();
-        let mut peers = Vec::with_capacity(members.len());
-        for same in members.chunk_by(|a, b| a.order == b.order) {
-            let from = peers.len();
-            peers.resize(from + same.len(), groups.len());
-            groups.push(from..peers.len());
-        }
-        Ok(Self {
-            rows: members.iter().map(|m| m.row).collect(),
-            peers,
-            groups,
-            keys: members.into_iter().map(|m| m.key).collect(),
-        })
-    }
-
-    /// The peer group index of the row at position `at`.
-    fn group_of(&self, at: usize) -> usize {
-        self.peers.get(at).copied().unwrap_or(0)
-    }
-
-    /// The bounds of the peer group of the row at position `at`.
-    fn peers_of(&self, at: usize) -> Range<usize> {
-        let group = self.groups.get(self.group_of(at));
-        group.cloned().unwrap_or(at..at + 1)
-    }
-
-    /// The positions that remain of the `frame` of the row at `at` after EXCLUDE.
-    fn remaining(
-        &self,
-        frame: Range<usize>,
-        at: usize,
-        exclusion: Option<Exclusion>,
-    ) -> impl DoubleEndedIterator<Item = usize> {
-        let excluded = match exclusion {
-            None => 0..0,
-            Some(Exclusion::CurrentRow) => at..at + 1,
-            Some(Exclusion::Group | Exclusion::Ties) => self.peers_of(at),
-        };
-        let own = (exclusion == Some(Exclusion::Ties) && frame.contains(&at)).then_some(at);
-        (frame.start..frame.end.min(excluded.start))
-            .chain(own)
-            .chain(frame.start.max(excluded.end)..frame.end)
-    }
-
-    /// The call's arguments for the row at position `at`; `None` if FILTER rejects the row.
-    fn args_at<'a>(&self, at: usize, args: &'a [Option<Values>]) -> Option<&'a Values> {
-        args.get(*self.rows.get(at)?)?.as_ref()
-    }
 }
 
 impl Executor {
@@ -224,59 +164,83 @@ impl Executor {
         outer: Option<&Env<'_>>,
     ) -> Result<(Vec<Datum>, Vec<usize>), SqlError> {
         let frame = self.frame_of(call, outer).await?;
-        let args = self.window_args(rows, columns, call, outer).await?;
+        let mut args = self.window_args(rows, columns, call, outer).await?;
         let mut partitions: BTreeMap<Vec<u8>, Vec<RowKeys>> = BTreeMap::new();
         for mut keyed in self.window_keys(rows, columns, call, outer).await? {
             let partition = std::mem::take(&mut keyed.partition);
             partitions.entry(partition).or_default().push(keyed);
         }
-        let mut out = vec![Datum::Null; rows.len()];
-        let mut order = Vec::with_capacity(rows.len());
-        for members in partitions.into_values() {
-            let partition = Partition::new(members)?;
-            let values = match &call.function.body {
-                FunctionBody::Window { native } => {
-                    self.ranking(native, call, &partition, frame.as_ref(), &args)
-                        .await?
-                }
-                _ => {
-                    self.framed_aggregate(call, &partition, frame.as_ref(), &args)
-                        .await?
-                }
-            };
-            for (i, value) in partition.rows.iter().zip(values) {
-                if let Some(place) = out.get_mut(*i) {
-                    *place = value;
-                }
+
+        let (mut order, mut partition, mut values) = (
+            Vec::with_capacity(rows.len()),
+            Partition::default(),
+            PagedList::default(),
+        );
+        for mut members in partitions.into_values() {
+            interrupt::sort_by(&mut members, |a, b| a.order.cmp(&b.order))?;
+            let mut last = None;
+            for member in members {
+                let starts_group = last.as_ref() != Some(&member.order);
+                partition.push(
+                    member.key,
+                    args.get_mut(member.row).and_then(Option::take),
+                    starts_group,
+                )?;
+                order.push(member.row);
+                last = Some(member.order);
             }
-            order.extend(partition.rows);
+            self.window_values(call, &mut partition, frame.as_ref(), &mut values)
+                .await?;
+            partition.clear();
+        }
+        let mut out = vec![Datum::Null; rows.len()];
+        for (row, value) in order.iter().zip(values.into_resident()) {
+            if let Some(place) = out.get_mut(*row) {
+                *place = value;
+            }
         }
         Ok((out, order))
+    }
+
+    /// Appends the value of a call for each row of a partition to `out`.
+    pub(crate) async fn window_values(
+        &self,
+        call: &WindowCall,
+        partition: &mut Partition,
+        frame: Option<&Frame>,
+        out: &mut PagedList<Datum>,
+    ) -> Result<(), SqlError> {
+        match &call.function.body {
+            _ if partition.len() == 0 => Ok(()),
+            FunctionBody::Window { native } => {
+                self.ranking(native, call, partition, frame, out).await
+            }
+            _ => self.framed_aggregate(call, partition, frame, out).await,
+        }
     }
 
     async fn framed_aggregate(
         &self,
         call: &WindowCall,
-        partition: &Partition,
+        partition: &mut Partition,
         frame: Option<&Frame>,
-        args: &[Option<Values>],
-    ) -> Result<Vec<Datum>, SqlError> {
+        out: &mut PagedList<Datum>,
+    ) -> Result<(), SqlError> {
         let cx = self.cx.eval.as_ref();
         let aggregate = aggregate_impl(call.function)?;
         let start = || initial_state(call.function, &call.args, &self.cx.eval);
-        let mut out = Vec::with_capacity(partition.rows.len());
         let mut state = start()?;
         let mut covered = 0..0;
         let mut last: Option<(Range<usize>, Datum)> = None;
-        let mut frames = Frames::new(frame, partition);
+        let mut frames = Frames::new(frame);
         let mut rows_aggregated = 0;
-        for at in 0..partition.rows.len() {
-            let frame = frames.of(at, cx)?;
+        for at in 0..partition.len() {
+            let frame = frames.of(partition, at, cx)?;
             if let Some((before, value)) = &last
                 && *before == frame
                 && call.exclusion.is_none()
             {
-                out.push(value.clone());
+                out.push(value.clone())?;
                 continue;
             }
             // A frame that only grows at its end reuses the aggregate state.
@@ -284,12 +248,12 @@ impl Executor {
                 state = start()?;
                 covered = frame.start..frame.start;
             }
-            for i in partition.remaining(covered.end..frame.end, at, call.exclusion) {
+            for i in partition.remaining(covered.end..frame.end, at, call.exclusion)? {
                 rows_aggregated += 1;
                 if rows_aggregated % PAUSE_ROWS == 0 {
                     self.pause().await?;
                 }
-                if let Some(values) = partition.args_at(i, args)
+                if let Some(values) = partition.args_at(i)?
                     && !(aggregate.strict && values.iter().any(Datum::is_null))
                 {
                     state.update(values)?;
@@ -297,10 +261,9 @@ impl Executor {
             }
             covered = frame.start..frame.end.max(frame.start);
             let value = state.finish(cx)?;
-            memory_limit::track_allocation(value.estimated_memory())?;
-            out.push(value.clone());
+            out.push(value.clone())?;
             last = Some((frame, value));
         }
-        Ok(out)
+        Ok(())
     }
 }

@@ -5,82 +5,80 @@ use pontoon_bind::tree::WindowCall;
 use pontoon_types::Datum;
 
 use super::frame::{Frame, Frames};
-use super::{PAUSE_ROWS, Partition};
-use crate::rows::Values;
+use super::{PAUSE_ROWS, PagedList, Partition};
 use crate::rows::executor::Executor;
 
 fn int(n: usize) -> Datum {
     Datum::Int8(i64::try_from(n).unwrap_or(i64::MAX))
 }
 
-/// A call on one partition, with its arguments.
+/// A call on one partition.
 struct Call<'a> {
-    partition: &'a Partition,
-    /// The evaluated arguments of each row of all partitions. Never `None`: FILTER is for aggregates.
-    args: &'a [Option<Values>],
+    partition: &'a mut Partition,
     arg_count: usize,
 }
 
 impl Executor {
-    /// The values of a window function for the rows of a partition.
+    /// Appends the values of a window function for the rows of a partition.
     pub(super) async fn ranking(
         &self,
         name: &str,
         call: &WindowCall,
-        partition: &Partition,
+        partition: &mut Partition,
         frame: Option<&Frame>,
-        args: &[Option<Values>],
-    ) -> Result<Vec<Datum>, SqlError> {
-        let partition_call = Call {
-            partition,
-            args,
-            arg_count: call.args.len(),
-        };
-        let mut frames = Frames::new(frame, partition);
-        let mut out = Vec::with_capacity(partition.rows.len());
-        for at in 0..partition.rows.len() {
-            if at % PAUSE_ROWS == 0 {
+        out: &mut PagedList<Datum>,
+    ) -> Result<(), SqlError> {
+        let (mut own, mut frames) = (
+            Call {
+                partition,
+                arg_count: call.args.len(),
+            },
+            Frames::new(frame),
+        );
+        for at in 0..own.partition.len() {
+            if out.len().is_multiple_of(PAUSE_ROWS) {
                 self.pause().await?;
             }
             out.push(match name {
-                "ntile" => partition_call.ntile(at)?,
-                "lag" => partition_call.neighbour(at, true),
-                "lead" => partition_call.neighbour(at, false),
+                "ntile" => own.ntile(at)?,
+                "lag" => own.neighbour(at, true)?,
+                "lead" => own.neighbour(at, false)?,
                 "first_value" | "last_value" | "nth_value" => {
-                    let frame = frames.of(at, self.cx.eval.as_ref())?;
-                    let mut rows = partition.remaining(frame, at, call.exclusion);
+                    let frame = frames.of(own.partition, at, self.cx.eval.as_ref())?;
+                    let mut rows = own.partition.remaining(frame, at, call.exclusion)?;
                     let wanted = match name {
                         "first_value" => rows.next(),
                         "last_value" => rows.next_back(),
-                        _ => partition_call.nth(at)?.and_then(|n| rows.nth(n)),
+                        _ => own.nth(at)?.and_then(|n| rows.nth(n)),
                     };
-                    match wanted {
-                        Some(wanted) => partition_call.arg(wanted, 0),
-                        None => Datum::Null,
-                    }
+                    wanted.map_or(Ok(Datum::Null), |wanted| own.arg(wanted, 0))?
                 }
-                _ => partition_call.rank(name, at)?,
-            });
+                _ => own.rank(name, at)?,
+            })?;
         }
-        Ok(out)
+        Ok(())
     }
 }
 
 impl Call<'_> {
     /// Argument `n`, from 0, of the partition's row `at`; NULL if the call omits it.
-    fn arg(&self, at: usize, n: usize) -> Datum {
-        let row = self.partition.args_at(at, self.args);
-        row.and_then(|a| a.get(n)).cloned().unwrap_or_default()
+    fn arg(&mut self, at: usize, n: usize) -> Result<Datum, SqlError> {
+        Ok(self
+            .partition
+            .args_at(at)?
+            .and_then(|a| a.get(n))
+            .cloned()
+            .unwrap_or_default())
     }
 
     /// Evaluates a ranking function for the row at `at`.
-    fn rank(&self, name: &str, at: usize) -> Result<Datum, SqlError> {
-        let count = self.partition.rows.len();
-        let group = self.partition.peers_of(at);
+    fn rank(&mut self, name: &str, at: usize) -> Result<Datum, SqlError> {
+        let count = self.partition.len();
+        let group = self.partition.peers_of(at)?;
         Ok(match name {
             "row_number" => int(at + 1),
             "rank" => int(group.start + 1),
-            "dense_rank" => int(self.partition.group_of(at) + 1),
+            "dense_rank" => int(self.partition.group_of(at)? + 1),
             "percent_rank" if count <= 1 => Datum::Float8(0.0),
             "percent_rank" => Datum::Float8(group.start as f64 / (count - 1) as f64),
             "cume_dist" => Datum::Float8(group.end as f64 / count as f64),
@@ -93,8 +91,8 @@ impl Call<'_> {
     }
 
     /// The bucket count is taken from the partition's first row.
-    fn ntile(&self, at: usize) -> Result<Datum, SqlError> {
-        let Some(buckets) = self.arg(0, 0).as_i64() else {
+    fn ntile(&mut self, at: usize) -> Result<Datum, SqlError> {
+        let Some(buckets) = self.arg(0, 0)?.as_i64() else {
             return Ok(Datum::Null);
         };
         let buckets = positive(buckets).ok_or_else(|| {
@@ -103,7 +101,7 @@ impl Call<'_> {
                 "argument of ntile must be greater than zero",
             )
         })?;
-        let count = self.partition.rows.len();
+        let count = self.partition.len();
         let (bucket_rows, larger_buckets) = (count / buckets, count % buckets);
         let boundary = larger_buckets * (bucket_rows + 1);
         let bucket = if at < boundary {
@@ -115,11 +113,11 @@ impl Call<'_> {
     }
 
     /// `lag(value, offset, default)` if `before`, otherwise `lead`.
-    fn neighbour(&self, at: usize, before: bool) -> Datum {
+    fn neighbour(&mut self, at: usize, before: bool) -> Result<Datum, SqlError> {
         let offset = if self.arg_count > 1 {
-            match self.arg(at, 1).as_i64() {
+            match self.arg(at, 1)?.as_i64() {
                 Some(offset) => offset,
-                None => return Datum::Null,
+                None => return Ok(Datum::Null),
             }
         } else {
             1
@@ -131,15 +129,15 @@ impl Call<'_> {
             place.checked_add(offset)
         };
         let wanted = wanted.and_then(|w| usize::try_from(w).ok());
-        match wanted.filter(|w| *w < self.partition.rows.len()) {
+        match wanted.filter(|w| *w < self.partition.len()) {
             Some(wanted) => self.arg(wanted, 0),
             None => self.arg(at, 2),
         }
     }
 
     /// The offset of nth_value's row from the start of the frame.
-    fn nth(&self, at: usize) -> Result<Option<usize>, SqlError> {
-        let Some(n) = self.arg(at, 1).as_i64() else {
+    fn nth(&mut self, at: usize) -> Result<Option<usize>, SqlError> {
+        let Some(n) = self.arg(at, 1)?.as_i64() else {
             return Ok(None);
         };
         let n = positive(n).ok_or_else(|| {

@@ -11,35 +11,14 @@ use arrow::array::{
 };
 use arrow::error::ArrowError;
 use datafusion::common::Result;
-use datafusion::execution::SendableRecordBatchStream;
-use datafusion::physical_plan::ExecutionPlan;
-use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use futures::StreamExt;
-
-use super::custom::CustomExec;
 
 /// A slice is copied if its buffers exceed its size by this factor.
 const SLACK_MAX: usize = 2;
 /// Buffers up to this size are never copied.
 const SMALL_BYTES: usize = 16 << 10;
 
-/// An operator that compacts each batch of `input`.
-pub(super) fn with_slices_copied(input: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
-    let schema = input.schema();
-    let output_schema = Arc::clone(&schema);
-    let start = move |streams: Vec<SendableRecordBatchStream>| {
-        let batches = futures::stream::iter(streams)
-            .flatten()
-            .map(|batch| compact(batch?));
-        Ok(Box::pin(RecordBatchStreamAdapter::new(
-            Arc::clone(&output_schema),
-            batches,
-        )) as _)
-    };
-    CustomExec::plan("compact", schema, vec![input], Arc::new(start))
-}
-
-fn compact(batch: RecordBatch) -> Result<RecordBatch> {
+/// The same rows in buffers of about their size.
+pub(crate) fn compact(batch: RecordBatch) -> Result<RecordBatch> {
     let columns = batch.columns().iter().map(own_buffers);
     let columns = columns.collect::<Result<Vec<_>, _>>()?;
     let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));

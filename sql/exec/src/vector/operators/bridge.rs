@@ -1,4 +1,4 @@
-//! Embeds row engine operators in a DataFusion plan.
+//! Runs an operator of the row engine over DataFusion's batches.
 //!
 //! The operator's plan is copied with each input replaced by a synthetic CTE, which receives that input's
 //! rows. A row-at-a-time operator runs once per input batch, and an aggregate consumes one batch at a time;
@@ -7,11 +7,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use arrow::array::{RecordBatch, RecordBatchOptions};
+use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
+use datafusion::common::Result as DfResult;
 use datafusion::execution::SendableRecordBatchStream;
-use datafusion::physical_plan::ExecutionPlan;
-use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::StreamExt;
 use futures::stream::try_unfold;
 use pontoon_base::error::SqlError;
@@ -20,66 +19,95 @@ use pontoon_plan::node::{Op, Plan};
 use pontoon_types::Datum;
 use pontoon_types::arrow::build_array;
 
-use super::batch_size::{BATCH_ROWS, next_batch_length};
-use super::custom::{CustomExec, schema_of};
-use super::stream::rows_of;
-use crate::error::{from_arrow, from_datafusion, into_datafusion};
+use super::custom::{CustomExec, Operator, batch_with, partitions_of, schema_of, unordered};
+use crate::error::{from_datafusion, into_datafusion};
 use crate::rows::{Executor, Grouper, Values};
+use crate::vector::batch_size::{BATCH_ROWS, next_batch_length};
+use crate::vector::rows_of;
 
 /// The id of the next synthetic CTE. The top bit sets these ids apart from those of the query's own CTEs.
 static NEXT_INPUT: AtomicU32 = AtomicU32::new(0x8000_0000);
 
-/// Replaces an input with a CTE reference and returns its id.
-pub fn detach(input: &mut Plan) -> u32 {
-    let cte = NEXT_INPUT.fetch_add(1, Ordering::Relaxed) | 0x8000_0000;
-    let positions = (0..input.columns.len()).collect();
-    (input.op, input.id) = (Op::CteRef { cte, positions }, 0);
-    cte
-}
-
 /// One input of a bridged operator.
-pub struct Input {
+pub(crate) struct Input {
     /// Id of the synthetic CTE.
-    pub cte: u32,
+    cte: u32,
     /// Where its rows come from.
-    pub exec: Arc<dyn ExecutionPlan>,
-    /// Its columns.
-    pub columns: Vec<Column>,
+    exec: Operator,
+    columns: Vec<Column>,
 }
 
-/// Wraps a row engine operator. With `by_batch` (one input only), it runs once per batch.
-pub fn bridge(
+impl Input {
+    /// Replaces `input` with a reference to the rows of `exec`, which has its columns.
+    pub(crate) fn replacing(input: &mut Plan, exec: Operator) -> Self {
+        let cte = NEXT_INPUT.fetch_add(1, Ordering::Relaxed) | 0x8000_0000;
+        let positions = (0..input.columns.len()).collect();
+        (input.op, input.id) = (
+            Op::CteRef {
+                cte,
+                positions,
+                is_batched: false,
+            },
+            0,
+        );
+        Self {
+            cte,
+            exec,
+            columns: input.columns.clone(),
+        }
+    }
+}
+
+/// Wraps a row engine operator. With `by_batch` it has one input, and runs once per batch of each partition of that.
+/// Otherwise its inputs must have one partition.
+pub(crate) fn bridge(
     executor: &Arc<Executor>,
     plan: Plan,
     inputs: Vec<Input>,
     by_batch: bool,
-) -> Arc<dyn ExecutionPlan> {
-    let schema = schema_of(&plan.columns);
+) -> Operator {
     let (execs, ctes): (Vec<_>, Vec<_>) = inputs
         .into_iter()
         .map(|i| (i.exec, (i.cte, i.columns)))
         .unzip();
-    let (ctes, plan) = (Arc::new(ctes), Arc::new(plan));
-    let (executor, start_schema) = (Arc::clone(executor), Arc::clone(&schema));
-    let start = move |streams: Vec<SendableRecordBatchStream>| {
-        let running = Running {
-            executor: Arc::clone(&executor),
-            plan: Arc::clone(&plan),
-            input_ctes: Arc::clone(&ctes),
-            streams,
-            by_batch,
-            started: false,
-            out: Vec::new().into_iter(),
-            schema: Arc::clone(&start_schema),
-        };
-        let batches = try_unfold(running, |mut running| async move {
-            let batch = running.next().await.map_err(into_datafusion)?;
-            Ok(batch.map(|b| (b, running)))
-        });
-        let stream = RecordBatchStreamAdapter::new(Arc::clone(&start_schema), batches);
-        Ok(Box::pin(stream) as SendableRecordBatchStream)
-    };
-    CustomExec::plan("rows", schema, execs, Arc::new(start))
+    let (schema, partitions) = (
+        schema_of(&plan.columns),
+        execs.first().map_or(1, partitions_of),
+    );
+    debug_assert!(
+        by_batch || partitions == 1,
+        "an operator needs all its rows"
+    );
+    let (ctes, plan, executor) = (Arc::new(ctes), Arc::new(plan), Arc::clone(executor));
+    Arc::new(CustomExec::new(
+        "RowEngineExec",
+        unordered(Arc::clone(&schema), partitions),
+        execs.clone(),
+        move |partition, context| {
+            let running = Running {
+                executor: if partitions > 1 {
+                    executor.for_partition()
+                } else {
+                    Arc::clone(&executor)
+                },
+                plan: Arc::clone(&plan),
+                input_ctes: Arc::clone(&ctes),
+                streams: execs
+                    .iter()
+                    .map(|input| input.execute(partition, Arc::clone(&context)))
+                    .collect::<DfResult<_>>()?,
+                by_batch,
+                started: false,
+                out: Vec::new().into_iter(),
+                schema: Arc::clone(&schema),
+            };
+            let batches = try_unfold(running, |mut running| async move {
+                let batch = running.next().await.map_err(into_datafusion)?;
+                Ok(batch.map(|b| (b, running)))
+            });
+            Ok(batches.boxed())
+        },
+    ))
 }
 
 /// The state of a bridged operator's output stream.
@@ -165,7 +193,7 @@ impl Running {
 }
 
 /// A batch of rows.
-pub fn batch_of(
+fn batch_of(
     rows: &[Values],
     columns: &[Column],
     schema: &SchemaRef,
@@ -178,6 +206,5 @@ pub fn batch_of(
             build_array(column.ty.oid, values)
         })
         .collect::<Result<Vec<_>, _>>()?;
-    let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
-    RecordBatch::try_new_with_options(Arc::clone(schema), arrays, &options).map_err(from_arrow)
+    batch_with(schema, arrays, rows.len()).map_err(from_datafusion)
 }
