@@ -87,6 +87,12 @@ pub(crate) enum Fault {
     KeepsDeadSpans,
     /// A scan that stops early does not validate the keys that it has passed.
     ForgetsPartialScans,
+    /// A load writes pending rows on keys that have versions.
+    LoadsOverVersions,
+    /// A split within a run of pending rows leaves the new range without its part of the run.
+    SplitDropsLoadedRun,
+    /// The cache of recent writes does not learn that a load has committed.
+    UnnotedLoad,
 }
 
 /// The bug planted in a component, if any.

@@ -10,6 +10,8 @@ mod advisory;
 mod any_node;
 #[path = "cluster/batches.rs"]
 mod batches;
+#[path = "cluster/bulk_loads.rs"]
+mod bulk_loads;
 #[path = "cluster/clock.rs"]
 mod clock;
 #[path = "cluster/databases.rs"]

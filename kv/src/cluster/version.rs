@@ -30,6 +30,7 @@ impl ClusterVersion {
             | Feature::BatchedReads
             | Feature::Statistics
             | Feature::ServerCode
+            | Feature::Loads
             | Feature::Announcements
             | Feature::NumericViews => Self(3),
         }
@@ -89,6 +90,8 @@ pub enum Feature {
     Statistics,
     /// The catalog holds triggers, procedures and cluster-wide defaults, and definitions call user-defined functions.
     ServerCode,
+    /// Large transactions write new keys as pending rows instead of intents.
+    Loads,
     /// Transactions list each other's locks, to wait for the writers of rows that exclude theirs.
     Announcements,
     /// Plan fragments exchange numerics as Arrow views.

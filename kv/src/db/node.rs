@@ -12,6 +12,7 @@ use crate::coordinator::{self, Coordinator};
 use crate::db::{NodeParts, upgrade};
 use crate::error::Error;
 use crate::metadata::{self, MetadataService};
+use crate::mvcc::LoadCommits;
 use crate::range::{REPLICA_EVENTS_MAX, SYSTEM_RANGE};
 use crate::routing::{OracleService, Router};
 use crate::shell::{DataDirectory, Runtime};
@@ -56,7 +57,7 @@ pub struct DataStats {
 impl Node {
     /// Opens the ranges of a node and starts its tasks, on the runtime of the caller.
     pub async fn start(mut parts: NodeParts) -> Result<Arc<Self>, Error> {
-        parts.engine = Arc::new(RowCache::over(parts.engine));
+        parts.engine = Arc::new(LoadCommits::over(Arc::new(RowCache::over(parts.engine))));
         parts
             .view_cache
             .learn_cluster_version(parts.config.cluster_version);

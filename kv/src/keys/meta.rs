@@ -6,6 +6,8 @@
 //! t ‖ encoded key ‖ start (8)   record of a transaction at its primary key
 //! m ‖ encoded key ‖ range (8) ‖ generation (8)   merge record: whether the range, frozen for a merge at that
 //!                       generation, was merged into the range that starts at the key
+//! l ‖ key               a run of unresolved rows of a load, which begins at the key
+//! c ‖ start (8)         commit timestamp of a load
 //! s                     identity of the store
 //! n                     cached cluster view: the nodes, and the members of the system range (range 1)
 //! o                     the node's entry in the node list (addresses, locality, roles) at its last start
@@ -30,6 +32,8 @@ use crate::timestamp::Timestamp;
 const INTENT: u8 = b'i';
 const RECORD: u8 = b't';
 const MERGE_OUTCOME: u8 = b'm';
+const LOADED_RUN: u8 = b'l';
+const LOAD_COMMIT: u8 = b'c';
 
 /// A key that never has a value. The engine removes it where it needs a write that changes no data.
 pub const UNUSED: &[u8] = b"x";
@@ -69,6 +73,16 @@ pub fn record(primary: &[u8], start: Timestamp) -> Vec<u8> {
     encode_bytes(&mut to, primary, false);
     to.extend_from_slice(&start.0.to_be_bytes());
     to
+}
+
+/// The run of a load that begins at a key; also a bound of the runs in a span.
+pub fn loaded_run(key: &[u8]) -> Vec<u8> {
+    [&[LOADED_RUN], key].concat()
+}
+
+/// The commit timestamp of the load that began at `start`. All replicas of a store share it.
+pub fn load_commit(start: Timestamp) -> Vec<u8> {
+    [&[LOAD_COMMIT][..], &start.0.to_be_bytes()].concat()
 }
 
 /// The record of the attempt to merge range `right`, frozen at `generation`, into the range that starts at

@@ -146,6 +146,11 @@ impl DeadSpans {
         }
     }
 
+    /// Publishes writes to unlisted keys of a span.
+    pub(crate) fn note_span(&self, span: &Span) {
+        self.map.write().carve(span);
+    }
+
     /// Drops all spans, when the replica's bounds change or its rows are replaced. Running scans stop using them.
     pub(crate) fn forget(&self) {
         let mut map = self.map.write();

@@ -27,6 +27,7 @@
 //!
 //! * `Record`, `Outcome`: the record of a multi-range transaction, and how the transaction ends.
 //! * `CommitProtocolMark`: the variant of two-phase commit that an intent's transaction uses.
+//! * `LoadCommits`: supplies the commit timestamps of loaded rows. A row without one is *pending*, and no version.
 //! * `Changes`: the writes between two timestamps, in commit order.
 //! * `stage`: adds a new version to a batch. `collect`: one step of garbage collection.
 //! * `rows_at`: the rows of a span as of a timestamp, each as the `KeyChange` that last wrote it.
@@ -38,6 +39,7 @@ mod changes;
 mod dead_spans;
 mod gc;
 mod intent;
+mod loaded;
 mod read;
 mod scan;
 mod version;
@@ -47,12 +49,13 @@ pub use changes::{Changes, KeyChange, rows_at};
 pub(crate) use dead_spans::DeadSpans;
 pub use gc::{GcProgress, collect};
 pub use intent::{CommitProtocolMark, Intent, Outcome, Record};
+pub(crate) use loaded::LoadCommits;
 pub use read::{committed_by, get, newest, newest_in_span, newest_of, newest_stored, version_at};
 pub use scan::VersionScan;
 #[cfg(test)]
 pub(crate) use version::decode_history_key;
-pub(crate) use version::history_bound;
 pub use version::{HEADER_LEN, Header, Version, encode_version, history_key};
+pub(crate) use version::{PENDING, history_bound};
 pub use write::{Replaced, Write, stage};
 
 #[cfg(test)]

@@ -56,6 +56,9 @@ pub(super) fn older(
     at: Timestamp,
     newest: Header,
 ) -> Result<Option<Version>, Error> {
+    if newest.is_pending() {
+        return Ok(None);
+    }
     if !has_history(key) {
         let safe_point = newest.commit;
         return Err(Error::HistoryGone { safe_point });
@@ -81,9 +84,11 @@ pub fn newest_stored(
     versions: &mut Lookup<'_>,
     key: &[u8],
 ) -> Result<Option<(Header, Bytes)>, Error> {
-    let stored = versions.get(key)?;
-    let read = |stored: Bytes| Ok((Header::decode(&stored)?, stored));
-    stored.map(read).transpose()
+    let Some(stored) = versions.get(key)? else {
+        return Ok(None);
+    };
+    let header = Header::decode(&stored)?;
+    Ok((!header.is_pending()).then_some((header, stored)))
 }
 
 /// Calls `visit` with the header of the newest version of every key from `start` to `end`, deleted keys
@@ -97,7 +102,7 @@ pub fn newest_in_span(
     let mut damage = None;
     let mut rows = engine.snapshot().scan(Space::Newest, start, end, false);
     rows.for_each(&mut |key, stored| match Header::decode(stored) {
-        Ok(header) => visit(key, header).is_continue(),
+        Ok(header) => header.is_pending() || visit(key, header).is_continue(),
         Err(error) => {
             damage = Some(error);
             false
@@ -118,7 +123,7 @@ pub fn committed_by(
     };
     let header = Header::decode(&stored)?;
     if header.start == start {
-        return Ok(Some(header.commit));
+        return Ok((!header.is_pending()).then_some(header.commit));
     }
     // A transaction commits after it starts.
     let (from, to) = (history_key(key, Timestamp::MAX), history_key(key, start));

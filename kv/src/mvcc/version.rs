@@ -9,6 +9,9 @@ use crate::timestamp::Timestamp;
 /// Bytes before the value of a version.
 pub const HEADER_LEN: usize = 17;
 
+/// In place of the commit timestamp, marks a row of a load that is not known to have committed.
+pub(crate) const PENDING: Timestamp = Timestamp::MAX;
+
 const TOMBSTONE: u8 = 1;
 const GC_MARKER: u8 = 2;
 
@@ -42,6 +45,7 @@ fn damaged() -> Error {
 
 impl Header {
     /// Reads the header at the front of a stored version.
+    #[inline]
     pub fn decode(stored: &[u8]) -> Result<Self, Error> {
         let (head, _) = stored
             .split_first_chunk::<HEADER_LEN>()
@@ -74,6 +78,18 @@ impl Header {
             commit: Timestamp(u64::from_be_bytes([c0, c1, c2, c3, c4, c5, c6, c7])),
             start: Timestamp(u64::from_be_bytes([s0, s1, s2, s3, s4, s5, s6, s7])),
         })
+    }
+
+    /// Whether this is a pending row of a load. Its key has no version.
+    pub(crate) fn is_pending(&self) -> bool {
+        self.commit == PENDING
+    }
+
+    /// Replaces the commit timestamp of a stored version.
+    pub(super) fn set_commit(stored: &mut [u8], commit: Timestamp) {
+        if let Some(field) = stored.get_mut(1..9) {
+            field.copy_from_slice(&commit.0.to_be_bytes());
+        }
     }
 
     /// The value that follows the header of a stored version.

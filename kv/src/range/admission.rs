@@ -32,6 +32,14 @@ impl Replica {
         }
     }
 
+    /// [`Self::admit`] for new rows of tables, which may not use the reserve.
+    pub(super) fn admit_rows(&self, bytes: u64) -> Result<(), Error> {
+        match self.state().voter_with_full_disk.load(Ordering::Relaxed) {
+            0 => self.disk_budget.admit(bytes),
+            node => Err(Error::ReplicaFull { node }),
+        }
+    }
+
     /// Why the writes may use the disk reserve; `None` if they put application data, and so may not.
     fn reserve_use(&self, writes: &Writes) -> Result<Option<ReserveUse>, Error> {
         let changes_catalog = writes.contains_key(keys::CATALOG_VERSION);

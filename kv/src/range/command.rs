@@ -16,6 +16,7 @@
 //! abort merge: length (4) ‖ first key ‖ range (8) ‖ generation (8)
 //! resolve: start (8) ‖ length (4) ‖ primary ‖ change of the record ‖ rows as in commit
 //!          ‖ count (4) ‖ { length (4) ‖ key }
+//! load, resolve load: see `bulk::entries`
 //! change of the record: 0, 1 (removed), or 2 ‖ length (4) ‖ record
 //! ```
 //!
@@ -29,6 +30,7 @@ use pontoon_raft::LogPosition;
 
 use crate::keys::{ENGINE_KEY_BYTES_MAX, meta};
 use crate::mvcc::{CommitProtocolMark, Replaced, Write};
+use crate::range::bulk::{LoadRows, ResolveLoad};
 use crate::range::descriptor::{Descriptor, Frozen};
 use crate::timestamp::Timestamp;
 
@@ -53,6 +55,8 @@ const ABORT_MERGE: u8 = 10;
 const CATALOG_CHANGE: u8 = 11;
 const MARKED_PREWRITE: u8 = 12;
 const CLEAR_OPEN_MARK: u8 = 13;
+const LOAD: u8 = 14;
+const RESOLVE_LOAD: u8 = 15;
 // Flags of a committed row; with 0, each replica looks up the replaced version.
 const REPLACES_NOTHING: u8 = 1;
 const REPLACES_VERSION: u8 = 2;
@@ -104,6 +108,10 @@ pub enum Body {
     Merge(Merge),
     /// Records that a merge is aborted.
     AbortMerge(AbortMerge),
+    /// Writes pending rows.
+    Load(LoadRows),
+    /// Commits or removes pending rows.
+    ResolveLoad(ResolveLoad),
 }
 
 /// A merge with the right neighbour.
@@ -232,6 +240,8 @@ impl Body {
                 right,
                 generation,
             }) => Some(meta::merge_outcome(start, *right, *generation).len()).filter(long),
+            // Only keys within the limit for new writes are loaded.
+            Self::Load(_) | Self::ResolveLoad(_) => None,
             // Range boundaries are short enough for their derived keys.
             Self::Merge(_)
             | Self::Split(_)
@@ -294,6 +304,8 @@ impl Command {
                 put_bytes(&mut to, &clear.intent);
             }
             Body::Resolve(resolve) => resolve.put(&mut to),
+            Body::Load(rows) => rows.put(&mut to),
+            Body::ResolveLoad(resolve) => resolve.put(&mut to),
             Body::Split(split) => {
                 to.extend_from_slice(&split.child.to_be_bytes());
                 put_bytes(&mut to, &split.key);
@@ -313,6 +325,11 @@ impl Command {
         to.into()
     }
 
+    /// Whether an encoded command writes or resolves pending rows.
+    pub(super) fn is_of_load(encoded: &[u8]) -> bool {
+        matches!(encoded, [VERSION, LOAD | RESOLVE_LOAD, ..])
+    }
+
     /// The tag of its body.
     fn kind(&self) -> u8 {
         match &self.body {
@@ -329,6 +346,8 @@ impl Command {
             Body::Unfreeze => UNFREEZE,
             Body::Merge(_) => MERGE,
             Body::AbortMerge(_) => ABORT_MERGE,
+            Body::Load(_) => LOAD,
+            Body::ResolveLoad(_) => RESOLVE_LOAD,
         }
     }
 
@@ -371,6 +390,8 @@ impl Command {
                 right: from.try_get_u64().map_err(|_| Unreadable)?,
                 generation: from.try_get_u64().map_err(|_| Unreadable)?,
             }),
+            LOAD => Body::Load(LoadRows::take(&mut from).ok_or(Unreadable)?),
+            RESOLVE_LOAD => Body::ResolveLoad(ResolveLoad::take(&mut from).ok_or(Unreadable)?),
             _ => return Err(Unreadable),
         };
         if from.is_empty() {
@@ -386,18 +407,18 @@ impl Command {
     }
 }
 
-fn put_len(to: &mut Vec<u8>, len: usize) {
+pub(super) fn put_len(to: &mut Vec<u8>, len: usize) {
     // The limit on the bytes of a transaction keeps every length far below `u32::MAX`.
     let len = u32::try_from(len).unwrap_or(u32::MAX);
     to.extend_from_slice(&len.to_be_bytes());
 }
 
-fn put_bytes(to: &mut Vec<u8>, bytes: &[u8]) {
+pub(super) fn put_bytes(to: &mut Vec<u8>, bytes: &[u8]) {
     put_len(to, bytes.len());
     to.extend_from_slice(bytes);
 }
 
-fn take_bytes(from: &mut Bytes) -> Option<Bytes> {
+pub(super) fn take_bytes(from: &mut Bytes) -> Option<Bytes> {
     let length = from.try_get_u32().ok()? as usize;
     (length <= from.len()).then(|| from.split_to(length))
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use pontoon_raft::{LogPosition, SnapshotSource, StateMachine};
 
+use super::bulk::{LoadRows, ResolveLoad};
 use super::command::{ClearOpenMark, Merge, Prewrite, RecordChange, Resolve, Split};
 use super::tests::{entry, open, write};
 use super::{AbortMerge, Body, Command, Descriptor, Frozen, snapshot};
@@ -109,6 +110,49 @@ fn other_commands() -> Vec<(&'static str, Body)> {
     ]
 }
 
+/// Adds the commands of a load, and the snapshot and the commit timestamp that they leave.
+fn add_load_samples(samples: &mut golden::Samples, command: impl Fn(Body) -> Command) {
+    let (start, engine) = (Timestamp(60), Arc::new(MemoryEngine::new()));
+    let rows = [b"q", b"r", b"s"].map(|key| (&key[..], &b"v"[..]));
+    let rows = LoadRows::pack(start, &"p".into(), rows.into_iter()).unwrap();
+    let resolve = |outcome, span| {
+        Body::ResolveLoad(ResolveLoad {
+            start,
+            outcome,
+            span,
+        })
+    };
+    let (state, mut machine) = open(&engine);
+    for (index, name, body) in [
+        (1, "load", Body::Load(rows)),
+        (
+            2,
+            "roll back load",
+            resolve(Outcome::RolledBack, Span::point(b"q")),
+        ),
+        (
+            3,
+            "commit load",
+            resolve(Outcome::Committed(Timestamp(61)), Span::point(b"s")),
+        ),
+    ] {
+        samples.add(name, command(body.clone()).encode());
+        machine.apply(&[entry(2, index, &command(body))]).unwrap();
+    }
+    let key = keys::meta::load_commit(start);
+    samples.add(
+        &format!("Meta {}", key.escape_ascii()),
+        engine.get(Space::Meta, &key).unwrap().unwrap(),
+    );
+    let mut sink = |chunk| {
+        samples.add("snapshot chunk of a load", chunk);
+        Ok(())
+    };
+    Box::new(snapshot::open(&state).unwrap())
+        .write(&mut sink)
+        .unwrap();
+}
+
 #[test]
 fn encodings_are_as_pinned() {
     let mut samples = golden::Samples::default();
@@ -155,5 +199,6 @@ fn encodings_are_as_pinned() {
     ] {
         samples.add("system key", key);
     }
+    add_load_samples(&mut samples, command);
     samples.assert_file("kv/encodings.txt");
 }

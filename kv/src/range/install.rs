@@ -5,7 +5,7 @@
 //! from the chunks spooled on disk:
 //!
 //! 1. The spooled chunks are made durable, and then a marker in the engine that names them.
-//! 2. The old rows are removed and the snapshot's rows are written, in batches.
+//! 2. The old rows are removed in batches, and the snapshot's rows are ingested.
 //! 3. A final batch writes the metadata (bounds, applied position, merged ranges) and removes the marker.
 //!
 //! Invariant: a replica with a marker is never opened; [`finish`] runs steps 2 and 3 first. No range's
@@ -32,6 +32,9 @@ use crate::storage::{Engine, EngineSnapshot, Space, WriteBatch};
 
 /// Rows that are removed in one batch.
 const REMOVAL_BATCH_KEYS: usize = 4_096;
+
+/// Bytes of a snapshot's rows that are ingested at once.
+const INGESTED_BYTES_MAX: usize = 16 << 20;
 
 /// A store records the highest replica id that it has removed of each range, and opens no replica up to that
 /// id. For a range that was merged into another, the store records this value.
@@ -242,11 +245,7 @@ fn replace(
     for span in &cleared {
         remove_rows(engine, span).map_err(storage_error)?;
     }
-    while let Some(chunk) = chunks.next()? {
-        let mut batch = WriteBatch::default();
-        snapshot::read_rows(chunk, &mut batch)?;
-        engine.write(batch).map_err(storage_error)?;
-    }
+    ingest_rows(engine, chunks)?;
     let mut batch = WriteBatch::default();
     for other in merged_ranges {
         stage_merged(other.range, &mut batch);
@@ -268,6 +267,26 @@ fn replace(
     batch.remove(Space::Meta, meta::installing(range));
     engine.write(batch).map_err(storage_error)?;
     engine.persist().map_err(storage_error)
+}
+
+/// Writes the remaining chunks, each stretch of ascending keys as a sorted run.
+fn ingest_rows(engine: &dyn Engine, chunks: &mut dyn SpooledSnapshot) -> Result<(), StorageError> {
+    let (mut run, mut run_space, mut bytes) = (Vec::<(Bytes, Bytes)>::new(), Space::Newest, 0);
+    while let Some(mut chunk) = chunks.next()? {
+        while !chunk.is_empty() {
+            let (space, key, value) = snapshot::take_row(&mut chunk)?;
+            if let Some((last, _)) = run.last()
+                && (space != run_space || key <= *last || bytes >= INGESTED_BYTES_MAX)
+            {
+                engine.ingest(run_space, &run).map_err(storage_error)?;
+                run.clear();
+                bytes = 0;
+            }
+            (run_space, bytes) = (space, bytes + key.len() + value.len());
+            run.push((key, value));
+        }
+    }
+    engine.ingest(run_space, &run).map_err(storage_error)
 }
 
 /// Replaces the state of a replica, durably.

@@ -5,6 +5,8 @@
 //! (`primary`); the value is in the store. A large batch of one transaction's intents is compressed to a
 //! *run*, a span and a count; requests that overlap the span read the intents from the store.
 //!
+//! The rows of a [`LoadedRun`] block other transactions as intents do. A transaction's primary key is never one.
+//!
 //! Invariant: an intent is indexed before its prewrite releases its latches, and until its committed version,
 //! if any, is readable.
 //! Invariant: the runs of one transaction do not overlap, and no intent is indexed both in a run and
@@ -25,7 +27,8 @@ use tokio::sync::Notify;
 use crate::concurrency::ReadSpan;
 use crate::error::Error;
 use crate::keys::{Span, after, meta};
-use crate::mvcc::Intent;
+use crate::mvcc::{Header, Intent};
+use crate::range::bulk::{LoadedRun, LoadedRuns};
 use crate::storage::{Engine, Lookup, Space};
 use crate::timestamp::Timestamp;
 
@@ -125,13 +128,15 @@ struct IntentIndex {
     key_runs: BTreeMap<Timestamp, IntentRuns>,
     /// Number of intents in compressed runs.
     compressed_count: usize,
+    /// The runs of loads, each of which counts as one intent.
+    loaded: LoadedRuns,
     /// Known exclusive lower bounds on commit timestamps, by transaction.
     min_commits: BTreeMap<Timestamp, Timestamp>,
 }
 
 impl IntentIndex {
     fn len(&self) -> usize {
-        self.by_key.len() + self.compressed_count
+        self.by_key.len() + self.compressed_count + self.loaded.iter().len()
     }
 
     /// Adds a run of `unresolved` intents; `keys` are its first and last key.
@@ -203,7 +208,10 @@ impl Intents {
 
     /// Rebuilds the index from the stored intents of a span.
     pub(crate) fn load(&self, span: &Span) -> Result<(), Error> {
-        let mut found = IntentIndex::default();
+        let mut found = IntentIndex {
+            loaded: LoadedRuns::read(&*self.engine, span)?,
+            ..IntentIndex::default()
+        };
         // Per transaction, its primary and the keys read but not yet indexed.
         let mut rows: BTreeMap<Timestamp, (Bytes, Vec<Bytes>)> = BTreeMap::new();
         self.visit(span, |key, Intent { start, primary, .. }| {
@@ -270,6 +278,11 @@ impl Intents {
             .next()
             .is_some()
             || runs.any(|runs| runs.touching(first, last).is_some())
+            || index
+                .loaded
+                .from(first)
+                .next()
+                .is_some_and(|run| run.span.start <= *last)
     }
 
     /// Adds intents that are in the store by now; `keys` are in order.
@@ -310,6 +323,7 @@ impl Intents {
                 .values()
                 .flat_map(|key_runs| &key_runs.by_first);
             key_runs.any(|(first, key_run)| !span.contains(first) || !span.contains(&key_run.last))
+                || index_lock.loaded.iter().any(|run| !span.covers(&run.span))
         };
         if has_run_outside {
             return self.load(span);
@@ -343,6 +357,9 @@ impl Intents {
     ) -> Result<Option<ForeignIntent>, Error> {
         if self.is_empty() {
             return Ok(None);
+        }
+        if let Some(row) = self.foreign_loaded(read, own, before)? {
+            return Ok(Some(row));
         }
         let run_parts: Vec<(Timestamp, Bytes, Span)> = {
             let index_lock = self.index_lock.read();
@@ -390,6 +407,76 @@ impl Intents {
             }
         }
         Ok(None)
+    }
+
+    /// [`Self::foreign`] among the rows of loads.
+    fn foreign_loaded(
+        &self,
+        read: &ReadSpan,
+        own: Timestamp,
+        before: Timestamp,
+    ) -> Result<Option<ForeignIntent>, Error> {
+        let parts: Vec<LoadedRun> = {
+            let index = self.index_lock.read();
+            let span = match read {
+                _ if index.loaded.iter().len() == 0 => return Ok(None),
+                ReadSpan::Point(key) => Span::point(key),
+                ReadSpan::Range(span) => span.clone(),
+            };
+            let runs = index.loaded.overlapping(&span);
+            let blocking = runs.filter(|run| index.blocks_read(run.start, own, before));
+            blocking.filter_map(|run| run.within(&span)).collect()
+        };
+        for part in parts {
+            if let Some(key) = part.keys(&*self.engine, 1)?.pop() {
+                return Ok(Some(part.intent_at(key)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The first runs of a load that overlap `span`, up to `limit`.
+    pub(super) fn loaded_by(&self, start: Timestamp, span: &Span, limit: usize) -> Vec<LoadedRun> {
+        let index = self.index_lock.read();
+        let own = index
+            .loaded
+            .overlapping(span)
+            .filter(|run| run.start == start);
+        own.take(limit).cloned().collect()
+    }
+
+    /// Whether `key` has an unresolved row of the load.
+    pub(crate) fn has_loaded(&self, key: &[u8], start: Timestamp) -> Result<bool, Error> {
+        let is_around = |run: &LoadedRun| run.start == start && run.span.contains(key);
+        if !self
+            .index_lock
+            .read()
+            .loaded
+            .from(key)
+            .next()
+            .is_some_and(is_around)
+        {
+            return Ok(false);
+        }
+        let stored = self.engine.get(Space::Newest, key)?;
+        stored.map_or(Ok(false), |stored| {
+            Ok(Header::decode(&stored)?.start == start)
+        })
+    }
+
+    /// Updates the runs of loads to what is in the store by now.
+    pub(super) fn change_loaded(&self, change: impl FnOnce(&mut LoadedRuns)) {
+        let mut index = self.index_lock.write();
+        change(&mut index.loaded);
+        self.count.store(index.len(), Ordering::SeqCst);
+        drop(index);
+        self.removal_notify.notify_waiters();
+    }
+
+    /// Whether a result of [`Self::foreign`] is still unresolved.
+    pub(crate) fn is_unresolved(&self, foreign: &ForeignIntent) -> Result<bool, Error> {
+        Ok(self.has(&foreign.key, foreign.start)?
+            || self.has_loaded(&foreign.key, foreign.start)?)
     }
 
     /// The first key in `span` that has an intent of the transaction in the store.
@@ -516,6 +603,11 @@ impl Intents {
                     });
                 }
             }
+            for run in index_lock.loaded.iter().filter(|run| run.start < before) {
+                found
+                    .entry(run.start)
+                    .or_insert_with(|| run.intent_at(run.span.start.clone()));
+            }
             let old = index_lock.key_runs.range(..before).take(limit);
             let first = old.filter_map(|(start, key_runs)| {
                 let (first, key_run) = key_runs.by_first.first_key_value()?;
@@ -547,7 +639,7 @@ impl Intents {
             let mut changed = std::pin::pin!(changed);
             // Register before checking, so that no notification is missed.
             changed.as_mut().enable();
-            if !matches!(self.has(&foreign.key, foreign.start), Ok(true)) {
+            if !matches!(self.is_unresolved(foreign), Ok(true)) {
                 return;
             }
             changed.await;
@@ -612,8 +704,14 @@ impl Intents {
         })
         .map_err(|_| Violation("the store is readable"))?;
         ensure(are_indexed, "every stored intent is indexed")?;
+        index.loaded.check(&*self.engine, span)?;
+        let loaded = index.loaded.iter().len();
         ensure(
-            [index.by_key.len() + compressed, index.len(), self.len()] == [stored; 3],
+            [
+                index.by_key.len() + compressed + loaded,
+                index.len(),
+                self.len(),
+            ] == [stored + loaded; 3],
             "each intent is counted once",
         )
     }

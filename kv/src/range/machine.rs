@@ -20,11 +20,12 @@ use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys::{self, Packer, Span, meta};
 use crate::mvcc::{self, Header, Intent, Replaced};
+use crate::range::bulk::apply::{is_applied_alone, is_ingested, stage_split};
 use crate::range::command::{Body, Command, Merge, Outcome, Prewrite, RecordChange, Split};
 use crate::range::descriptor::Descriptor;
 use crate::range::state::{EventSlots, RangeState, ReplicaEvent, encode_applied, read_applied};
 use crate::range::{install, snapshot};
-use crate::storage::{Lookup, Space, WriteBatch};
+use crate::storage::{INGESTED_BYTES_MIN, Lookup, Space, WriteBatch};
 use crate::timestamp::Timestamp;
 
 /// `MERGED` and `MERGE_ABORTED` are the values of [`meta::merge_outcome`]. Their letters are part of the disk
@@ -84,6 +85,90 @@ impl RangeMachine {
         let applied = read_applied(&*state.engine, state.range).map_err(storage_error)?;
         *state.applied.lock() = applied;
         Ok(Self { state })
+    }
+
+    /// Applies entries with one write batch.
+    fn apply_batch(&self, entries: &[Entry]) -> Result<Vec<Bytes>, StorageError> {
+        let Some(last) = entries.last() else {
+            return Ok(Vec::new());
+        };
+        let state = Arc::clone(&self.state);
+        if !state.is_initialized() {
+            return Err(StorageError::new(format!(
+                "Invariant: range {} is given entries before the snapshot that it begins with",
+                state.range
+            )));
+        }
+        let guard = state.write_mutex.lock();
+        let mut applied = state.applied();
+        let mut effects = Effects {
+            batch: WriteBatch::default(),
+            staged: (entries.len() > 1).then(BTreeMap::new),
+            window: state.window.load(Ordering::Acquire),
+            catalog_changed_at: state.catalog_changed_at.load(Ordering::Acquire),
+            safe_point: state.safe_point.load(Ordering::Acquire),
+            to_publish: Vec::new(),
+            requests: Vec::new(),
+            descriptor: None,
+            children: Vec::new(),
+            merged_ranges: Vec::new(),
+            membership: applied.membership.clone(),
+        };
+        let (window, safe_point) = (effects.window, effects.safe_point);
+        let catalog_changed_at = effects.catalog_changed_at;
+        let mut replies = Vec::with_capacity(entries.len());
+        for entry in entries {
+            debug_assert!(
+                applied
+                    .position
+                    .is_none_or(|at| at.index < entry.position.index),
+                "Invariant: entries are applied once and in order"
+            );
+            applied.position = Some(entry.position);
+            replies.push(match &entry.payload {
+                EntryPayload::Blank => Bytes::new(),
+                EntryPayload::Membership(membership) => {
+                    applied.membership = membership.clone();
+                    effects.membership = membership.clone();
+                    Bytes::new()
+                }
+                EntryPayload::Command(bytes) => self
+                    .apply_command(entry.position, bytes, &mut effects)?
+                    .encode(),
+            });
+        }
+        let events = state.reserve_events(effects.children.len() + effects.merged_ranges.len())?;
+        let number = |n: u64| Bytes::copy_from_slice(&n.to_be_bytes());
+        if effects.window != window {
+            effects.batch.put(
+                Space::Meta,
+                meta::window(state.range),
+                number(effects.window),
+            );
+        }
+        if effects.catalog_changed_at != catalog_changed_at {
+            let key = meta::catalog_changed_at(state.range);
+            effects
+                .batch
+                .put(Space::Meta, key, number(effects.catalog_changed_at));
+        }
+        if effects.safe_point != safe_point {
+            let key = meta::safe_point(state.range);
+            effects
+                .batch
+                .put(Space::Meta, key, number(effects.safe_point));
+        }
+        let key = meta::applied(state.range);
+        effects
+            .batch
+            .put(Space::Meta, key, encode_applied(&applied));
+        state
+            .engine
+            .write(std::mem::take(&mut effects.batch))
+            .map_err(storage_error)?;
+        drop(guard);
+        self.publish(effects, events, applied, last.position.term)?;
+        Ok(replies)
     }
 
     fn apply_command(
@@ -146,6 +231,11 @@ impl RangeMachine {
         if command.body.too_long().is_some() {
             return Ok(Outcome::KeyTooLong);
         }
+        self.stage_body(command, effects)
+    }
+
+    /// Stages a command that has passed the checks of term and bounds.
+    fn stage_body(&self, command: Command, effects: &mut Effects) -> Result<Outcome, StorageError> {
         match &command.body {
             Body::Commit(writes) => {
                 let commit = self.stage_writes(writes, effects)?;
@@ -176,7 +266,18 @@ impl RangeMachine {
                 }
                 effects.to_publish.push((commit, command));
             }
-            Body::Split(split) => self.stage_split(split, effects),
+            Body::Split(split) => self.stage_split(split, effects).map_err(storage_error)?,
+            Body::Load(rows) => {
+                rows.stage(&self.state, &mut effects.batch)
+                    .map_err(storage_error)?;
+                effects.to_publish.push((None, command));
+            }
+            Body::ResolveLoad(resolve) => {
+                resolve
+                    .stage(&self.state, &mut effects.batch)
+                    .map_err(storage_error)?;
+                effects.to_publish.push((None, command));
+            }
             Body::Freeze(frozen) => self.stage_bounds(effects, |bounds| {
                 bounds.frozen = Some(frozen.clone());
             }),
@@ -196,7 +297,7 @@ impl RangeMachine {
         Ok(Outcome::Applied)
     }
 
-    /// Adds new versions to the batch; returns their timestamp, if there are some.
+    /// Adds new versions to the batch, or ingests many new keys; returns their timestamp, if there are some.
     fn stage_writes(
         &self,
         writes: &[mvcc::Write],
@@ -214,8 +315,22 @@ impl RangeMachine {
             .filter(|write| write.replaces == Replaced::Unknown)
             .count();
         let mut versions = Lookup::new(engine, Space::Newest, looked_up, last);
-        effects.batch.reserve(writes.len());
-        for write in writes {
+        let ingests = bytes >= INGESTED_BYTES_MIN as u64;
+        if ingests {
+            debug_assert!(
+                effects.staged.is_none(),
+                "Invariant: a large entry is applied alone"
+            );
+            let new = writes.iter().filter(|write| is_ingested(write));
+            let new = Vec::from_iter(new.map(|write| (write.key.clone(), write.stored.clone())));
+            engine.ingest(Space::Newest, &new).map_err(storage_error)?;
+        } else {
+            effects.batch.reserve(writes.len());
+        }
+        for write in writes
+            .iter()
+            .filter(|write| !(ingests && is_ingested(write)))
+        {
             let (staged, batch) = (effects.staged.as_mut(), &mut effects.batch);
             mvcc::stage(&mut versions, write, staged, batch).map_err(storage_error)?;
         }
@@ -225,7 +340,7 @@ impl RangeMachine {
     }
 
     /// Splits the range: the keys from `split.key` on go to a new range with the same members. No data moves.
-    fn stage_split(&self, split: &Split, effects: &mut Effects) {
+    fn stage_split(&self, split: &Split, effects: &mut Effects) -> Result<(), Error> {
         let mut parent = match effects.descriptor.take() {
             Some(descriptor) => descriptor,
             None => self.state.descriptor(),
@@ -242,6 +357,7 @@ impl RangeMachine {
         };
         parent.generation = generation;
         let batch = &mut effects.batch;
+        stage_split(&self.state, [&parent.span, &child.span], batch)?;
         for descriptor in [&parent, &child] {
             let key = meta::descriptor(descriptor.range);
             batch.put(Space::Meta, key, descriptor.encode());
@@ -255,6 +371,7 @@ impl RangeMachine {
         batch.put(Space::Meta, meta::safe_point(child.range), safe_point);
         effects.descriptor = Some(parent);
         effects.children.push(child);
+        Ok(())
     }
 
     /// Changes the descriptor, with the next generation.
@@ -385,6 +502,14 @@ impl RangeMachine {
                     state.intents.add(prewrite.start, &prewrite.primary, keys);
                     continue;
                 }
+                Body::Load(rows) => {
+                    rows.publish(state);
+                    continue;
+                }
+                Body::ResolveLoad(resolve) => {
+                    resolve.publish(state);
+                    continue;
+                }
                 _ => continue,
             };
             if let Some(commit) = commit {
@@ -458,6 +583,8 @@ fn lies_in(body: &Body, span: &Span) -> bool {
         | Body::Unfreeze
         // `stage_merge` checks the bounds itself.
         | Body::Merge(_) => true,
+        Body::Load(rows) => span.covers(&rows.span()),
+        Body::ResolveLoad(resolve) => span.covers(&resolve.span),
         Body::AbortMerge(abort) => span.contains(&abort.start),
         Body::Prewrite(prewrite) => prewrite.intents.iter().all(|(key, _)| span.contains(key)),
         Body::ClearOpenMark(clear) => span.contains(&clear.primary),
@@ -475,85 +602,11 @@ impl StateMachine for RangeMachine {
     }
 
     fn apply(&mut self, entries: &[Entry]) -> Result<Vec<Bytes>, StorageError> {
-        let Some(last) = entries.last() else {
-            return Ok(Vec::new());
-        };
-        let state = Arc::clone(&self.state);
-        if !state.is_initialized() {
-            return Err(StorageError::new(format!(
-                "Invariant: range {} is given entries before the snapshot that it begins with",
-                state.range
-            )));
+        let mut batches = entries.chunk_by(|a, b| !is_applied_alone(a) && !is_applied_alone(b));
+        let mut replies = self.apply_batch(batches.next().unwrap_or_default())?;
+        for batch in batches {
+            replies.extend(self.apply_batch(batch)?);
         }
-        let guard = state.write_mutex.lock();
-        let mut applied = state.applied();
-        let mut effects = Effects {
-            batch: WriteBatch::default(),
-            staged: (entries.len() > 1).then(BTreeMap::new),
-            window: state.window.load(Ordering::Acquire),
-            catalog_changed_at: state.catalog_changed_at.load(Ordering::Acquire),
-            safe_point: state.safe_point.load(Ordering::Acquire),
-            to_publish: Vec::new(),
-            requests: Vec::new(),
-            descriptor: None,
-            children: Vec::new(),
-            merged_ranges: Vec::new(),
-            membership: applied.membership.clone(),
-        };
-        let (window, safe_point) = (effects.window, effects.safe_point);
-        let catalog_changed_at = effects.catalog_changed_at;
-        let mut replies = Vec::with_capacity(entries.len());
-        for entry in entries {
-            debug_assert!(
-                applied
-                    .position
-                    .is_none_or(|at| at.index < entry.position.index),
-                "Invariant: entries are applied once and in order"
-            );
-            applied.position = Some(entry.position);
-            replies.push(match &entry.payload {
-                EntryPayload::Blank => Bytes::new(),
-                EntryPayload::Membership(membership) => {
-                    applied.membership = membership.clone();
-                    effects.membership = membership.clone();
-                    Bytes::new()
-                }
-                EntryPayload::Command(bytes) => self
-                    .apply_command(entry.position, bytes, &mut effects)?
-                    .encode(),
-            });
-        }
-        let events = state.reserve_events(effects.children.len() + effects.merged_ranges.len())?;
-        let number = |n: u64| Bytes::copy_from_slice(&n.to_be_bytes());
-        if effects.window != window {
-            effects.batch.put(
-                Space::Meta,
-                meta::window(state.range),
-                number(effects.window),
-            );
-        }
-        if effects.catalog_changed_at != catalog_changed_at {
-            let key = meta::catalog_changed_at(state.range);
-            effects
-                .batch
-                .put(Space::Meta, key, number(effects.catalog_changed_at));
-        }
-        if effects.safe_point != safe_point {
-            let key = meta::safe_point(state.range);
-            effects
-                .batch
-                .put(Space::Meta, key, number(effects.safe_point));
-        }
-        let key = meta::applied(state.range);
-        effects
-            .batch
-            .put(Space::Meta, key, encode_applied(&applied));
-        state
-            .engine
-            .write(std::mem::take(&mut effects.batch))
-            .map_err(storage_error)?;
-        drop(guard);
-        self.publish(effects, events, applied, last.position.term)?;
         Ok(replies)
     }
 

@@ -12,7 +12,7 @@
 //! them deterministically ([`RangeMachine`]) and rejects an entry if the term or the range bounds have
 //! changed since its evaluation.
 //!
-//! Invariant: rows and applied position reach the engine in one batch.
+//! Invariant: rows and applied position reach the engine in one batch, except for ingested rows ([`bulk`]).
 //! Invariant: latches on written keys are held until the entry is applied or can never be.
 //! By design a range never reads another range, and never waits for one while it holds latches.
 //!
@@ -44,6 +44,7 @@
 //! * `finish_installing`: completes interrupted snapshot installations. `into_error`: converts a `Refusal`.
 
 mod admission;
+mod bulk;
 mod changes;
 mod closed;
 mod command;
@@ -71,6 +72,7 @@ mod two_phase;
 mod watch;
 mod writes;
 
+pub use bulk::{LoadRequest, LoadRows, ResolveLoad};
 pub(crate) use changes::ChangePage;
 pub use command::{AbortMerge, Body, COMMAND_BYTES_MAX, Command, Outcome, VALUE_BYTES_MAX};
 pub(crate) use descriptor::SYSTEM_RANGE;

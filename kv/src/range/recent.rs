@@ -113,6 +113,12 @@ impl RecentWrites {
         }
     }
 
+    /// Notes a commit whose keys are not known.
+    pub(crate) fn note_unlisted(&mut self, commit: Timestamp) {
+        self.last = self.last.max(commit);
+        self.clear();
+    }
+
     /// Frees the cached keys. The cache then covers the commits after the newest one so far, which need not
     /// be the last in the log.
     pub(crate) fn clear(&mut self) {
@@ -157,9 +163,9 @@ impl RecentWrites {
         self.unrecorded_ceiling.map(|before| before.max(self.last))
     }
 
-    /// Whether a small transaction has written rows of tables after `at`.
-    pub(crate) fn has_small_commit_after(&self, at: Timestamp) -> bool {
-        self.last_small > at
+    /// The newest commit of a small transaction that has written rows of tables.
+    pub(crate) fn last_small_commit(&self) -> Timestamp {
+        self.last_small
     }
 
     /// Enables the cache. Every commit applied so far must be at or below `now`.

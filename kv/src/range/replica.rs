@@ -775,9 +775,11 @@ async fn replicate(
 ) -> Result<ProposalOutcome, Error> {
     let (term, encoded) = (command.term, command.encode());
     guard.in_flight(term);
-    // A merge can be rejected on apply for reasons other than term and bounds.
-    let waits_for_apply =
-        matches!(command.body, Body::Merge(_)) || encoded.len() > EARLY_ACK_BYTES_MAX;
+    // A merge can be rejected on apply for reasons other than term and bounds. The latches of a load do not
+    // block readers.
+    let waits_for_apply = matches!(command.body, Body::Merge(_))
+        || Command::is_of_load(&encoded)
+        || encoded.len() > EARLY_ACK_BYTES_MAX;
     drop(command);
     let proposed = if waits_for_apply {
         group.propose(encoded).await.map(Committed::Applied)

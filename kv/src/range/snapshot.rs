@@ -17,16 +17,18 @@ use crate::mvcc::history_bound;
 use crate::range::descriptor::Descriptor;
 use crate::range::machine::storage_error;
 use crate::range::state::{RangeState, decode_applied};
-use crate::storage::{EngineSnapshot, Space, WriteBatch};
+use crate::storage::{EngineSnapshot, Space};
 
 /// A chunk ends with the row that reaches this size.
 const CHUNK_BYTES: usize = 1 << 20;
-// Tags of the rows in a chunk: newest version, older version, intent, transaction record, merge outcome.
+// Tags of the rows in a chunk: newest version, older version, intent, transaction record, merge outcome,
+// run of a load.
 const KV: u8 = 1;
 const HISTORY: u8 = 2;
 const INTENT: u8 = 3;
 const RECORD: u8 = 4;
 const MERGE_OUTCOME: u8 = 5;
+const LOADED_RUN: u8 = 6;
 /// Bytes before the descriptor.
 const DESCRIPTOR_OFFSET: usize = 24;
 
@@ -71,7 +73,7 @@ pub(super) fn open(state: &RangeState) -> Result<ReplicaView, Error> {
 }
 
 /// The engine spans that hold a range's data: keyspace, tag in a chunk, start and end.
-pub(crate) fn spaces(span: &Span) -> [(Space, u8, Vec<u8>, Vec<u8>); 5] {
+pub(crate) fn spaces(span: &Span) -> [(Space, u8, Vec<u8>, Vec<u8>); 6] {
     [
         (Space::Newest, KV, span.start.to_vec(), span.end.to_vec()),
         (
@@ -97,6 +99,12 @@ pub(crate) fn spaces(span: &Span) -> [(Space, u8, Vec<u8>, Vec<u8>); 5] {
             MERGE_OUTCOME,
             meta::merge_outcome_bound(&span.start),
             meta::merge_outcome_bound(&span.end),
+        ),
+        (
+            Space::Meta,
+            LOADED_RUN,
+            meta::loaded_run(&span.start),
+            meta::loaded_run(&span.end),
         ),
     ]
 }
@@ -152,26 +160,23 @@ pub(super) fn malformed() -> StorageError {
     StorageError::new("a snapshot received from a peer is malformed")
 }
 
-/// Adds the rows of a chunk to a batch.
-pub(super) fn read_rows(mut chunk: Bytes, batch: &mut WriteBatch) -> Result<(), StorageError> {
-    while !chunk.is_empty() {
-        // The tag and the two lengths.
-        if chunk.len() < 9 {
-            return Err(malformed());
-        }
-        let space = match chunk.get_u8() {
-            KV => Space::Newest,
-            HISTORY => Space::History,
-            INTENT => Space::Intents,
-            RECORD | MERGE_OUTCOME => Space::Meta,
-            _ => return Err(malformed()),
-        };
-        let (key_len, value_len) = (chunk.get_u32() as usize, chunk.get_u32() as usize);
-        if chunk.len() < key_len.saturating_add(value_len) {
-            return Err(malformed());
-        }
-        let key = chunk.split_to(key_len);
-        batch.put(space, key, chunk.split_to(value_len));
+/// Takes the first row of a chunk.
+pub(super) fn take_row(chunk: &mut Bytes) -> Result<(Space, Bytes, Bytes), StorageError> {
+    // The tag and the two lengths.
+    if chunk.len() < 9 {
+        return Err(malformed());
     }
-    Ok(())
+    let space = match chunk.get_u8() {
+        KV => Space::Newest,
+        HISTORY => Space::History,
+        INTENT => Space::Intents,
+        RECORD | MERGE_OUTCOME | LOADED_RUN => Space::Meta,
+        _ => return Err(malformed()),
+    };
+    let (key_len, value_len) = (chunk.get_u32() as usize, chunk.get_u32() as usize);
+    if chunk.len() < key_len.saturating_add(value_len) {
+        return Err(malformed());
+    }
+    let key = chunk.split_to(key_len);
+    Ok((space, key, chunk.split_to(value_len)))
 }

@@ -35,7 +35,7 @@ use crate::storage::{Lookup, Space};
 use crate::timestamp::Timestamp;
 
 /// Intents resolved by one entry, at most.
-const RESOLVED_MAX: usize = if cfg!(test) { 2 } else { 4_096 };
+pub(super) const RESOLVED_MAX: usize = if cfg!(test) { 2 } else { 4_096 };
 /// Bytes of versions at which an entry that resolves intents is full.
 const RESOLVED_BYTES: usize = 1 << 20;
 
@@ -111,6 +111,11 @@ pub(super) enum Evaluated<T> {
     Replicate(Body, Timestamp, T),
 }
 
+fn write_latches(writes: Arc<[Bytes]>) -> LatchRequest {
+    let reads = Vec::new();
+    LatchRequest { writes, reads }
+}
+
 fn conflict() -> Refusal {
     let reason = ConflictReason::ConcurrentUpdate;
     Error::Conflict { reason }.into()
@@ -127,19 +132,20 @@ impl Replica {
         keys: &Arc<[Bytes]>,
         evaluate: impl Fn() -> Result<Evaluated<T>, Refusal>,
     ) -> Result<T, Refusal> {
-        self.under_latches_at(keys, None, |_| evaluate()).await
+        self.under_latches_at(&write_latches(Arc::clone(keys)), None, |_| evaluate())
+            .await
     }
 
     /// Like `under_latches`; if `timestamps` is given, `evaluate` receives a timestamp taken under the latches.
-    async fn under_latches_at<T>(
+    pub(super) async fn under_latches_at<T>(
         &self,
-        keys: &Arc<[Bytes]>,
+        latches: &LatchRequest,
         timestamps: Option<&dyn TimestampSource>,
         evaluate: impl Fn(OracleReading) -> Result<Evaluated<T>, Refusal>,
     ) -> Result<T, Refusal> {
         let mut may_have_applied = false;
         for _ in 0..ATTEMPTS_MAX {
-            let attempt = self.attempt_under_latches(keys, timestamps, &evaluate);
+            let attempt = self.attempt_under_latches(latches, timestamps, &evaluate);
             let attempt = if may_have_applied {
                 let attempt = self.runtime.timeout(self.time_limit, attempt).await;
                 attempt.unwrap_or(Err(Error::Ambiguous.into()))
@@ -169,18 +175,14 @@ impl Replica {
 
     async fn attempt_under_latches<T>(
         &self,
-        keys: &Arc<[Bytes]>,
+        latches: &LatchRequest,
         timestamps: Option<&dyn TimestampSource>,
         evaluate: &impl Fn(OracleReading) -> Result<Evaluated<T>, Refusal>,
     ) -> Result<(ProposalOutcome, Option<T>), Refusal> {
         if self.leadership().is_none() {
             self.await_leadership().await?;
         }
-        let latches = LatchRequest {
-            writes: Arc::clone(keys),
-            reads: Vec::new(),
-        };
-        let guard = self.latched(latches).await;
+        let guard = self.latched(latches.clone()).await;
         let reading = match timestamps {
             Some(timestamps) => timestamps.next_reading().await?,
             None => OracleReading::with_unknown_catalog(Timestamp::ZERO),
@@ -224,7 +226,8 @@ impl Replica {
         let is_async = matches!(request.by, DecidedBy::AllIntents { .. });
         let timestamps = is_async.then_some(timestamps);
         let evaluate = |reading| self.evaluate_prewrite(request, reading);
-        self.under_latches_at(&keys, timestamps, evaluate).await
+        self.under_latches_at(&write_latches(keys), timestamps, evaluate)
+            .await
     }
 
     fn evaluate_prewrite(
@@ -248,6 +251,9 @@ impl Replica {
                 if let CommitProtocolMark::Async { from, .. } = intent.mark {
                     min_commit = min_commit.max(from);
                 }
+                continue;
+            }
+            if may_meet_intent && state.intents.has_loaded(key, start)? {
                 continue;
             }
             // Below the safe point, a conflicting tombstone may have been collected.
@@ -472,11 +478,20 @@ impl Replica {
                 self.wait_for_commits(&in_progress, Timestamp::MAX).await?;
             }
             let leads = self.leadership().is_some();
-            let keys = self
+            let mut keys = self
                 .state()
                 .intents
                 .keys_of_txn(start, &unresolved, RESOLVED_MAX)?;
-            let Some(first) = keys.first() else {
+            let runs = self
+                .state()
+                .intents
+                .loaded_by(start, &unresolved, RESOLVED_MAX);
+            // In key order, so that nothing is left below the resume key.
+            let next_run = runs
+                .first()
+                .map(|run| (&run.span.start).max(&unresolved.start));
+            keys.retain(|key| next_run.is_none_or(|next_run| key < next_run));
+            let Some(first) = keys.first().or(next_run) else {
                 let holds = self.state().serves_span(&ReadSpan::Range(span.clone()));
                 match (leads, holds) {
                     (true, true) => return Ok(None),
@@ -488,6 +503,12 @@ impl Replica {
                 return Ok(Some(first.clone()));
             }
             entries_left -= 1;
+            if keys.is_empty()
+                && let Some(ends) = runs.first().zip(runs.last())
+            {
+                Box::pin(self.resolve_runs(ends, outcome, first)).await?;
+                continue;
+            }
             let keys: Arc<[Bytes]> = keys.into();
             let evaluate = || self.evaluate_resolve(primary, start, outcome, &keys);
             if let Some(last) = self.under_latches(&keys, evaluate).await? {

@@ -96,23 +96,27 @@ pub struct Watch {
     watches: Arc<Watches>,
 }
 
+fn invalidate_overlapping(by_start: &mut BTreeMap<Bytes, Entry>, span: &Span) {
+    let overlapping: Vec<Bytes> = by_start
+        .range::<Bytes, _>(..&span.end)
+        .rev()
+        .take_while(|(_, entry)| entry.end > span.start)
+        .map(|(start, _)| start.clone())
+        .collect();
+    for start in overlapping {
+        let ended = by_start.remove(&start);
+        if let Some(ended) = ended.and_then(|entry| entry.written.upgrade()) {
+            ended.lock().invalidate();
+        }
+    }
+}
+
 impl Watches {
     /// Starts tracking writes to `span`. The caller then scans it at `since`.
     pub(crate) fn begin(self: &Arc<Self>, span: Span, since: Timestamp) -> Watch {
         let written = Arc::new(Mutex::new(Written::default()));
         let mut by_start = self.by_start.write();
-        let overlapping: Vec<Bytes> = by_start
-            .range::<Bytes, _>(..&span.end)
-            .rev()
-            .take_while(|(_, entry)| entry.end > span.start)
-            .map(|(start, _)| start.clone())
-            .collect();
-        for start in overlapping {
-            let ended = by_start.remove(&start);
-            if let Some(ended) = ended.and_then(|entry| entry.written.upgrade()) {
-                ended.lock().invalidate();
-            }
-        }
+        invalidate_overlapping(&mut by_start, &span);
         if by_start.len() >= WATCHES_MAX || span.start >= span.end {
             written.lock().invalidate();
         } else {
@@ -147,6 +151,11 @@ impl Watches {
                 written.lock().note(key, commit);
             }
         }
+    }
+
+    /// Invalidates the watches that overlap a span in which unlisted keys were written.
+    pub(crate) fn invalidate(&self, span: &Span) {
+        invalidate_overlapping(&mut self.by_start.write(), span);
     }
 
     /// Invalidates all watches, after a snapshot or a change of the descriptor.

@@ -11,7 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::keys::Span;
 use crate::mvcc::Outcome;
-use crate::range::{CommitRequest, PrewriteRequest, Prewritten, Probe, Push, Refusal, Status};
+use crate::range::{
+    CommitRequest, LoadRequest, PrewriteRequest, Prewritten, Probe, Push, Refusal, Status,
+};
 use crate::requests::{Evaluate, Leader};
 use crate::timestamp::Timestamp;
 
@@ -46,6 +48,14 @@ impl Evaluate for PrewriteRequest {
 
     async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
         leader.replica.prewrite(&self, leader.timestamps).await
+    }
+}
+
+impl Evaluate for LoadRequest {
+    type Reply = bool;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        leader.replica.load(&self).await
     }
 }
 

@@ -9,7 +9,7 @@ use crate::concurrency::{LockInfo, Owner};
 use crate::mvcc::Outcome;
 use crate::oracle::TimestampSource;
 use crate::range::{
-    FrozenRange, LockRequest, Locked, MergeOutcome, PrefetchRequest, PrefetchedRow,
+    FrozenRange, LoadRequest, LockRequest, Locked, MergeOutcome, PrefetchRequest, PrefetchedRow,
     PrewriteRequest, Prewritten, Probe, Refusal, Replica, SamplePage, Status, StoredBytes,
 };
 use crate::requests::{
@@ -74,6 +74,7 @@ pub enum Request {
     SampleSpan(SampleSpan),
     ReadOrClose(ReadOrClose),
     ListWriters(ListWriters),
+    Load(LoadRequest),
 }
 
 /// Any reply of a range.
@@ -106,6 +107,7 @@ pub enum Response {
     Sample(SamplePage),
     Read(Option<Box<Response>>),
     Writers(Vec<LockInfo>),
+    Loaded(bool),
 }
 
 /// Pairs each variant of [`Request`] with the variant of [`Response`] that carries its reply.
@@ -168,6 +170,7 @@ replies! {
     SampleSpan(SampleSpan) -> Sample,
     ReadOrClose(ReadOrClose) -> Read,
     ListWriters(ListWriters) -> Writers,
+    Load(LoadRequest) -> Loaded,
 }
 
 impl Request {
@@ -193,6 +196,7 @@ impl Request {
         match self {
             Self::Commit(commit) => commit.request.bytes(),
             Self::Prewrite(request) => request.bytes(),
+            Self::Load(request) => request.rows.packed.len() as u64,
             _ => 0,
         }
     }

@@ -68,7 +68,7 @@ impl Router {
                     .local_replica()
                     .filter(|replica| replica.leadership().is_some());
                 if let Some(replica) = leading
-                    && !replica.state().intents.has(&foreign.key, foreign.start)?
+                    && !replica.state().intents.is_unresolved(foreign)?
                 {
                     return Ok(());
                 }

@@ -30,7 +30,7 @@
 //! Each test named `..._found` injects a bug and asserts that the checks detect it.
 //!
 //! * `bounds` tests that ranges never overlap, `past` historical reads, and `references` foreign keys.
-//! * `table_locks` tests that a migration under a table lock loses no row.
+//! * `table_locks` tests that a migration under a table lock loses no row, and `loads` that loads are atomic.
 //! * `watcher` checks metadata watches, which deliver the changes of the cluster metadata.
 //! * `cached_span` checks span watches, which record the keys written in a span.
 //! * `deadline` tests that a request's retries share one deadline, and `session_locks` advisory locks.
@@ -47,6 +47,7 @@ mod clients;
 mod cluster;
 mod deadline;
 mod invariants;
+mod loads;
 mod locks;
 mod panics;
 mod past;

@@ -305,7 +305,7 @@ async fn final_reads(cluster: &Cluster, history: &History, seed: u64) -> Result<
 }
 
 /// Waits until all voters of each range have applied the same entries, then compares their rows.
-async fn check_replicas_agree(cluster: &Cluster) -> Result<(), String> {
+pub(super) async fn check_replicas_agree(cluster: &Cluster) -> Result<(), String> {
     let nodes: Vec<Db> = (0..cluster.nodes())
         .filter_map(|node| cluster.db(node))
         .collect();
@@ -424,6 +424,13 @@ fn compare(ranges: &[Members]) -> Result<(), String> {
             .collect();
         if rows.windows(2).any(|pair| pair[0] != pair[1]) {
             return Err("the replicas differ".into());
+        }
+        let mut headers = rows
+            .iter()
+            .flatten()
+            .flat_map(|(_, stored)| crate::mvcc::Header::decode(stored));
+        if headers.any(|header| header.is_pending()) {
+            return Err("a pending row lies in no run".into());
         }
     }
     Ok(())

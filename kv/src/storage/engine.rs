@@ -7,6 +7,9 @@ use bytes::Bytes;
 use crate::error::Error;
 use crate::keys::ENGINE_KEY_BYTES_MAX;
 
+/// Bytes of rows below which [`Engine::ingest`] is no cheaper than a batch, since a table file takes several syncs.
+pub(crate) const INGESTED_BYTES_MIN: usize = if cfg!(test) { 4 << 10 } else { 4 << 20 };
+
 /// A keyspace of the engine.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Space {
@@ -34,6 +37,16 @@ pub struct WriteBatch {
 }
 
 impl WriteBatch {
+    /// A batch that sets keys of one keyspace.
+    pub(super) fn of_rows(space: Space, rows: &[(Bytes, Bytes)]) -> Self {
+        let changes = rows
+            .iter()
+            .map(|(key, value)| (space, key.clone(), Some(value.clone())));
+        Self {
+            changes: changes.collect(),
+        }
+    }
+
     /// Sets a key.
     pub fn put(&mut self, space: Space, key: impl Into<Bytes>, value: impl Into<Bytes>) {
         self.changes.push((space, key.into(), Some(value.into())));
@@ -149,6 +162,12 @@ pub trait Engine: Send + Sync + 'static {
 
     /// Writes a batch. May block when the store cannot keep up.
     fn write(&self, batch: WriteBatch) -> Result<(), Error>;
+
+    /// Writes rows as one batch, with the guarantees of [`Self::write`]. If they are many and their keys ascend, an
+    /// engine may write them straight to a table file. Blocks on the disk.
+    fn ingest(&self, space: Space, rows: &[(Bytes, Bytes)]) -> Result<(), Error> {
+        self.write(WriteBatch::of_rows(space, rows))
+    }
 
     /// Whether the next write may stall on a flush, a compaction, a sync or a full disk. Cheap, and
     /// called before each small write; large writes are always assumed to be slow.

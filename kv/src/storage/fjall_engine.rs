@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fjall::{AbstractTree, Database, Guard, Keyspace, PersistMode, Readable};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 
 use crate::error::Error;
 use crate::keys::{self, ENGINE_KEY_BYTES_MAX};
@@ -29,7 +29,8 @@ use crate::shell::flush_space::FlushSpace;
 use crate::shell::journal::{SyncedMark, cut_unsynced};
 use crate::shell::{DataDirectory, wait_for};
 use crate::storage::engine::{
-    Cursor, DiskNeeds, Engine, EngineSnapshot, Space, WriteBatch, bounds, count_bytes,
+    Cursor, DiskNeeds, Engine, EngineSnapshot, INGESTED_BYTES_MIN, Space, WriteBatch, bounds,
+    count_bytes,
 };
 use crate::storage::keyspaces::{Keyspaces, memtable_limit};
 use crate::storage::merged::TreeView;
@@ -77,8 +78,10 @@ pub struct FjallEngine {
     journal: JournalSpace,
     /// Blocks writers while the disk has no space for a flush.
     flushes: FlushSpace,
-    /// Journal syncs in progress, which block writes.
+    /// Journal syncs and ingestions in progress, which block writes.
     syncs: AtomicUsize,
+    /// Shared by writes, and exclusive while an ingestion adds its tables.
+    write_gate: RwLock<()>,
     memtable_bytes: u64,
     /// The most journal files that exist while fjall deletes them in time.
     journals_max: usize,
@@ -193,6 +196,7 @@ impl FjallEngine {
             journal: JournalSpace::new(path),
             flushes: FlushSpace::new(move || fs2::available_space(&directory).ok()),
             syncs: AtomicUsize::new(0),
+            write_gate: RwLock::default(),
             memtable_bytes,
             journals_max: (config.journal_bytes_max / JOURNAL_FILE_BYTES) as usize + 2,
             rewritten_bytes: AtomicU64::new(0),
@@ -309,6 +313,31 @@ impl FjallEngine {
         })
     }
 
+    /// Writes rows to new tables.
+    ///
+    /// Invariant: when the tables are added, the journal is synced and the keyspace's memtables are empty. fjall
+    /// would flush them without a sync, so that a crash kept a batch in this keyspace and lost it in the others.
+    fn write_tables(&self, keyspace: &Keyspace, rows: &[(Bytes, Bytes)]) -> Result<(), Error> {
+        let fail = |error| storage_error(&self.path, "write", &error);
+        // Most of the flush then overlaps with the loop.
+        keyspace.rotate_memtable().map_err(fail)?;
+        let mut tables = keyspace.start_ingestion().map_err(fail)?;
+        for (key, value) in rows {
+            tables.write(key.clone(), value.clone()).map_err(fail)?;
+        }
+        let _gate = self.write_gate.write();
+        keyspace.rotate_memtable().map_err(fail)?;
+        loop {
+            // Also reports a flush that has failed.
+            self.persist()?;
+            if wait_for(FLUSH_ACCOUNTING_TIMEOUT, || {
+                keyspace.sealed_memtable_count() == 0
+            }) {
+                return tables.finish().map_err(fail);
+            }
+        }
+    }
+
     /// Makes fjall delete the files of dropped or compacted tables.
     ///
     /// fjall does so when it seals a memtable written after the change. Each keyspace gets a dummy
@@ -370,13 +399,42 @@ impl Engine for FjallEngine {
                 None => to.remove(self.spaces.of(space), key),
             }
         }
+        let gate = self.write_gate.read();
         let written = to.commit();
+        drop(gate);
         // Reset after the write, which a concurrent flush may have missed. The engine cannot be
         // dropped before this call returns.
         self.journal_cleanup
             .is_journal_obsolete
             .store(false, Ordering::Release);
         written.map_err(|error| storage_error(&self.path, "write", &error))
+    }
+
+    fn ingest(&self, space: Space, rows: &[(Bytes, Bytes)]) -> Result<(), Error> {
+        let bytes: usize = rows
+            .iter()
+            .map(|(key, value)| key.len() + value.len())
+            .sum();
+        let keyspace = self.spaces.of(space);
+        let needed = || {
+            2 * bytes as u64 + self.database.write_buffer_size() + self.compaction_bytes(keyspace)
+        };
+        // fjall panics on other keys. A batch takes any order, and waits for disk space.
+        if bytes >= INGESTED_BYTES_MIN
+            && rows.is_sorted_by(|(a, _), (b, _)| a < b)
+            && rows
+                .iter()
+                .all(|(key, _)| key.len() <= ENGINE_KEY_BYTES_MAX)
+            && !self.flushes.lacks(needed())
+        {
+            self.syncs.fetch_add(1, Ordering::AcqRel);
+            let written = self.write_tables(keyspace, rows);
+            self.syncs.fetch_sub(1, Ordering::AcqRel);
+            if !matches!(written, Err(Error::DiskFull)) {
+                return written;
+            }
+        }
+        self.write(WriteBatch::of_rows(space, rows))
     }
 
     fn may_stall(&self) -> bool {
@@ -603,6 +661,15 @@ impl Cursor for FjallCursor {
             }
         }
         Ok(false)
+    }
+}
+
+#[cfg(test)]
+impl FjallEngine {
+    /// Runs `body` while the list of the tables of rows cannot change.
+    pub(super) fn with_fixed_tables(&self, body: impl FnOnce()) {
+        let _versions = self.spaces.rows().tree.get_version_history_lock();
+        body();
     }
 }
 

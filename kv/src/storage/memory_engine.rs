@@ -147,6 +147,12 @@ impl Engine for MemoryEngine {
         Ok(())
     }
 
+    /// As on disk, the rows survive a crash that loses the next batch.
+    fn ingest(&self, space: Space, rows: &[(Bytes, Bytes)]) -> Result<(), Error> {
+        self.write(WriteBatch::of_rows(space, rows))?;
+        self.persist()
+    }
+
     fn persist(&self) -> Result<(), Error> {
         if self.tracks_crashes {
             let mut state = self.state.lock();

@@ -255,7 +255,8 @@ type TableRuns = dyn Fn(&[u8], &[u8]) -> Vec<Run> + Send + Sync;
 /// The runs of a keyspace at the time of a snapshot.
 ///
 /// Invariant: they hold all writes of the snapshot, and the tables hold no later one. The same memtable was active
-/// before and after the snapshot was opened, and all earlier memtables were in the tables by then.
+/// before and after the snapshot was opened, and all earlier memtables were in the tables by then. The tables were
+/// the same too, since an ingestion adds some without a change of memtable.
 pub(super) struct TreeView {
     memtable: Arc<Memtable>,
     tables: Box<TableRuns>,
@@ -272,7 +273,10 @@ impl TreeView {
         let is_flushed = space.tree.sealed_memtable_count() == 0;
         let version = space.tree.current_version();
         let snapshot = database.snapshot();
-        if !is_flushed || !Arc::ptr_eq(&memtable, &space.tree.active_memtable()) {
+        if !is_flushed
+            || !Arc::ptr_eq(&memtable, &space.tree.active_memtable())
+            || version.id() != space.tree.current_version().id()
+        {
             return (None, snapshot);
         }
         let tables = Box::new(move |start: &[u8], end: &[u8]| {

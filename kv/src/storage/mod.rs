@@ -38,6 +38,7 @@ mod scratch;
 pub use disk_budget::{
     BallastAction, COMMIT_AMPLIFICATION, DiskBudget, DiskStats, Reserve, ReserveUse, Sample,
 };
+pub(crate) use engine::INGESTED_BYTES_MIN;
 pub use engine::{Cursor, DiskNeeds, Engine, EngineSnapshot, Space, WriteBatch};
 pub use fjall_engine::{FjallConfig, FjallEngine};
 pub use lookup::Lookup;

@@ -206,6 +206,10 @@ impl Engine for RowCache {
         written
     }
 
+    fn ingest(&self, space: Space, rows: &[(Bytes, Bytes)]) -> Result<(), Error> {
+        self.large.write(|| self.engine.ingest(space, rows))
+    }
+
     fn may_stall(&self) -> bool {
         self.engine.may_stall()
     }

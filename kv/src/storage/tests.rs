@@ -371,3 +371,66 @@ proptest! {
         }
     }
 }
+
+/// Rows that are enough for a table file of their own.
+fn ingested_rows(value: u8) -> Vec<(Bytes, Bytes)> {
+    let row = |key| {
+        (
+            vec![b'k', key].into(),
+            vec![value; INGESTED_BYTES_MIN].into(),
+        )
+    };
+    (0..3).map(row).collect()
+}
+
+#[test]
+fn a_kill_after_an_ingestion_keeps_its_rows_and_all_earlier_batches_whole() {
+    let open = |path: &Path| FjallEngine::open(path, FjallConfig::default()).unwrap();
+    let (running, killed) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (engine, mut batch) = (open(running.path()), WriteBatch::default());
+    batch.put(Space::Newest, "a", "row");
+    batch.remove(Space::Newest, "k\0");
+    batch.put(Space::Meta, "position", "1");
+    engine.write(batch).unwrap();
+    engine.ingest(Space::Newest, &ingested_rows(1)).unwrap();
+    assert!(engine.file_bytes(Space::Newest) > 3 * INGESTED_BYTES_MIN as u64);
+    // A compaction would change the files during the copy. It cannot end while the tables are locked.
+    engine.with_fixed_tables(|| copy_directory(running.path(), killed.path()));
+    let engine = open(killed.path());
+    assert_eq!(engine.get(Space::Meta, b"position").unwrap().unwrap(), "1");
+    assert_eq!(engine.get(Space::Newest, b"a").unwrap().unwrap(), "row");
+    assert!(engine.get(Space::Newest, b"k\0").unwrap().is_some());
+    put(&engine, b"k\x02", b"later");
+    let mut expected = ingested_rows(1);
+    expected[2].1 = "later".into();
+    assert_eq!(
+        rows(&mut *engine.snapshot().scan(Space::Newest, b"k", b"l", false)),
+        expected
+    );
+}
+
+#[test]
+fn scans_and_lookups_of_a_snapshot_agree_during_ingestions() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = FjallEngine::open(directory.path(), FjallConfig::default()).unwrap();
+    let engine = RowCache::over(Arc::new(engine));
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            for value in 0..40 {
+                engine.ingest(Space::Newest, &ingested_rows(value)).unwrap();
+                assert_eq!(
+                    engine.get(Space::Newest, b"k\0").unwrap().unwrap()[0],
+                    value
+                );
+            }
+        });
+        while !writer.is_finished() {
+            let snapshot = engine.snapshot();
+            let first = snapshot
+                .scan(Space::Newest, b"k", b"l", false)
+                .next()
+                .unwrap();
+            assert!(first.map(|(_, value)| value) == snapshot.get(Space::Newest, b"k\0").unwrap());
+        }
+    });
+}

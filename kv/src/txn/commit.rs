@@ -158,8 +158,8 @@ impl Txn {
     }
 
     /// Whether to commit in batches although the writes fit into one command: they are large, and would
-    /// delay the small transactions that have been committing on this node. Batches are written twice, as
-    /// intents and as versions, so a bulk load on an otherwise idle node avoids them.
+    /// delay the small transactions that have been committing on this node. Batches that replace versions are
+    /// written twice, as intents and as versions, so an otherwise idle node avoids them.
     fn would_block_others(&self) -> bool {
         let is_large = {
             let writes = &self.inner.state.lock().writes;
@@ -178,7 +178,7 @@ impl Txn {
                 .iter()
                 .any(|replica| {
                     let recent = replica.state().recent_writes.lock();
-                    recent.has_small_commit_after(self.inner.start)
+                    recent.last_small_commit() > self.inner.start
                 })
     }
 

@@ -40,12 +40,13 @@ use crate::range::{
     DecidedBy, HEARTBEAT_INTERVAL, PrewriteRequest, Prewritten, Push, ReadEntry, Refusal, Status,
     Writes, commit_reading, into_error,
 };
-use crate::requests::{FinishPrewrites, HeartbeatTxn};
+use crate::requests::HeartbeatTxn;
 use crate::routing::{Deadline, PushPolicy, Route, unambiguous};
 use crate::timestamp::Timestamp;
 use crate::txn::TxnContext;
 use crate::txn::buffer::WriteView;
 use crate::txn::catalog_dependencies::CatalogDependencies;
+use crate::txn::large::in_order;
 
 /// Keys that an async commit writes, at most: the intent at its primary key names them all.
 const ASYNC_KEYS_MAX: usize = 256;
@@ -117,8 +118,8 @@ impl RangeWrites {
 /// A multi-range commit in progress. Dropping it cleans up its intents and record in the background.
 pub(super) struct Commit {
     pub(super) txn_context: Arc<TxnContext>,
-    start: Timestamp,
-    primary: Bytes,
+    pub(super) start: Timestamp,
+    pub(super) primary: Bytes,
     /// The spans that may contain its intents, by range id; empty before the first prewrite.
     spans: Mutex<BTreeMap<u64, Span>>,
     /// Its keys in the range of the primary key.
@@ -273,22 +274,15 @@ impl Commit {
             false => None,
         };
         // No error before the decision is ambiguous: the transaction can still be rolled back.
-        match written {
-            WriteSet::Small(writes) => {
-                let prewritten = self.prewrite_all(writes, &DecidedBy::Record).await;
-                prewritten.map_err(unambiguous)?;
-            }
-            WriteSet::Large(writes) => {
-                self.prewrite_batches(writes).await?;
-                let finishes_prewrites = !router.planted.has(Fault::KeepsOpenMark);
-                if finishes_prewrites {
-                    let (primary, start) = (self.primary.clone(), self.start);
-                    let finished =
-                        router.send_to_key(&self.primary, FinishPrewrites { primary, start });
-                    finished.await.map_err(unambiguous)?;
-                }
-            }
-        }
+        let prewritten = match written {
+            WriteSet::Small(writes) if !self.goes_in_pieces(writes) => self
+                .prewrite_all(writes, &DecidedBy::Record)
+                .await
+                .map(drop),
+            WriteSet::Small(writes) => self.prewrite_in_pieces(in_order(Arc::clone(writes))).await,
+            WriteSet::Large(writes) => self.prewrite_in_pieces(Box::new(writes.in_order())).await,
+        };
+        prewritten.map_err(unambiguous)?;
         // Invariant: the commit timestamp is taken only after all intents are written.
         let reading = commit_reading(written.changes_catalog()?, &*router.timestamps).await?;
         let commit = reading.at;
@@ -360,15 +354,19 @@ impl Commit {
 
     /// Notes where intents are about to be written.
     pub(super) fn record_spans(&self, parts: &[RangeWrites]) {
-        let mut spans = self.spans.lock();
-        for (range, span) in parts
-            .iter()
-            .filter_map(|part| Some((part.route.range(), part.span()?)))
-        {
-            let known = spans.entry(range).or_insert_with(|| span.clone());
-            known.start = span.start.min(known.start.clone());
-            known.end = span.end.max(known.end.clone());
+        for part in parts {
+            if let Some(span) = part.span() {
+                self.record_span(part.route.range(), span);
+            }
         }
+    }
+
+    /// [`Self::record_spans`] for one span of a range.
+    pub(super) fn record_span(&self, range: u64, span: Span) {
+        let mut spans = self.spans.lock();
+        let known = spans.entry(range).or_insert_with(|| span.clone());
+        known.start = span.start.min(known.start.clone());
+        known.end = span.end.max(known.end.clone());
     }
 
     fn spans(&self) -> Vec<Span> {
