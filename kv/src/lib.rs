@@ -70,7 +70,7 @@ pub use txn::{
     AllocatedRowIds, CatalogCacheEntry, CommitInfo, FIRST_PRIVATE_TABLE_ID,
     ForeignKeyMarkerPrefixes, IsolationLevel, KvBatch, LeaderSpan, LongWait, ObjectLocks,
     ParentLookup, PrivateRows, RequestStats, RowChanges, Savepoint, Scan, ScanOptions, SessionLock,
-    SpanGuard, Txn, TxnOptions, WaitObserver,
+    SpanGuard, Txn, TxnOptions, UnsortedRows, WaitObserver,
 };
 
 /// The result of an operation of this crate.

@@ -220,6 +220,11 @@ impl WriteBuffer {
         }
     }
 
+    /// Adds a file of writes that are newer than those in files, and older than those in memory.
+    pub(super) fn push_run(&mut self, run: Arc<Run>) {
+        self.frozen.runs.push(run);
+    }
+
     /// Adds a write.
     pub(crate) fn put(&mut self, key: Bytes, mut write: WriteEntry) {
         self.frozen.bytes += Self::cost(&key, write.value.as_ref());

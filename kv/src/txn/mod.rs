@@ -67,6 +67,7 @@ mod session_lock;
 mod spill;
 mod state;
 mod transaction;
+mod unsorted;
 
 pub use active::ActiveTxns;
 pub use api::{
@@ -89,6 +90,7 @@ pub use scan::Scan;
 pub(crate) use session_lock::HolderEntryId;
 pub use session_lock::SessionLock;
 pub use transaction::Txn;
+pub use unsorted::UnsortedRows;
 
 #[cfg(test)]
 mod length_tests;

@@ -119,18 +119,48 @@ struct Writer {
 }
 
 impl Writer {
-    fn add(&mut self, key: &Bytes, write: &WriteEntry) -> Result<(), Error> {
+    fn create(scratch: &dyn Scratch, keys: usize) -> Result<Self, Error> {
+        Ok(Self {
+            run: Run {
+                file: scratch.create().map_err(|error| spill_error(&error))?,
+                blocks: Vec::new(),
+                last: Bytes::new(),
+                filter: Filter::of(keys),
+                cached_block: Mutex::default(),
+            },
+            block: Vec::new(),
+            first: None,
+            pending_blocks: Vec::new(),
+            end: 0,
+        })
+    }
+
+    /// `last` is the greatest key.
+    fn finish(mut self, last: &[u8]) -> Result<Run, Error> {
+        self.end_block()?;
+        self.flush_blocks()?;
+        self.run.last = Bytes::copy_from_slice(last);
+        Ok(self.run)
+    }
+
+    fn add(
+        &mut self,
+        key: &[u8],
+        value: Option<&[u8]>,
+        base: Timestamp,
+        is_new_key: bool,
+    ) -> Result<(), Error> {
         if self.first.is_none() {
             // Copy the key, so that it does not pin a shared buffer.
             self.first = Some(Bytes::copy_from_slice(key));
         }
         self.run.filter.add(key);
         let length = |bytes: &[u8]| u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-        let value = write.value.as_deref().unwrap_or_default();
-        let tombstone = u8::from(write.value.is_none()) * TOMBSTONE;
+        let tombstone = u8::from(value.is_none()) * TOMBSTONE;
+        let value = value.unwrap_or_default();
         self.block
-            .push(tombstone | (u8::from(write.is_new_key) * NEW_KEY));
-        self.block.put_u64(write.base.0);
+            .push(tombstone | (u8::from(is_new_key) * NEW_KEY));
+        self.block.put_u64(base.0);
         self.block.put_u32(length(key));
         self.block.extend_from_slice(key);
         self.block.put_u32(length(value));
@@ -172,20 +202,7 @@ impl Run {
     pub(super) fn write(scratch: &dyn Scratch, layers: &[Arc<Writes>]) -> Result<Self, Error> {
         let keys = layers.iter().map(|layer| layer.len()).sum();
         let last = layers.iter().filter_map(|layer| layer.last_key()).max();
-        let file = scratch.create().map_err(|error| spill_error(&error))?;
-        let mut writer = Writer {
-            run: Self {
-                file,
-                blocks: Vec::new(),
-                last: Bytes::copy_from_slice(last.map_or(&[], |key| key)),
-                filter: Filter::of(keys),
-                cached_block: Mutex::default(),
-            },
-            block: Vec::new(),
-            first: None,
-            pending_blocks: Vec::new(),
-            end: 0,
-        };
+        let mut writer = Writer::create(scratch, keys)?;
         let layers = layers.iter().map(|layer| {
             layer
                 .iter()
@@ -193,11 +210,24 @@ impl Run {
         });
         for write in MergeNewest::of(layers.collect()) {
             let (key, write) = write?;
-            writer.add(key, &write)?;
+            writer.add(key, write.value.as_deref(), write.base, write.is_new_key)?;
         }
-        writer.end_block()?;
-        writer.flush_blocks()?;
-        Ok(writer.run)
+        writer.finish(last.map_or(&[], |key| key))
+    }
+
+    /// Writes keys and values, whose keys ascend strictly, to a new file. Blocks on the disk.
+    pub(super) fn of_rows<'a>(
+        scratch: &dyn Scratch,
+        rows: impl ExactSizeIterator<Item = (&'a [u8], &'a [u8])>,
+        base: Timestamp,
+    ) -> Result<Self, Error> {
+        let (mut writer, mut last) = (Writer::create(scratch, rows.len())?, &[][..]);
+        for (key, value) in rows {
+            debug_assert!(last < key, "Invariant: the keys ascend strictly");
+            writer.add(key, Some(value), base, false)?;
+            last = key;
+        }
+        writer.finish(last)
     }
 
     /// Writes the file from the page cache to the disk. Blocks on the disk.

@@ -50,7 +50,7 @@ pub struct Txn {
 }
 
 /// Rejects a key or a value that is too long.
-pub(super) fn check_put(key: &Key, value: &Value) -> Result<(), Error> {
+pub(super) fn check_put(key: &[u8], value: &[u8]) -> Result<(), Error> {
     keys::check_key_length(key)?;
     if value.len() > VALUE_BYTES_MAX {
         return Err(Error::ValueTooLong {

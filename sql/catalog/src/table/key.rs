@@ -142,14 +142,24 @@ pub fn index_start<'a>(
     index: &IndexDesc,
     values: impl IntoIterator<Item = &'a Datum>,
 ) -> Result<Vec<u8>, SqlError> {
-    let mut key = prefix(table.storage, index.id);
+    let mut key = Vec::new();
+    put_index_start(table, index, values, &mut key).map(|()| key)
+}
+
+fn put_index_start<'a>(
+    table: &TableDesc,
+    index: &IndexDesc,
+    values: impl IntoIterator<Item = &'a Datum>,
+    key: &mut Vec<u8>,
+) -> Result<(), SqlError> {
+    put_prefix(table.storage, index.id, key);
     for (value, c) in values.into_iter().zip(&index.columns) {
         let Some(ty) = c.ty(table) else {
             return Err(SqlError::internal("an index column is missing"));
         };
-        append_secondary(value, ty.oid, c.descending, c.nulls_first, &mut key);
+        append_secondary(value, ty.oid, c.descending, c.nulls_first, key);
     }
-    Ok(key)
+    Ok(())
 }
 
 /// Rejects a row key, or a key of `index`, that is too long for the store.
@@ -233,10 +243,15 @@ impl<'a> IndexedRow<'a> {
 
     /// The start of the entry's key: the [`prefix`] and the values, without the row key.
     pub fn prefix(&self, table: &TableDesc) -> Result<Vec<u8>, SqlError> {
+        let mut key = Vec::new();
+        self.put_prefix(table, &mut key).map(|()| key)
+    }
+
+    fn put_prefix(&self, table: &TableDesc, key: &mut Vec<u8>) -> Result<(), SqlError> {
         if self.values().count() < self.index.columns.len() {
             return Err(SqlError::internal("an index column is missing"));
         }
-        index_start(table, self.index, self.values())
+        put_index_start(table, self.index, self.values(), key)
     }
 
     /// Calls `f` with the key and the value of each index entry of the row stored at `row_key`.
@@ -260,12 +275,24 @@ impl<'a> IndexedRow<'a> {
 
     /// The key and the value of the b-tree entry of the row stored at `row_key`.
     pub fn entry(&self, table: &TableDesc, row_key: &[u8]) -> Result<(Key, Value), SqlError> {
-        let mut key = self.prefix(table)?;
+        let mut key = Vec::new();
+        let value = self.put_entry(table, row_key, &mut key)?;
+        Ok((Bytes::from(key), Bytes::copy_from_slice(value)))
+    }
+
+    /// Appends the key of [`Self::entry`], and returns its value.
+    pub fn put_entry<'k>(
+        &self,
+        table: &TableDesc,
+        row_key: &'k [u8],
+        key: &mut Vec<u8>,
+    ) -> Result<&'k [u8], SqlError> {
+        self.put_prefix(table, key)?;
         let row_key_suffix = row_key.get(PREFIX_LEN..).unwrap_or_default();
         if !self.omits_row_key() {
             key.extend_from_slice(row_key_suffix);
         }
-        Ok((Bytes::from(key), Bytes::copy_from_slice(row_key_suffix)))
+        Ok(row_key_suffix)
     }
 }
 

@@ -1,14 +1,15 @@
 //! Bulk writes of rows and index entries, for COPY and schema changes.
 
 use std::collections::HashSet;
+use std::hash::BuildHasher;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::definitions::index::BoundIndex;
 use pontoon_catalog::desc::{IndexDesc, TableDesc};
-use pontoon_catalog::table::key;
-use pontoon_kv::ScanOptions;
+use pontoon_catalog::table::key::{self, IndexedRow};
+use pontoon_kv::{ScanOptions, Txn, UnsortedRows};
 use pontoon_types::Datum;
 use pontoon_types::context::backend::Progress;
 
@@ -106,6 +107,65 @@ pub async fn insert_in_batches(
     Ok(inserted)
 }
 
+/// The entries of a new index on their way to the transaction.
+#[derive(Default)]
+struct NewEntries {
+    unwritten: UnsortedRows,
+    /// The hashes of the unwritten keys that must be unique.
+    unique_hashes: HashSet<u64>,
+    /// The values seen in a deferrable unique index. In other unique indexes, duplicates have the same key.
+    deferrable_values: HashSet<Vec<u8>>,
+    /// The buffer for a key.
+    key: Vec<u8>,
+}
+
+impl NewEntries {
+    /// Adds the entries of a row. Returns false if it is a duplicate.
+    async fn add(
+        &mut self,
+        table: &TableDesc,
+        index: &IndexDesc,
+        row: &IndexedRow<'_>,
+        row_key: &[u8],
+        txn: &Txn,
+    ) -> Result<bool, SqlError> {
+        if self.unwritten.is_full(txn) {
+            self.write(txn).await?;
+        }
+        if index.is_inverted() {
+            row.for_each_entry(table, row_key, |entry, value| {
+                key::check_length(table, Some(index), &entry)?;
+                Ok(self.unwritten.push(&entry, &value)?)
+            })?;
+            return Ok(true);
+        }
+        self.key.clear();
+        let value = row.put_entry(table, row_key, &mut self.key)?;
+        if row.omits_row_key() {
+            let hash = self.unique_hashes.hasher().hash_one(&self.key);
+            while !self.unique_hashes.insert(hash) {
+                self.write(txn).await?;
+            }
+            if txn
+                .written_value(&self.key)?
+                .is_some_and(|other| other != value)
+            {
+                return Ok(false);
+            }
+        } else if row.must_be_unique() && !self.deferrable_values.insert(row.prefix(table)?) {
+            return Ok(false);
+        }
+        key::check_length(table, Some(index), &self.key)?;
+        self.unwritten.push(&self.key, value)?;
+        Ok(true)
+    }
+
+    async fn write(&mut self, txn: &Txn) -> Result<(), SqlError> {
+        self.unique_hashes.clear();
+        Ok(Box::pin(txn.put_unsorted(std::mem::take(&mut self.unwritten))).await?)
+    }
+}
+
 /// Writes the entries of a new secondary index for all rows of a table. `table` describes the
 /// rows as they are stored; the index need not be in it.
 pub fn backfill_index<'a>(
@@ -122,8 +182,7 @@ pub fn backfill_index<'a>(
             key::index_span(table.storage, key::PRIMARY),
             ScanOptions::default(),
         );
-        // The values seen in a deferrable unique index. In other unique indexes, duplicates have the same entry.
-        let mut seen = HashSet::new();
+        let mut entries = NewEntries::default();
         let exclusion = Exclusion::new(table, index, cx);
         let is_read = |at: &usize| index.is_partial_or_has_expressions() || index.depends_on(*at);
         let read: Vec<usize> = (0..layout.width()).filter(is_read).collect();
@@ -143,27 +202,21 @@ pub fn backfill_index<'a>(
                     continue;
                 };
                 if indexed.can_conflict() {
+                    // The check reads the entries of the earlier rows.
+                    entries.write(&cx.txn).await?;
                     let values: Vec<Datum> = indexed.values().cloned().collect();
                     Box::pin(exclusion.check_existing(row_key, &values)).await?;
                 }
-                indexed.for_each_entry(table, row_key, |entry, value| {
-                    let is_duplicate = match indexed.omits_row_key() {
-                        true => cx
-                            .txn
-                            .written_value(&entry)?
-                            .is_some_and(|other| other != value),
-                        false => indexed.must_be_unique() && !seen.insert(indexed.prefix(table)?),
-                    };
-                    if is_duplicate {
-                        let values: Vec<Datum> = indexed.values().cloned().collect();
-                        return Err(duplicated_error(table, index, &values, cx));
-                    }
-                    key::check_length(table, Some(index), &entry)?;
-                    Ok(cx.txn.put(entry, value)?)
-                })?;
-                cx.txn.spill_if_full().await?;
+                if !entries
+                    .add(table, index, &indexed, row_key, &cx.txn)
+                    .await?
+                {
+                    let values: Vec<Datum> = indexed.values().cloned().collect();
+                    return Err(duplicated_error(table, index, &values, cx));
+                }
             }
         }
+        entries.write(&cx.txn).await?;
         cx.eval.writes()?.report_progress(None);
         Ok(())
     })
