@@ -14,9 +14,9 @@
 //! being decommissioned.
 //!
 //! Repairs come first. Then the planner moves leaders to their request sources (`follow_workload`), equalizes
-//! replica and leader counts (`balance`), spreads load (`load`), and colocates small neighbours (`colocate`).
-//! Each of these runs only if the earlier ones have nothing to do. Beside them, one colocated pair is merged
-//! per round (`merge`).
+//! replica and leader counts (`balance`), spreads load (`load`), separates the leaders of large neighbours
+//! (`interleave`), and colocates small ones (`colocate`). Each of these runs only if the earlier ones have nothing
+//! to do. Beside them, one colocated pair is merged per round (`merge`).
 //!
 //! The module also validates admin requests (`operator`), explains violated rules (`unmet`), and decides
 //! how a range reacts to full disks (`full`).
@@ -40,6 +40,7 @@ mod colocate_tests;
 mod follow_workload;
 mod full;
 mod hypothetical;
+mod interleave;
 mod load;
 #[cfg(test)]
 mod load_tests;

@@ -442,6 +442,9 @@ impl<'a> PlanningState<'a> {
         if planned.is_empty() {
             planned = self.spread_replicas(planner_input, &stable);
         }
+        if planned.is_empty() {
+            planned = self.interleave_leaders(planner_input, &stable);
+        }
         // A merge must not wait for rebalancing. If rebalancing adds a learner on a neighbour's node,
         // colocation completes the move and may leave the counts uneven; this repeats until the pair merges.
         if let Some((left, right)) = merge {
