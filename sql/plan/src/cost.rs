@@ -38,6 +38,8 @@ const SINGLE_ROW: f64 = 0.15;
 const BATCHED_ROW: f64 = 0.02;
 /// A scan of more rows than this runs in batches.
 pub(crate) const BATCHED_ROWS_MIN: f64 = 500.0;
+/// The hash table of a lookup keeps more rows than this as batches.
+pub const HASHED_ROWS_MAX: f64 = 20_000.0;
 /// Estimates stay below this, so that their products are finite.
 pub(crate) const ROWS_MAX: f64 = 1e30;
 /// The assumed iterations of a recursive CTE.
@@ -167,7 +169,12 @@ impl Cost {
 impl HashedLookup {
     /// The cost of building the hash table.
     pub fn cost(&self) -> f64 {
-        self.all.cost.total + self.all.rows * 4.0 * SINGLE_ROW
+        let rows = self.all.rows;
+        self.all.cost.total
+            + f64::max(
+                rows.min(HASHED_ROWS_MAX) * 4.0 * SINGLE_ROW,
+                rows * BATCHED_ROW,
+            )
     }
 }
 

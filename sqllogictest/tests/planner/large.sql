@@ -96,3 +96,7 @@ SELECT count(*), sum(i), min(i) FROM generate_series(2147483647 - 900000, 214748
 SELECT count(*), sum(i), max(i) FROM generate_series(-9223372036854000000, -9223372036854775808, -7) i
 
 SELECT i, (SELECT count(*) FROM generate_series(1, 30000) j WHERE j < i) FROM generate_series(5, 500000) i LIMIT 3
+
+SELECT weight, sum((SELECT sum(price) FROM fact WHERE fact.k = dim.k AND fact.f > dim.weight)),
+    sum((SELECT count(*) FROM fact WHERE fact.n = dim.n AND fact.id % 50 = dim.weight)), max((SELECT max(id) FROM fact WHERE fact.t = dim.t))
+  FROM dim WHERE far < 120::int8 << 30 GROUP BY 1

@@ -3,18 +3,22 @@
 //!
 //! [`Op::Lookup`]: pontoon_plan::node::Op::Lookup
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::memory_limit;
+use pontoon_plan::cost::HASHED_ROWS_MAX;
 use pontoon_plan::node::{HashedLookup, Plan};
 use pontoon_types::Datum;
 
 use super::Values;
 use super::env::{Env, Slots};
 use super::executor::{Executor, columns_at};
+use super::hashed_batches::{ENTRY_BYTES, HashedBatches};
 use super::join::HashedRows;
 use super::pipeline::Pipeline;
+use crate::query::is_worth_vectorizing;
 
 /// A hash table may take one of this many parts of the query memory.
 const MEMORY_PARTS: usize = 4;
@@ -33,8 +37,14 @@ pub(super) struct LookupState {
     table: Option<Arc<LookupTable>>,
 }
 
+enum TableRows {
+    Few(HashedRows),
+    Many(HashedBatches),
+}
+
 struct LookupTable {
-    rows: HashedRows,
+    rows: TableRows,
+    slots: Slots,
     /// Where the rows have the operator's columns. They lack those that only the single runs need.
     positions: Vec<usize>,
 }
@@ -91,7 +101,7 @@ impl Executor {
         if let (Some(table), Some(env)) = (table, outer)
             && let Ok(key) = self.join_key(&hashed.keys, true, env)
         {
-            return Box::pin(self.probe(&table, key, hashed, outer, wanted)).await;
+            return Box::pin(self.probe(&table, key, hashed, env, wanted)).await;
         }
         let is_read_ahead = !self.opened.lock().is_empty();
         let rows = self.run(single, outer, wanted).await?;
@@ -113,6 +123,35 @@ impl Executor {
         hashed: &HashedLookup,
     ) -> Result<Option<LookupTable>, SqlError> {
         let bytes_max = self.cx.node_resources.memory_max() / MEMORY_PARTS;
+        let is_large = hashed.all.rows > HASHED_ROWS_MAX || self.cx.forces_datafusion;
+        let rows = match is_large && is_worth_vectorizing(&hashed.all) {
+            true if hashed.all.rows > (bytes_max / ENTRY_BYTES) as f64 => None,
+            true => HashedBatches::build(self, hashed, bytes_max)
+                .await?
+                .map(TableRows::Many),
+            false => self
+                .hashed_rows(hashed, bytes_max)
+                .await?
+                .map(TableRows::Few),
+        };
+        let slots = Slots::new(&hashed.all.columns);
+        let positions = single
+            .columns
+            .iter()
+            .map(|column| slots.get(column.id).unwrap_or(usize::MAX))
+            .collect();
+        Ok(rows.map(|rows| LookupTable {
+            rows,
+            slots,
+            positions,
+        }))
+    }
+
+    async fn hashed_rows(
+        &self,
+        hashed: &HashedLookup,
+        bytes_max: usize,
+    ) -> Result<Option<HashedRows>, SqlError> {
         if hashed.all.rows > (bytes_max / ROW_OVERHEAD_BYTES) as f64 {
             return Ok(None);
         }
@@ -130,14 +169,8 @@ impl Executor {
             }
             rows.append(&mut more);
         }
-        let rows = self.hash_rows(&hashed.keys, rows, &hashed.all.columns, None)?;
-        let slots = Slots::new(&hashed.all.columns);
-        let positions = single
-            .columns
-            .iter()
-            .map(|column| slots.get(column.id).unwrap_or(usize::MAX))
-            .collect();
-        Ok(Some(LookupTable { rows, positions }))
+        self.hash_rows(&hashed.keys, rows, &hashed.all.columns, None)
+            .map(Some)
     }
 
     async fn probe(
@@ -145,25 +178,37 @@ impl Executor {
         table: &LookupTable,
         key: Option<Vec<u8>>,
         hashed: &HashedLookup,
-        outer: Option<&Env<'_>>,
+        outer: &Env<'_>,
         wanted: Option<u64>,
     ) -> Result<Vec<Values>, SqlError> {
         let mut out = Vec::new();
-        for (n, at) in table.rows.positions_of(key).iter().enumerate() {
-            let Some(row) = table
-                .rows
-                .rows
-                .get(*at as usize)
-                .filter(|_| wanted != Some(out.len() as u64))
-            else {
-                break;
+        // Candidates by hash have a key that remains to be compared.
+        let (rows, unchecked): (Box<dyn Iterator<Item = Cow<'_, Values>> + Send>, _) =
+            match &table.rows {
+                _ if key.is_none() => return Ok(out),
+                TableRows::Few(all) => (
+                    Box::new(
+                        all.positions_of(key)
+                            .iter()
+                            .filter_map(|at| all.rows.get(*at as usize).map(Cow::Borrowed)),
+                    ),
+                    None,
+                ),
+                TableRows::Many(all) => (
+                    Box::new(all.candidates(self, hashed, outer)?.map(Cow::Owned)),
+                    key,
+                ),
             };
+        for (n, row) in rows.enumerate() {
+            if wanted == Some(out.len() as u64) {
+                break;
+            }
             self.check_interrupt(n)?;
-            if self
-                .satisfies(&hashed.residual, &Env::new(&table.rows.slots, row, outer))
-                .await?
+            let env = Env::new(&table.slots, &row, Some(outer));
+            if (unchecked.is_none() || unchecked == self.join_key(&hashed.keys, false, &env)?)
+                && self.satisfies(&hashed.residual, &env).await?
             {
-                memory_limit::push_row(&mut out, columns_at(row, &table.positions))?;
+                memory_limit::push_row(&mut out, columns_at(&row, &table.positions))?;
             }
         }
         Ok(out)

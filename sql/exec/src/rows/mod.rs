@@ -8,7 +8,7 @@
 //! * `computed`: the rows of virtual tables. `watch`: changes of the cluster metadata, as rows.
 //! * `diff`: compares a table at two timestamps. `sets`: set operations, DISTINCT, LIMIT and recursive CTEs.
 //! * `Pipeline`: computes only the rows that are asked for. `demand`: selects the operators that need it.
-//! * `scan`: reads a table. `lookup`: replaces many reads by a hash table. `merge`: uses sorted inputs.
+//! * `scan`: reads a table. `lookup`, `hashed_batches`: replace many reads by a hash table. `merge`: uses sorted inputs.
 //! * `Deep`: a future that grows the stack for nested plans.
 //! * `Env`: the current row and its outer rows. `Slots`: the position of each column in a row.
 //! * `RowFilter`: the hash-based filter of DISTINCT and the set operations.
@@ -21,6 +21,7 @@ mod demand;
 mod diff;
 mod env;
 mod executor;
+mod hashed_batches;
 mod join;
 mod lock;
 mod lookup;
