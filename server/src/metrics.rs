@@ -34,6 +34,9 @@ pub(crate) struct Gauges {
     /// The size of the column cache, which holds scanned table rows in columnar form.
     pub(crate) column_cache_bytes: u64,
     pub(crate) column_cache_disk_bytes: u64,
+    /// The tasks of distributed queries, and the memory that the operators of all queries hold.
+    pub(crate) query_tasks: u64,
+    pub(crate) query_memory_bytes: u64,
     /// Successful replays of transactions.
     pub(crate) replays: u64,
 }
@@ -96,6 +99,8 @@ impl Metrics {
             ("replays_total", "counter", "Conflicts that a replay of the transaction has resolved.", Some(gauges.replays)),
             ("column_cache_bytes", "gauge", "Memory of the column cache.", Some(cache)),
             ("column_cache_disk_bytes", "gauge", "Files of the column cache.", Some(gauges.column_cache_disk_bytes)),
+            ("query_tasks", "gauge", "Tasks of distributed queries on this node.", Some(gauges.query_tasks)),
+            ("query_memory_bytes", "gauge", "Memory that the operators of queries hold.", Some(gauges.query_memory_bytes)),
             ("disk_free_bytes", "gauge", "Free bytes on the disk of the data directory.", disk.free_bytes),
             ("disk_floor_bytes", "gauge", "Free bytes below which writes are refused.", floor),
             ("disk_full", "gauge", "1 while a full disk stops writes.", Some(disk.refuses.into())),

@@ -138,7 +138,12 @@ fn serving(phase: &StartupPhase) -> Result<&PageSources, Page> {
 
 fn metrics(sources: &PageSources) -> String {
     let engine = sources.engine.upgrade();
+    let (query_tasks, query_memory_bytes) = engine
+        .as_ref()
+        .map_or((0, 0), |engine| engine.query_usage());
     let mut text = sources.metrics.prometheus(Gauges {
+        query_tasks,
+        query_memory_bytes,
         disk_space: sources.monitor.db().disk_stats(),
         replays: engine.as_ref().map_or(0, |engine| engine.replays()),
         column_cache_disk_bytes: engine

@@ -15,7 +15,7 @@ use parking_lot::RwLock;
 use pontoon_kv::cluster::{Call, CallAnswer, PeerError, Peers, Recipient, ViewCache};
 use pontoon_raft::transport::{Envelope, Reply};
 use pontoon_raft::{NodeId, Transport, TransportError};
-use pontoon_sql::exec::remote::SqlTransport;
+use pontoon_sql::exec::peers::SqlTransport;
 use tokio::runtime::Handle;
 
 use super::class::{Class, ClassStats, Counters};

@@ -1,7 +1,6 @@
 //! The per-statement execution context and the resources of a node.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use datafusion::execution::TaskContext;
@@ -27,8 +26,9 @@ use pontoon_types::{Datum, Oid, TypeDesc};
 
 use crate::integrity::{Deferred, Events};
 use crate::memory::QueryMemory;
-use crate::remote::{FragmentId, FragmentStats, SqlPeers};
+use crate::peers::SqlPeers;
 use crate::spill::SpillFiles;
+use crate::stages::TaskRegistry;
 use crate::vector::batch_size::context_with;
 use crate::vector::cache::ColumnCache;
 use crate::vector::optimizer::{self, Optimizer};
@@ -63,8 +63,6 @@ pub struct ExecContext {
     pub distribute: bool,
     /// Maximum size of a broadcast join input, in bytes.
     pub broadcast_max_bytes: usize,
-    /// Collects fragment statistics for EXPLAIN (DIST).
-    pub fragment_stats: Option<Arc<FragmentStats>>,
     /// Constraint checks deferred to the end of the transaction.
     pub deferred: Arc<Deferred>,
     /// The transaction's table locks.
@@ -264,9 +262,7 @@ pub struct NodeResources {
     pub contended_tables: ContendedTables,
     sql_peers: OnceLock<SqlPeers>,
     store: OnceLock<Db>,
-    /// Random incarnation id. With `fragment_counter` it identifies plan fragments.
-    incarnation: u64,
-    fragment_counter: AtomicU64,
+    tasks: OnceLock<Arc<TaskRegistry>>,
 }
 
 impl NodeResources {
@@ -295,8 +291,7 @@ impl NodeResources {
             contended_tables: ContendedTables::default(),
             sql_peers: OnceLock::new(),
             store: OnceLock::new(),
-            incarnation: rand::random(),
-            fragment_counter: AtomicU64::new(0),
+            tasks: OnceLock::new(),
         })
     }
 
@@ -337,12 +332,30 @@ impl NodeResources {
         self.store.get()
     }
 
-    /// Allocates an id for a remote plan fragment.
-    pub fn next_fragment_id(&self) -> FragmentId {
-        (
-            self.incarnation,
-            self.fragment_counter.fetch_add(1, Ordering::Relaxed),
-        )
+    /// The tasks of distributed queries on this node.
+    pub(crate) fn task_registry(&self) -> Result<&Arc<TaskRegistry>, SqlError> {
+        let (peers, threads) = self
+            .sql_peers
+            .get()
+            .zip(self.threads())
+            .ok_or_else(|| SqlError::internal("the node has no peers yet"))?;
+        Ok(self.tasks.get_or_init(|| {
+            TaskRegistry::new(
+                peers.clone(),
+                Arc::clone(threads),
+                self.task_context.runtime_env(),
+            )
+        }))
+    }
+
+    /// How many of those tasks are registered.
+    pub fn query_tasks(&self) -> usize {
+        self.tasks.get().map_or(0, |registry| registry.tasks())
+    }
+
+    /// The bytes that operators hold of the query memory.
+    pub fn query_memory_bytes(&self) -> usize {
+        self.task_context.memory_pool().reserved()
     }
 
     /// The cache of scanned table rows in columnar form.
@@ -354,15 +367,6 @@ impl NodeResources {
     /// outside of DataFusion.
     pub fn memory_max(&self) -> usize {
         self.memory_max
-    }
-
-    /// Records the rows that a full scan has found in a transaction without writes.
-    pub(crate) fn note_count(&self, storage: u32, rows: usize) {
-        let changes = self
-            .store()
-            .map(|store| store.node().txn_context.row_changes.of(storage));
-        self.statistics
-            .note_count(storage, rows, changes.unwrap_or_default());
     }
 
     /// Whether other nodes may hold rows.

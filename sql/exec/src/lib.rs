@@ -12,7 +12,8 @@
 //! * `reader`: reads a table's rows. `search`: finds rows through inverted indexes (`gin`, `gist`).
 //! * `NodeResources`: the memory pool, spill files and caches that a node's statements share.
 //! * `rerun`: the signal to retry a statement whose read timestamp has advanced.
-//! * `remote`: runs plan fragments on other nodes. `analyze`: computes the statistics of a table.
+//! * `stages`: runs a query across nodes. `peers`: the requests between them.
+//! * `analyze`: computes the statistics of a table.
 //! * `measure`: the rows and times of operators, for EXPLAIN ANALYZE.
 //! * `ColumnCache`: caches table data as columns for scans, in memory and in Parquet files.
 //! * `delete_storage`: deletes all rows and index entries of a table.
@@ -41,14 +42,15 @@ pub mod integrity;
 mod measure;
 pub mod memory;
 pub mod on_demand;
+pub mod peers;
 pub mod point;
 pub mod prepared;
 pub mod query;
 pub mod reader;
-pub mod remote;
 pub mod rows;
 mod search;
 pub mod spill;
+pub mod stages;
 pub mod steps;
 #[cfg(test)]
 mod tests;

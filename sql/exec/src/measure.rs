@@ -6,14 +6,16 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use pontoon_plan::node::Plan;
+use serde::{Deserialize, Serialize};
 
 use crate::context::ExecContext;
 use crate::rows::Executor;
+use crate::stages::StageReports;
 use crate::vector::operators::Operator;
 use crate::vector::translate;
 
 /// The sums over all runs of one operator. Its times include those of its inputs.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Measured {
     pub(crate) loops: usize,
     pub(crate) rows: usize,
@@ -24,8 +26,6 @@ pub(crate) struct Measured {
     /// Until the first rows of a run.
     pub(crate) first: Duration,
     pub(crate) total: Duration,
-    /// It has run in plan fragments, which report only their results.
-    pub(crate) is_distributed: bool,
 }
 
 /// What DataFusion has chosen for an operator.
@@ -51,6 +51,28 @@ pub struct Measurements {
     pub(crate) physical: Mutex<Vec<String>>,
     /// The number and the time of the calls of each trigger, by the names of its table and itself.
     pub(crate) triggers: Mutex<BTreeMap<(String, String), (usize, Duration)>>,
+    pub(crate) stages: StageReports,
+}
+
+impl Measurements {
+    /// Adds what the tasks of the ended statement have measured. Each of their partitions counts as a loop.
+    pub(crate) async fn include_tasks(&self) {
+        self.stages.complete().await;
+        let (stages, mut operators) = (self.stages.stages.lock(), self.operators.lock());
+        let tasks = stages
+            .iter()
+            .flat_map(|stage| &stage.tasks)
+            .filter_map(|task| task.stats.get());
+        for (id, theirs) in tasks.flat_map(|stats| &stats.operators) {
+            let all = operators.entry(*id).or_default();
+            all.loops += theirs.loops;
+            all.rows += theirs.rows;
+            all.removed += theirs.removed;
+            all.pruned_chunks += theirs.pruned_chunks;
+            all.first += theirs.first;
+            all.total += theirs.total;
+        }
+    }
 }
 
 impl Executor {

@@ -273,7 +273,7 @@ pub enum Op {
         is_batched: bool,
     },
     /// In a fragment (the part of a distributed plan that one node runs): the rows received from other
-    /// fragments. The number is the index among the fragment's inputs.
+    /// fragments. The number is that of their stage.
     ExchangeInput(usize),
 }
 
@@ -367,7 +367,7 @@ pub struct SpanPart {
     pub through_index: bool,
     /// The whole scan reads all rows of the table.
     pub is_full_scan: bool,
-    /// Rows read so far by all fragments.
+    /// Rows read so far by the scans of the fragment.
     pub read: Arc<AtomicUsize>,
 }
 

@@ -7,13 +7,13 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use pontoon_base::error::SqlError;
-use pontoon_base::interrupt::Interrupts;
-use pontoon_catalog::database::TEMPLATE0;
+use pontoon_base::interrupt::{CancelHandle, Interrupts};
 use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_catalog::settings::modes::DeclaredModes;
 use pontoon_catalog::settings::values::Settings;
 use pontoon_exec::ExecContext;
-use pontoon_exec::remote::{PlanFragment, SqlPeers, SqlTransport};
+use pontoon_exec::peers::{self, SqlPeers, SqlTransport, TaskHost};
+use pontoon_exec::stages::TaskSnapshot;
 use pontoon_kv::{NodeId, Txn};
 use pontoon_types::Oid;
 use pontoon_types::context::fixed_settings::FixedSettings;
@@ -31,6 +31,7 @@ impl Engine {
         self.node_resources.set_peers(SqlPeers {
             me,
             transport: Arc::new(all),
+            host: Arc::<Self>::downgrade(self),
         });
     }
 
@@ -39,25 +40,15 @@ impl Engine {
     /// # Errors
     /// Only if the request cannot be decoded or the response cannot be encoded.
     pub fn answer(self: &Arc<Self>, request: Bytes) -> BoxFuture<'_, Result<Bytes, SqlError>> {
-        Box::pin(async move {
-            let context = |fragment: &PlanFragment| self.context_of(fragment);
-            self.cursors.answer(&request, context, &**self).await
-        })
+        Box::pin(async move { peers::answer(&request, &self.node_resources, &**self).await })
     }
 
-    /// The execution context of a plan fragment: no session and an empty catalog. Anything that depends
-    /// on either runs on the gateway, the node of the client's session.
-    fn context_of(
-        self: &Arc<Self>,
-        fragment: &PlanFragment,
-    ) -> Result<(ExecContext, Interrupts), SqlError> {
-        let txn = self
-            .db
-            .fragment_reader(fragment.read_at, fragment.returns_read_set);
-        let runner = self.internal_runner(TEMPLATE0, txn)?;
-        let mut context = runner.context(&Arc::new(CatalogSnapshot::default()), Arc::from([]));
-        context.eval = Arc::new(FixedSettings(Arc::clone(&context.eval)));
-        Ok((context, runner.interrupts))
+    /// The tasks of distributed queries on this node, and the bytes that operators hold of its query memory.
+    pub fn query_usage(&self) -> (u64, u64) {
+        (
+            self.node_resources.query_tasks() as u64,
+            self.node_resources.query_memory_bytes() as u64,
+        )
     }
 
     /// A runner with default settings, for work that no client of this node has asked for.
@@ -85,6 +76,25 @@ impl Engine {
             variables: None,
             txn,
         })
+    }
+}
+
+impl TaskHost for Engine {
+    fn task_context(
+        self: Arc<Self>,
+        snapshot: TaskSnapshot,
+    ) -> Result<(ExecContext, CancelHandle), SqlError> {
+        let txn = self
+            .db
+            .fragment_reader(snapshot.read_at, snapshot.returns_reads);
+        let (runner, mut catalog) = (
+            self.internal_runner(snapshot.database, txn)?,
+            CatalogSnapshot::default(),
+        );
+        catalog.database = snapshot.database;
+        let mut context = runner.context(&Arc::new(catalog), Arc::from([]));
+        context.eval = Arc::new(FixedSettings(Arc::clone(&context.eval)));
+        Ok((context, runner.interrupts.cancel))
     }
 }
 

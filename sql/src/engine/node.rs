@@ -74,8 +74,6 @@ pub struct Engine {
     pub(crate) oids: OidAllocator,
     pub(crate) sequences: Sequences,
     pub(crate) node_resources: Arc<exec::NodeResources>,
-    /// The plan fragments that this node runs for peers.
-    pub(crate) cursors: exec::remote::Cursors,
     pub(super) notifier: Arc<Notifier>,
     /// Unset on a node that accepts no clients.
     pub(super) listener: OnceLock<ListenerSettings>,
@@ -115,7 +113,6 @@ impl Engine {
                 oids: OidAllocator::default(),
                 sequences: Sequences::default(),
                 node_resources: Arc::new(node_resources),
-                cursors: exec::remote::Cursors::new(Arc::clone(&threads)),
                 listener: OnceLock::new(),
                 threads,
                 removal: Arc::new(Notify::new()),

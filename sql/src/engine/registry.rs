@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use futures::future::{BoxFuture, join, join_all};
 use parking_lot::Mutex;
 use pontoon_base::error::{Severity, SqlError, SqlState};
-use pontoon_exec::remote::{
+use pontoon_exec::peers::{
     BackendsRequest, DatabaseSessionsRequest, ForgetSequenceRequest, LocalSessions, SchemaNotice,
     StatisticsRequest, ask_progress,
 };

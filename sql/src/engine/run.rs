@@ -95,7 +95,6 @@ impl Runner {
             measurements: None,
             distribute: self.values.distribute,
             broadcast_max_bytes: self.values.broadcast_max_bytes,
-            fragment_stats: None,
             deferred: Arc::clone(&self.shared.deferred),
             locks: Arc::clone(&self.shared.locks),
             changes_to_check: None,

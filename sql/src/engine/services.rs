@@ -14,7 +14,7 @@ use pontoon_catalog::access::securable::Securable;
 use pontoon_catalog::desc::{Relation, SequenceDesc};
 use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_catalog::table::key;
-use pontoon_exec::remote::{BackendsRequest, ForgetSequenceRequest, StatisticsRequest};
+use pontoon_exec::peers::{BackendsRequest, ForgetSequenceRequest, StatisticsRequest};
 use pontoon_kv::concurrency::blocking_sessions;
 use pontoon_kv::{Key, StoredBytes, Timestamp};
 use pontoon_plan::eval::{NoRow, eval};

@@ -15,7 +15,7 @@ use pontoon_catalog::advisory::decode_key;
 use pontoon_catalog::desc::{CatalogSnapshot, SequenceDesc};
 use pontoon_catalog::locks::LockSet;
 use pontoon_catalog::relations::temporary::TEMPORARY;
-use pontoon_exec::remote::{ContendedTablesRequest, SchemaNotice};
+use pontoon_exec::peers::{ContendedTablesRequest, SchemaNotice};
 use pontoon_exec::write::lock_wait;
 use pontoon_exec::write::table_lock::{CONTENDED_FOR, NoteOutcome};
 use pontoon_kv::{Key, LockMode, LockWait, Timestamp, Txn};

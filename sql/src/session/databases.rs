@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_catalog::desc::CatalogSnapshot;
-use pontoon_exec::remote::{BackendsRequest, DatabaseSessionsRequest};
+use pontoon_exec::peers::{BackendsRequest, DatabaseSessionsRequest};
 use pontoon_kv::Txn;
 use pontoon_parse::statement::DatabaseCommand;
 use tokio::time::sleep;

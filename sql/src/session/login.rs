@@ -22,7 +22,7 @@ use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_catalog::settings::values::{SessionRoles, Settings};
 use pontoon_catalog::settings::variables::check_settable;
 use pontoon_catalog::store::cache::SharedObjects;
-use pontoon_exec::remote::BackendsRequest;
+use pontoon_exec::peers::BackendsRequest;
 use pontoon_types::acl::POSTGRES_ROLE;
 use tokio::time::timeout;
 

@@ -7,7 +7,7 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 use crate::statements::{Generator, TABLES};
-use crate::{TwoNodes, connect, text};
+use crate::{LITTLE_MEMORY, Nodes, TwoNodes, connect, spread, text};
 
 /// The most statements for each state of the statistics of one schema.
 const STAGE_STATEMENTS_MAX: u64 = 400;
@@ -129,7 +129,7 @@ impl Comparison {
         self.with_rows += u64::from(has_rows);
     }
 
-    fn compare_schema(&mut self, seed: u64, statements: u64) {
+    fn compare_schema(&mut self, node: &PontoonNode, seed: u64, statements: u64) {
         self.generator.random = SmallRng::seed_from_u64(seed);
         let (key, bounds) = PARTITIONS[usize::try_from(seed % 3).unwrap()];
         self.run(&format!("CREATE SCHEMA s{seed}; SET search_path = s{seed}; {SCHEMA}; CREATE TABLE parted (LIKE shape) PARTITION BY {key}"));
@@ -143,6 +143,13 @@ impl Comparison {
                 self.run(&index);
             }
         }
+        spread(
+            node,
+            &mut self.clients[0],
+            "large",
+            "(40), (90), (600), (800)",
+        );
+        spread(node, &mut self.clients[0], "medium", "(2), (4), (5)");
         let (analyze, growth) = (
             format!("ANALYZE {}", TABLES.join(", ")),
             insert("small", 31, 250, seed),
@@ -185,7 +192,7 @@ fn compare(node: &PontoonNode, percent: u64, settings: &str) {
     text(&mut both.clients[0], settings);
     let schemas = count.div_ceil(3 * STAGE_STATEMENTS_MAX);
     for seed in first..first + schemas {
-        both.compare_schema(seed, count.div_ceil(3 * schemas));
+        both.compare_schema(node, seed, count.div_ceil(3 * schemas));
         both.differences.sort_by_key(String::len);
         assert!(
             both.differences.is_empty(),
@@ -226,5 +233,27 @@ fn on_datafusion() {
 fn on_datafusion_through_a_node_without_rows() {
     if !skips_without_postgres() {
         compare(&TwoNodes::start().gateway, 15, FORCED);
+    }
+}
+
+#[test]
+fn on_datafusion_with_little_memory() {
+    if !skips_without_postgres() {
+        compare(&Nodes::start(1, &LITTLE_MEMORY).all[0], 10, FORCED);
+    }
+}
+
+#[test]
+fn in_stages_on_three_nodes() {
+    if !skips_without_postgres() {
+        for (percent, broadcast) in [(11, "DEFAULT"), (14, "0")] {
+            let nodes = Nodes::start(3, &[]);
+            compare(
+                &nodes.all[1],
+                percent,
+                &format!("{FORCED}; SET pontoon.broadcast_max = {broadcast}"),
+            );
+            nodes.wait_until_idle();
+        }
     }
 }

@@ -4,7 +4,7 @@ use pontoon_sqllogictest::server::{Engine, PontoonNode, Server, skips_without_po
 use pontoon_sqllogictest::wire::Client;
 
 use crate::generated::answer;
-use crate::{connect, text};
+use crate::{LITTLE_MEMORY, Nodes, connect, spread, text};
 
 /// Returns the client of the node, which has the tables.
 fn compare(node: &PontoonNode) -> Client {
@@ -15,6 +15,7 @@ fn compare(node: &PontoonNode) -> Client {
     clients
         .iter_mut()
         .for_each(|client| drop(text(client, tables)));
+    spread(node, &mut clients[0], "fact", "(20000), (50000), (80000)");
     text(&mut clients[0], "SET pontoon.workers = 2");
     let differences = Vec::from_iter(statements.filter_map(|sql| {
         let [ours, theirs] = clients.each_mut().map(|client| answer(client, sql, false));
@@ -65,14 +66,16 @@ fn in_memory() {
 #[test]
 fn with_little_memory() {
     if !skips_without_postgres() {
-        let folder = tempfile::tempdir().unwrap();
-        let flags = [
-            "--query-memory-bytes",
-            "8MiB",
-            "--column-cache-bytes",
-            "4MiB",
-        ];
-        compare(&PontoonNode::start_with(&folder.path().join("data"), &flags).unwrap());
+        compare(&Nodes::start(1, &LITTLE_MEMORY).all[0]);
+    }
+}
+
+#[test]
+fn on_three_nodes_with_little_memory() {
+    if !skips_without_postgres() {
+        let nodes = Nodes::start(3, &LITTLE_MEMORY);
+        compare(&nodes.all[1]);
+        nodes.wait_until_idle();
     }
 }
 

@@ -1,7 +1,7 @@
-//! EXPLAIN (DIST): shows which node runs each plan fragment.
+//! EXPLAIN (DIST): shows the stages of a statement, and the node of each task.
 //!
 //! ANALYZE adds measurements and the ranges to which the gateway (the node of the session) sent KV requests
-//! directly. Fragments are listed by operator.
+//! directly.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -10,7 +10,8 @@ use std::time::Duration;
 use pontoon_kv::{NodeId, RequestStats};
 
 use crate::context::ExecContext;
-use crate::remote::{DistributionReport, FragmentStats, Measured};
+use crate::measure::Measurements;
+use crate::stages::{StageReport, TaskReport};
 
 /// Maximum range ids listed per fragment.
 const RANGES_MAX: usize = 8;
@@ -23,80 +24,26 @@ pub(crate) struct DistReport {
     me: Option<NodeId>,
     /// ANALYZE: the statement was executed, so there are measurements.
     analyzed: bool,
-    operators: Vec<DistOperator>,
+    stages: Vec<Arc<StageReport>>,
     request_stats: Vec<RequestStats>,
     /// Why the statement is not distributed.
     local_reason: Option<&'static str>,
 }
 
-/// A distributed scan, join, aggregate or top-N.
-struct DistOperator {
-    title: String,
-    me: NodeId,
-    /// Ids of the ranges that this node, `me`, reads itself instead of sending a fragment.
-    local_ranges: Vec<u64>,
-    /// Table rows read on this node.
-    read_here: u64,
-    fragments: Vec<DistFragment>,
-}
-
-struct DistFragment {
-    node: NodeId,
-    /// Ids of the ranges that it reads; empty if its input comes from a shuffle.
-    ranges: Vec<u64>,
-    measured: Measured,
-}
-
 impl DistReport {
-    /// Collects the fragment statistics and the ranges that the transaction sent requests to.
+    /// Collects the stages and the ranges that the transaction sent requests to.
     pub(crate) fn of(
         cx: &ExecContext,
-        fragment_stats: &FragmentStats,
+        measurements: &Measurements,
+        analyzed: bool,
         local_reason: Option<&'static str>,
     ) -> Self {
         Self {
             me: cx.node_resources.sql_peers().map(|sql_peers| sql_peers.me),
-            analyzed: !fragment_stats.is_dry_run,
-            operators: fragment_stats
-                .distributions()
-                .iter()
-                .map(DistOperator::of)
-                .collect(),
+            analyzed,
+            stages: measurements.stages.stages.lock().clone(),
             request_stats: cx.txn.take_request_stats(),
             local_reason,
-        }
-    }
-}
-
-/// Why a statement that is about to run cannot be distributed, if so.
-pub(crate) fn local_reason(cx: &ExecContext) -> Option<&'static str> {
-    if cx.node_resources.sql_peers().is_none() {
-        Some("there is no other node")
-    } else if !cx.distribute {
-        Some("pontoon.distribute is off")
-    } else if cx.txn.has_writes() || cx.catalog.is_uncommitted() {
-        Some("the transaction has writes that other nodes cannot see")
-    } else {
-        None
-    }
-}
-
-impl DistOperator {
-    fn of(operator: &Arc<DistributionReport>) -> Self {
-        let fragments = operator
-            .fragments()
-            .into_iter()
-            .map(|fragment| DistFragment {
-                node: fragment.node,
-                ranges: fragment.ranges.clone(),
-                measured: fragment.measured(),
-            });
-        Self {
-            title: operator.title.clone(),
-            me: operator.me,
-            local_ranges: operator.local_ranges.clone(),
-            read_here: operator.read_here(),
-            fragments: fragments.collect(),
         }
     }
 }
@@ -104,26 +51,19 @@ impl DistOperator {
 /// Formats the DIST section.
 pub(crate) fn lines(report: &DistReport) -> Vec<String> {
     let mut lines = vec!["Distribution:".to_owned()];
-    for operator in &report.operators {
-        lines.push(format!("  {}", operator.title));
-        let shown = operator.fragments.iter().take(LINES_MAX);
+    for stage in &report.stages {
+        lines.push(format!("  {}", stage.title));
+        let shown = stage.tasks.iter().take(LINES_MAX);
+        lines.extend(shown.map(|task| format!("    {}", task_line(report, stage, task))));
+        lines.extend(omitted_line(stage.tasks.len(), "fragments"));
         lines.extend(
-            shown.map(|fragment| format!("    {}", fragment_line(fragment, report.analyzed))),
+            stage
+                .fallback
+                .get()
+                .map(|reason| format!("    run on this node instead: {reason}")),
         );
-        lines.extend(omitted_line(operator.fragments.len(), "fragments"));
-        if !operator.local_ranges.is_empty() || (report.analyzed && operator.read_here > 0) {
-            let mut line = format!(
-                "    {} (this node): {}",
-                operator.me,
-                ranges(&operator.local_ranges)
-            );
-            if report.analyzed {
-                let _ = write!(line, "; {} read", rows(operator.read_here));
-            }
-            lines.push(line);
-        }
     }
-    if report.operators.is_empty() {
+    if report.stages.is_empty() {
         let why = report.local_reason.map(|why| format!(", as {why}"));
         lines.push(format!("  No plan fragments{}", why.unwrap_or_default()));
     }
@@ -133,76 +73,51 @@ pub(crate) fn lines(report: &DistReport) -> Vec<String> {
     lines
 }
 
-fn fragment_line(fragment: &DistFragment, analyzed: bool) -> String {
-    let Measured {
-        pages,
-        rows: received,
-        bytes,
-        first,
-        last,
-        read,
-        shuffled,
-        fallback,
-    } = &fragment.measured;
-    let mut line = match fragment.ranges.is_empty() {
-        true => format!("{}: rows shuffled to it", fragment.node),
-        false => format!("{}: {}", fragment.node, ranges(&fragment.ranges)),
+fn task_line(report: &DistReport, stage: &StageReport, task: &TaskReport) -> String {
+    let (node, scans) = (task.node, !task.ranges.is_empty());
+    let is_local = report.me == Some(node) && (scans || task.is_stored);
+    let mut line = match (is_local, scans) {
+        (true, true) => format!("{node} (this node): {}", ranges(&task.ranges)),
+        (true, false) => format!("{node} (this node): computed first"),
+        (false, true) => format!("{node}: {}", ranges(&task.ranges)),
+        (false, false) => format!("{node}: rows shuffled to it"),
     };
-    if !analyzed {
-        return line;
-    }
-    if let Some(reason) = fallback {
-        let _ = write!(line, "; run on this node instead: {reason}");
-        return line;
-    }
-    if let (Some((sent, bytes)), Some(read), Some(last)) = (shuffled, read, last) {
-        let (sent, bytes) = (rows(*sent), count(*bytes, "byte"));
-        let _ = write!(
-            line,
-            "; {} read; {sent} and {bytes} shuffled, the last after {}",
-            rows(*read),
-            ms(*last)
+    let Some((stats, first)) = task
+        .stats
+        .get()
+        .and_then(|stats| Some((stats, stats.first?)))
+    else {
+        line.extend(
+            report
+                .analyzed
+                .then_some("; not started, or canceled before it responded"),
         );
         return line;
-    }
-    let Some(first) = first else {
-        line.push_str("; not started, or canceled before it responded");
-        return line;
     };
-    if let Some(read) = read.filter(|_| !fragment.ranges.is_empty()) {
-        let _ = write!(line, "; {} read", rows(read));
+    line.extend(scans.then(|| format!("; {} read", rows(stats.rows_read))));
+    if is_local && stage.is_gathered {
+        return line;
     }
-    let _ = write!(
-        line,
-        "; {} and {} received in {}, the first after {}",
-        rows(*received),
-        count(*bytes, "byte"),
-        count(*pages, "page"),
-        ms(*first)
+    let (bytes, pages) = (count(stats.bytes, "byte"), count(stats.pages, "page"));
+    let verb = if stage.is_gathered {
+        "received"
+    } else {
+        "sent"
+    };
+    let end = stats.last.map_or_else(
+        || "and the rest was canceled".to_owned(),
+        |last| format!("the last after {}", ms(last)),
     );
-    match last {
-        Some(last) => {
-            let _ = write!(line, ", the last after {}", ms(*last));
-        }
-        None => line.push_str(", and the rest was canceled"),
-    }
-    line
+    format!(
+        "{line}; {} and {bytes} {verb} in {pages}, the first after {}, {end}",
+        rows(stats.rows),
+        ms(first)
+    )
 }
 
-/// Formats the gateway's direct KV requests, except those to ranges in its own share of a distributed scan.
+/// Formats the gateway's direct KV requests.
 fn request_lines(report: &DistReport) -> Vec<String> {
-    let is_local_share = |request_stats: &RequestStats| {
-        let mut operators = report.operators.iter();
-        operators.any(|operator| {
-            request_stats.leader == Some(operator.me)
-                && operator.local_ranges.contains(&request_stats.range)
-        })
-    };
-    let request_stats: Vec<&RequestStats> = report
-        .request_stats
-        .iter()
-        .filter(|request_stats| !is_local_share(request_stats))
-        .collect();
+    let request_stats = &report.request_stats;
     if request_stats.is_empty() {
         return Vec::new();
     }
@@ -236,9 +151,6 @@ fn omitted_line(all: usize, noun: &str) -> Option<String> {
 
 /// How many ranges, and which.
 fn ranges(ranges: &[u64]) -> String {
-    if ranges.is_empty() {
-        return "no local ranges".to_owned();
-    }
     let mut text = count(ranges.len() as u64, "range");
     let shown = ranges.iter().take(RANGES_MAX).map(u64::to_string);
     let _ = write!(text, " ({}", shown.collect::<Vec<_>>().join(", "));
@@ -263,51 +175,59 @@ fn ms(time: Duration) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use std::sync::OnceLock;
 
-    fn fragment(node: u64, ranges: &[u64], measured: Measured) -> DistFragment {
-        DistFragment {
-            node: NodeId(node),
-            ranges: ranges.to_vec(),
-            measured,
-        }
-    }
+    use super::*;
+    use crate::stages::TaskStats;
 
     fn report(analyzed: bool) -> DistReport {
-        let measured = Measured {
+        let task = |node, ranges: &[u64], stats: TaskStats| TaskReport {
+            node: NodeId(node),
+            ranges: ranges.to_vec(),
+            is_stored: false,
+            stats: if analyzed {
+                stats.into()
+            } else {
+                OnceLock::new()
+            },
+        };
+        let ended = TaskStats {
             pages: 2,
             rows: 4_000,
             bytes: 96_512,
             first: Some(Duration::from_micros(3_104)),
             last: Some(Duration::from_micros(7_921)),
-            read: Some(5_000),
-            shuffled: None,
-            fallback: None,
+            rows_read: 5_000,
+            operators: Vec::new(),
         };
-        let abandoned = Measured {
+        let abandoned = TaskStats {
             pages: 1,
             rows: 1,
             bytes: 80,
             last: None,
-            read: None,
-            ..measured.clone()
+            ..ended.clone()
         };
-        let refused = Measured {
-            fallback: Some("too many plan fragments are running".to_owned()),
-            ..Measured::default()
-        };
-        let many: Vec<u64> = (20..31).collect();
-        let operator = DistOperator {
+        let stage = StageReport {
             title: "Scan of t".to_owned(),
-            me: NodeId(1),
-            local_ranges: vec![7],
-            read_here: 12,
-            fragments: vec![
-                fragment(2, &[4, 5], measured),
-                fragment(3, &many, abandoned),
-                fragment(2, &[6], refused),
-                fragment(3, &[9], Measured::default()),
+            is_gathered: true,
+            tasks: vec![
+                task(2, &[4, 5], ended.clone()),
+                task(3, &Vec::from_iter(20..31), abandoned),
+                task(4, &[9], TaskStats::default()),
+                task(
+                    1,
+                    &[7],
+                    TaskStats {
+                        rows_read: 12,
+                        ..ended
+                    },
+                ),
             ],
+            fallback: if analyzed {
+                "too many queries are running".to_owned().into()
+            } else {
+                OnceLock::new()
+            },
         };
         let request_stats = |range, leader: u64, rows| RequestStats {
             range,
@@ -319,12 +239,8 @@ mod tests {
         DistReport {
             me: Some(NodeId(1)),
             analyzed,
-            operators: vec![operator],
-            request_stats: vec![
-                request_stats(2, 1, 0),
-                request_stats(3, 2, 3),
-                request_stats(7, 1, 0),
-            ],
+            stages: vec![Arc::new(stage)],
+            request_stats: vec![request_stats(2, 1, 0), request_stats(3, 2, 3)],
             local_reason: None,
         }
     }
@@ -336,11 +252,11 @@ mod tests {
             "  Scan of t",
             "    n2: 2 ranges (4, 5); 5000 rows read; 4000 rows and 96512 bytes received in 2 pages, \
              the first after 3.104 ms, the last after 7.921 ms",
-            "    n3: 11 ranges (20, 21, 22, 23, 24, 25, 26, 27 and 3 more); 1 row and 80 bytes \
+            "    n3: 11 ranges (20, 21, 22, 23, 24, 25, 26, 27 and 3 more); 5000 rows read; 1 row and 80 bytes \
              received in 1 page, the first after 3.104 ms, and the rest was canceled",
-            "    n2: 1 range (6); run on this node instead: too many plan fragments are running",
-            "    n3: 1 range (9); not started, or canceled before it responded",
+            "    n4: 1 range (9); not started, or canceled before it responded",
             "    n1 (this node): 1 range (7); 12 rows read",
+            "    run on this node instead: too many queries are running",
             "  Direct requests from this node",
             "    range 2 on this node: 1 request",
             "    range 3 on n2: 4 requests; 3 rows and 120 bytes received",
@@ -355,8 +271,7 @@ mod tests {
             "  Scan of t",
             "    n2: 2 ranges (4, 5)",
             "    n3: 11 ranges (20, 21, 22, 23, 24, 25, 26, 27 and 3 more)",
-            "    n2: 1 range (6)",
-            "    n3: 1 range (9)",
+            "    n4: 1 range (9)",
             "    n1 (this node): 1 range (7)",
         ];
         assert_eq!(lines(&report(false)), expected);
@@ -365,7 +280,7 @@ mod tests {
     #[test]
     fn a_plan_without_fragments_is_reported() {
         let mut report = report(true);
-        report.operators.clear();
+        report.stages.clear();
         report.request_stats.truncate(1);
         report.me = None;
         report.local_reason = Some("there is no other node");
@@ -376,7 +291,7 @@ mod tests {
             "    range 2 on this node: 1 request",
         ];
         assert_eq!(lines(&report), expected);
-        report.operators.clear();
+        report.stages.clear();
         report.request_stats = vec![RequestStats::default(); LINES_MAX + 2];
         assert_eq!(
             lines(&report).last().map(String::as_str),

@@ -32,7 +32,6 @@ pub(super) struct PlanPrinter<'a> {
     measured: &'a HashMap<u64, Measured>,
     pub(super) choices: &'a HashMap<u64, Choice>,
     is_verbose: bool,
-    is_in_fragments: bool,
 }
 
 fn source_count(plan: &Plan) -> usize {
@@ -76,16 +75,13 @@ impl<'a> PlanPrinter<'a> {
             measured,
             choices,
             is_verbose,
-            is_in_fragments: false,
         }
     }
 
     pub(super) fn node(&mut self, plan: &Plan) -> ShownNode {
         let own = self.measured.get(&plan.id).copied();
-        let was_in_fragments = self.is_in_fragments;
-        self.is_in_fragments |= own.is_some_and(|own| own.is_distributed);
+
         let mut node = with_stack(|| self.operator(plan));
-        self.is_in_fragments = was_in_fragments;
         node.measured = match (&plan.op, node.measured, own) {
             (Op::Filter { .. }, Some(below), Some(own)) => Some(Measured {
                 removed: below.removed + below.rows.saturating_sub(own.rows),
@@ -97,7 +93,7 @@ impl<'a> PlanPrinter<'a> {
                 ..below
             }),
             (_, Some(below), _) => Some(below),
-            (_, None, own) => own.or((!was_in_fragments).then(Measured::default)),
+            (_, None, own) => Some(own.unwrap_or_default()),
         };
         let bytes = |column: &Column| {
             registry()

@@ -26,7 +26,7 @@ pub(super) struct ShownNode {
     pub(super) cost: Cost,
     pub(super) rows: f64,
     pub(super) row_bytes: u32,
-    /// `None` within a plan fragment.
+    /// `None` until its operator sets it.
     pub(super) measured: Option<Measured>,
     /// What it is to its parent, and its name if it is a subplan.
     pub(super) relationship: Option<&'static str>,
@@ -266,8 +266,7 @@ impl ExplainReport {
             }),
         );
         line.extend(self.options.analyze.then(|| match node.measured {
-            None => " (in fragments)".to_owned(),
-            Some(Measured { loops: 0, .. }) => " (never executed)".to_owned(),
+            None | Some(Measured { loops: 0, .. }) => " (never executed)".to_owned(),
             Some(all) => {
                 let [first, total] =
                     [all.first, all.total].map(|time| all.per_loop(milliseconds(time)));

@@ -18,7 +18,6 @@ use crate::measure::{Measured, Measurements};
 use crate::point::PointPlan;
 use crate::prepared::Executable;
 use crate::query::runs_on_datafusion;
-use crate::remote::FragmentStats;
 use crate::rows::Executor;
 use crate::vector::translate::Translator;
 
@@ -50,7 +49,7 @@ pub struct ExplainOptions {
 /// The rows of EXPLAIN. `settings` is the text that the SETTINGS option adds.
 pub fn explain(
     executable: &Executable,
-    mut cx: ExecContext,
+    cx: ExecContext,
     options: ExplainOptions,
     settings: Option<String>,
 ) -> BoxFuture<'_, Result<Vec<String>, SqlError>> {
@@ -58,7 +57,6 @@ pub fn explain(
         executable.check_runnable(&cx.catalog, &*cx.eval)?;
         cx.node_resources.refresh_statistics().await?;
         if options.dist {
-            cx.fragment_stats = Some(FragmentStats::new(!options.analyze));
             cx.txn.count_requests();
         }
         let (started, mut plans) = (Instant::now(), plans_of(executable, &cx)?);
@@ -76,7 +74,7 @@ pub fn explain(
             .properties
             .extend(settings.map(|text| ("Settings", text)));
         let (local_reason, measurements, mut whole) = (
-            dist::local_reason(&cx),
+            crate::stages::local_reason(&cx),
             Arc::<Measurements>::default(),
             None,
         );
@@ -96,6 +94,7 @@ pub fn explain(
                 total,
                 ..Measured::default()
             });
+            measurements.include_tasks().await;
             report.times.push(("Execution Time", total));
             report.triggers = std::mem::take(&mut measurements.triggers.lock());
             plans
@@ -114,10 +113,11 @@ pub fn explain(
             let mut printer = PlanPrinter::new(&cx, &plans, (&measured, &choices), options.verbose);
             report.lines(&root(&mut printer, &executable.statement, &plans, whole))
         });
-        if let Some(fragment_stats) = &cx.fragment_stats {
+        if options.dist {
             lines.extend(dist::lines(&DistReport::of(
                 &cx,
-                fragment_stats,
+                &measurements,
+                options.analyze,
                 local_reason,
             )));
         }
@@ -131,14 +131,8 @@ async fn plan_without_running(
     cx: &ExecContext,
     measurements: &Arc<Measurements>,
 ) -> Result<(), SqlError> {
-    let fragment_stats = Some(
-        cx.fragment_stats
-            .clone()
-            .unwrap_or_else(|| FragmentStats::new(true)),
-    );
     let executor = Executor::new(ExecContext {
         measurements: Some(Arc::clone(measurements)),
-        fragment_stats,
         ..cx.clone()
     });
     for plan in plans.iter().filter(|plan| runs_on_datafusion(plan, cx)) {

@@ -27,7 +27,6 @@ use super::scan::{READ_AHEAD_RUNS, RowScan};
 use super::subquery::RunningSubquery;
 use crate::context::ExecContext;
 
-use crate::remote::{ExchangeInput, PlanFragment};
 use crate::vector::store::BatchStore;
 use crate::vector::tasks::{TaskGroup, Workers};
 
@@ -58,8 +57,6 @@ struct CteRows {
 pub struct Executor {
     /// The execution context.
     pub cx: ExecContext,
-    /// The rows that are broadcast or shuffled to a plan fragment; empty for a statement.
-    pub exchange_inputs: Vec<ExchangeInput>,
     /// The subqueries of the operators that have started, shared with nested executors.
     pub(super) subqueries: Arc<Mutex<HashMap<SubqueryId, Arc<RunningSubquery>>>>,
     /// By operator id: the state of each lookup, and the scans that are opened for their next run.
@@ -83,14 +80,9 @@ pub struct Executor {
 }
 
 impl Executor {
-    /// An executor for one statement.
+    /// An executor for one statement or task.
     pub fn new(cx: ExecContext) -> Arc<Self> {
-        Self::for_fragment(cx, Vec::new())
-    }
-
-    /// An executor for a fragment with these exchange inputs.
-    pub fn for_fragment(cx: ExecContext, exchange_inputs: Vec<ExchangeInput>) -> Arc<Self> {
-        Arc::new(Self::outermost(cx, exchange_inputs))
+        Arc::new(Self::outermost(cx))
     }
 
     /// An executor for a vectorized part of this one's plan, which may read the CTEs computed so far.
@@ -109,14 +101,6 @@ impl Executor {
         })
     }
 
-    /// An executor for a fragment that this node runs as a part of this one's plan.
-    pub(crate) fn for_local_fragment(&self, fragment: &PlanFragment) -> Arc<Self> {
-        Arc::new(Self {
-            tasks: Arc::clone(self.tasks()).into(),
-            ..Self::outermost(self.cx.clone(), fragment.exchange_inputs.clone())
-        })
-    }
-
     /// An executor with the same subqueries, tasks and CTEs so far.
     fn sibling(&self) -> Self {
         Self {
@@ -124,7 +108,7 @@ impl Executor {
             ctes: Mutex::new(self.ctes.lock().clone()),
             depth: self.depth,
             tasks: Arc::clone(self.tasks()).into(),
-            ..Self::outermost(self.cx.clone(), Vec::new())
+            ..Self::outermost(self.cx.clone())
         }
     }
 
@@ -153,17 +137,16 @@ impl Executor {
         Arc::new(Self {
             ctes: Mutex::new(self.ctes.lock().clone()),
             tasks: Arc::clone(self.tasks()).into(),
-            ..Self::outermost(cx, Vec::new())
+            ..Self::outermost(cx)
         })
     }
 
-    fn outermost(mut cx: ExecContext, exchange_inputs: Vec<ExchangeInput>) -> Self {
+    fn outermost(mut cx: ExecContext) -> Self {
         if let Some(reader) = &cx.reader {
             cx.txn = reader.clone();
         }
         Self {
             cx,
-            exchange_inputs,
             subqueries: Arc::default(),
             lookups: Mutex::default(),
             opened: Mutex::default(),

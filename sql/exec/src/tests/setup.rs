@@ -139,7 +139,7 @@ impl Database {
             fast_path: true,
             distribute: true,
             broadcast_max_bytes: 8 << 20,
-            fragment_stats: None,
+
             allows_full_scans: true,
             workers: 0,
             forces_datafusion: false,

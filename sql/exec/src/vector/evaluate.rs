@@ -648,7 +648,7 @@ fn is_array(oid: Oid) -> bool {
 
 /// Whether an expression can be evaluated on rows that do not need it: comparisons of columns and
 /// constants never fail.
-fn is_infallible(expr: &Expr) -> bool {
+pub(super) fn is_infallible(expr: &Expr) -> bool {
     match expr {
         Expr::Const(..) | Expr::Param(..) | Expr::Column(..) => true,
         Expr::Call {

@@ -9,7 +9,7 @@
 //! * `evaluate`, `compare`: compute a bound expression on columns. `form`: the representations of its result.
 //! * `scan`: filters the columns that `columns` reads, through the `cache`.
 //! * `tasks`: runs DataFusion's tasks on the pool for long statements.
-//! * `store`: keeps batches in memory or on disk. `batch_size`: limits batches by bytes.
+//! * `store`: keeps batches in memory or on disk. `ipc`: encodes them. `batch_size`: limits batches by bytes.
 //! * `keys`: widens integers of different types to one type, so that equal values hash alike.
 
 pub mod batch_size;
@@ -18,6 +18,7 @@ pub mod columns;
 mod compare;
 pub mod evaluate;
 pub mod form;
+pub(crate) mod ipc;
 pub mod keys;
 pub(crate) mod operators;
 pub(crate) mod optimizer;

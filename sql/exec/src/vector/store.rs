@@ -4,23 +4,24 @@
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
-use arrow::datatypes::SchemaRef;
+use datafusion::execution::SendableRecordBatchStream;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use futures::{StreamExt, TryStreamExt, stream};
 use pontoon_base::error::SqlError;
 
 use super::batch_size::bytes_of;
+use super::ipc::{decode_batches, encode_batches};
+use super::operators::Batches;
 use super::operators::compact::compact;
 use crate::context::NodeResources;
-use crate::error::from_datafusion;
+use crate::error::{from_datafusion, into_datafusion};
 use crate::memory::try_hold;
-use crate::remote::{decode_batches, encode_batches};
 use crate::spill::{Extent, RandomFile, SpillFiles};
 
 /// A store holds at most one of this many parts of the query memory.
 const MEMORY_PARTS: usize = 4;
 
 pub(crate) struct BatchStore {
-    schema: SchemaRef,
     /// The first batches.
     resident: Vec<RecordBatch>,
     reservation: MemoryReservation,
@@ -31,9 +32,20 @@ pub(crate) struct BatchStore {
 }
 
 impl BatchStore {
-    pub(crate) fn new(resources: &NodeResources, schema: SchemaRef) -> Self {
+    /// Reads a stream to its end.
+    pub(crate) async fn of(
+        resources: &NodeResources,
+        mut batches: SendableRecordBatchStream,
+    ) -> Result<Arc<Self>, SqlError> {
+        let mut store = Self::new(resources);
+        while let Some(batch) = batches.try_next().await.map_err(from_datafusion)? {
+            store.push(batch)?;
+        }
+        Ok(Arc::new(store))
+    }
+
+    pub(crate) fn new(resources: &NodeResources) -> Self {
         Self {
-            schema,
             resident: Vec::new(),
             reservation: MemoryConsumer::new("stored batches")
                 .register(resources.task_context().memory_pool()),
@@ -66,6 +78,13 @@ impl BatchStore {
         (0..).map_while(move |number| self.batch(number).transpose())
     }
 
+    /// [`Self::batches`] for an operator.
+    pub(crate) fn stream(self: Arc<Self>) -> Batches {
+        stream::iter(self.batches())
+            .map_err(into_datafusion)
+            .boxed()
+    }
+
     fn batch(&self, number: usize) -> Result<Option<RecordBatch>, SqlError> {
         let (Some(number), Some((file, extents))) =
             (number.checked_sub(self.resident.len()), &self.spilled)
@@ -73,7 +92,7 @@ impl BatchStore {
             return Ok(self.resident.get(number).cloned());
         };
         match extents.get(number) {
-            Some(extent) => Ok(decode_batches(&file.read(*extent)?, &self.schema)?.pop()),
+            Some(extent) => Ok(decode_batches(file.read(*extent)?)?.pop()),
             None => Ok(None),
         }
     }

@@ -16,8 +16,8 @@ use pontoon_types::arrow::{datum_at, value_offsets};
 
 use super::translate::operator_for;
 use crate::error::from_datafusion;
-use crate::remote::is_lost;
 use crate::rows::Executor;
+use crate::stages::is_lost;
 
 /// Starts a plan and streams its `wanted` columns. If a plan fragment on another node is lost before the
 /// first batch is produced, the whole plan is retried on this node at the same snapshot.

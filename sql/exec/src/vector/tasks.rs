@@ -10,12 +10,13 @@ use std::any::Any;
 use std::cell::RefCell;
 use std::future::{pending, poll_fn};
 use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::pin::pin;
 use std::sync::{Arc, Once};
 use std::task::{Context, Poll, Waker};
 
 use datafusion::common::runtime::{JoinSetTracer, set_join_set_tracer};
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, select};
 use parking_lot::Mutex;
 use pontoon_base::error::SqlError;
 use pontoon_base::interrupt::{CancelHandle, Interrupts};
@@ -42,6 +43,9 @@ struct Gate {
     /// The tasks that wait for the end of the pause, and the statement that waits for its start.
     parked: Vec<Waker>,
     pausing: Option<Waker>,
+    /// Interrupt the tasks so far.
+    cancels: Vec<CancelHandle>,
+    is_stopped: bool,
 }
 
 /// Pauses the group when dropped.
@@ -75,6 +79,26 @@ impl TaskGroup {
             .await;
         }
         Ok(result)
+    }
+
+    /// Ends its tasks, also later ones, although their operators may live on.
+    pub(crate) fn stop(&self) {
+        let mut gate = self.0.lock();
+        gate.is_stopped = true;
+        let cancels = std::mem::take(&mut gate.cancels);
+        drop(gate);
+        cancels.iter().for_each(CancelHandle::cancel);
+    }
+
+    /// The handle that ends a new task.
+    fn enlist(&self) -> CancelHandle {
+        let (cancel, mut gate) = (CancelHandle::default(), self.0.lock());
+        if gate.is_stopped {
+            cancel.cancel();
+        }
+        gate.cancels.retain(|own| !own.is_raised());
+        gate.cancels.push(cancel.clone());
+        cancel
     }
 
     fn resume(&self) -> Option<Driver<'_>> {
@@ -142,6 +166,25 @@ impl Workers {
         Self { group, threads }
     }
 
+    /// Runs a task until its end, or until the returned handle or [`TaskGroup::stop`] ends it.
+    pub(crate) fn spawn(&self, task: BoxFuture<'static, ()>) -> CancelHandle {
+        // The session's own handle is cleared by its next statement, perhaps before this task checks it.
+        let (workers, cancel) = (self.clone(), self.group.enlist());
+        let interrupts = Interrupts {
+            cancel: cancel.clone(),
+            deadline: None,
+        };
+        self.threads.spawn(async move {
+            let mut task = AssertUnwindSafe(task).catch_unwind();
+            let mut poll = |cx: &mut Context<'_>| {
+                workers.scope(|| scheduling::poll(Place::Pool, || task.poll_unpin(cx)).0)
+            };
+            let ended = poll_fn(|cx| interrupts.sync_scope(|| workers.group.admit(cx, &mut poll)));
+            select(pin!(interrupts.cancel.raised()), ended).await;
+        });
+        cancel
+    }
+
     /// Calls `body`, whose DataFusion tasks go to these workers.
     pub(crate) fn scope<T>(&self, body: impl FnOnce() -> T) -> T {
         let (_runtime, _restore) = (
@@ -170,30 +213,17 @@ impl JoinSetTracer for ToPool {
         let Some(workers) = CURRENT.with_borrow(Clone::clone) else {
             return task;
         };
-        // The session's own handle is cleared by its next statement, perhaps before this task checks it.
-        let interrupts = Interrupts {
-            cancel: CancelHandle::default(),
-            deadline: None,
-        };
-        let (abort, (done, result)) = (CancelOnDrop(interrupts.cancel.clone()), oneshot::channel());
-        Arc::clone(&workers.threads).spawn(async move {
-            let mut task = AssertUnwindSafe(task).catch_unwind();
-            let mut poll = |cx: &mut Context<'_>| {
-                workers.scope(|| scheduling::poll(Place::Pool, || task.poll_unpin(cx)).0)
-            };
-let ended = tokio::select! {
-biased;
-() = interrupts.cancel.raised() => return,
-ended = poll_fn(|cx| interrupts.sync_scope(|| workers.group.admit(cx, &mut poll))) => ended,
-};
-                // The receiver is gone after an abort.
-                let _ = done.send(ended);
-        });
+        let (done, result) = oneshot::channel();
+        // The receiver is gone after an abort.
+        let task = AssertUnwindSafe(task)
+            .catch_unwind()
+            .map(|ended| drop(done.send(ended)));
+        let abort = CancelOnDrop(workers.spawn(task.boxed()));
         Box::pin(async move {
             let _abort = abort;
             match result.await {
                 Ok(ended) => ended.unwrap_or_else(|panic| resume_unwind(panic)),
-                // The pool is shutting down, and drops this task too.
+                // Its group is stopped or the pool is shutting down, so nothing awaits the result.
                 Err(_) => pending().await,
             }
         })

@@ -25,7 +25,9 @@ use datafusion::logical_expr::{
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::execution_plan::apply_expression_roots;
 use datafusion::physical_plan::filter::batch_filter;
-use datafusion::physical_plan::filter_pushdown::{FilterDescription, FilterPushdownPhase};
+use datafusion::physical_plan::filter_pushdown::{
+    ChildFilterDescription, FilterDescription, FilterPushdownPhase,
+};
 use datafusion::physical_plan::projection::{ProjectionExec, all_columns, make_with_child};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
@@ -37,6 +39,7 @@ use pontoon_base::scheduling;
 use pontoon_base::stack::with_stack;
 
 use super::custom::{Batches, Operator, estimated, partitions_of, unordered};
+use super::key_set::WantedKeys;
 use crate::error::into_datafusion;
 use crate::rows::Executor;
 
@@ -97,8 +100,12 @@ pub(crate) struct Boundary {
     condition: Option<Expr>,
     operator: Arc<PlannedOperator>,
     passage: Passage,
+    wanted: OfferedKeys,
     schema: DFSchemaRef,
 }
+
+/// The keys that the readers of a stage want, by the names of their columns.
+type OfferedKeys = Vec<(String, WantedKeys)>;
 
 impl Boundary {
     pub(crate) fn above(
@@ -109,6 +116,18 @@ impl Boundary {
     ) -> Result<LogicalPlan> {
         let node = Arc::new(Self::new(input, condition, Arc::new(operator), passage)?);
         Ok(LogicalPlan::Extension(Extension { node }))
+    }
+
+    /// The root of a task, which passes the keys of its readers down as dynamic filters.
+    pub(crate) fn offering(
+        input: LogicalPlan,
+        operator: PlannedOperator,
+        wanted: OfferedKeys,
+    ) -> Result<LogicalPlan> {
+        let own = Self::new(input, None, Arc::new(operator), Passage::Columns)?;
+        Ok(LogicalPlan::Extension(Extension {
+            node: Arc::new(Self { wanted, ..own }),
+        }))
     }
 
     fn new(
@@ -131,6 +150,7 @@ impl Boundary {
             condition,
             operator,
             passage,
+            wanted: Vec::new(),
             schema,
         })
     }
@@ -191,7 +211,10 @@ impl UserDefinedLogicalNodeCore for Boundary {
         let Some(input) = inputs.pop() else {
             return internal_err!("a boundary lacks its input");
         };
-        Self::new(input, exprs.pop(), Arc::clone(&self.operator), self.passage)
+        Ok(Self {
+            wanted: self.wanted.clone(),
+            ..Self::new(input, exprs.pop(), Arc::clone(&self.operator), self.passage)?
+        })
     }
 
     fn necessary_children_exprs(&self, columns: &[usize]) -> Option<Vec<Vec<usize>>> {
@@ -225,6 +248,7 @@ impl ExtensionPlanner for BoundaryPlanner {
             condition: condition.transpose()?,
             operator: Arc::clone(&own.operator),
             passage: own.passage,
+            wanted: own.wanted.clone(),
         })))
     }
 }
@@ -235,6 +259,7 @@ pub(crate) struct BoundaryExec {
     condition: Option<Arc<dyn PhysicalExpr>>,
     pub(crate) operator: Arc<PlannedOperator>,
     passage: Passage,
+    wanted: OfferedKeys,
     properties: Arc<PlanProperties>,
 }
 
@@ -303,6 +328,7 @@ impl ExecutionPlan for BoundaryExec {
     ) -> Result<Option<Operator>> {
         if self.passage == Passage::Nothing
             || self.condition.is_some()
+            || !self.wanted.is_empty()
             || !all_columns(projection.expr())
         {
             return Ok(None);
@@ -318,13 +344,17 @@ impl ExecutionPlan for BoundaryExec {
         filters: Vec<Arc<dyn PhysicalExpr>>,
         _: &ConfigOptions,
     ) -> Result<FilterDescription> {
-        match self.passage {
-            Passage::ColumnsAndRows => FilterDescription::from_children(filters, &self.children()),
-            Passage::Columns | Passage::Nothing => Ok(FilterDescription::all_unsupported(
-                &filters,
-                &self.children(),
-            )),
-        }
+        let passed = match self.passage {
+            Passage::ColumnsAndRows => ChildFilterDescription::from_child(&filters, &self.input)?,
+            Passage::Columns | Passage::Nothing => {
+                ChildFilterDescription::all_unsupported(&filters)
+            }
+        };
+        let own = self
+            .wanted
+            .iter()
+            .filter_map(|(name, keys)| keys.filter(name, &self.input.schema()));
+        Ok(FilterDescription::new().with_child(passed.with_self_filters(own.collect())))
     }
 
     fn execute(

@@ -29,10 +29,6 @@ const ESTIMATED_ROWS_MAX: f64 = 1e12;
 pub(crate) type Operator = Arc<dyn ExecutionPlan>;
 pub(crate) type Batches = BoxStream<'static, Result<RecordBatch>>;
 
-/// Makes the stream of an operator out of the streams of its inputs.
-pub(crate) type StreamFactory =
-    Arc<dyn Fn(Vec<SendableRecordBatchStream>) -> Result<SendableRecordBatchStream> + Send + Sync>;
-
 type Start = Box<dyn Fn(usize, Arc<TaskContext>) -> Result<Batches> + Send + Sync>;
 
 pub(crate) struct CustomExec {
@@ -93,6 +89,16 @@ pub(crate) fn batch_with(
     )?)
 }
 
+/// The same batches as `schema`, whose types they must have.
+pub(crate) fn renamed(batches: Batches, schema: SchemaRef) -> Batches {
+    batches
+        .map(move |batch| {
+            let (_, columns, rows) = batch?.into_parts();
+            batch_with(&schema, columns, rows)
+        })
+        .boxed()
+}
+
 /// The batches of a stream that starts at the first poll, and is dropped at its end.
 pub(crate) fn lazily<S>(start: impl Future<Output = Result<S>> + Send + 'static) -> Batches
 where
@@ -131,26 +137,6 @@ impl CustomExec {
             vec![Arc::clone(&input)],
             move |partition, context| Ok(map(input.execute(partition, context)?.boxed())),
         )
-    }
-
-    /// An operator with one partition, over inputs that have one.
-    pub(crate) fn plan(
-        name: &'static str,
-        schema: SchemaRef,
-        inputs: Vec<Operator>,
-        make_stream: StreamFactory,
-    ) -> Operator {
-        Arc::new(Self::new(
-            name,
-            unordered(schema, 1),
-            inputs.clone(),
-            move |_, context| {
-                let started = inputs
-                    .iter()
-                    .map(|input| input.execute(0, Arc::clone(&context)));
-                Ok(make_stream(started.collect::<Result<_>>()?)?.boxed())
-            },
-        ))
     }
 
     /// States the planner's estimate of its rows.

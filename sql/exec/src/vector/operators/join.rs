@@ -235,6 +235,7 @@ impl JoinExec {
             ..
         } = &*self.conditions;
         if batches.is_empty() && *drops_probe_rows {
+            super::received::release_inputs(&self.probe);
             return Ok(BuildSide::Empty);
         }
         let mut is_array = false;

@@ -1,7 +1,7 @@
 //! [`KeySet`]: the dynamic filter of a join. It tells a scan on the probe side which keys the build side may have.
 //!
 //! It is a bitmap, over the range of integer keys or else over hashes. That stays in the processor's cache, which
-//! DataFusion's filter, a lookup in the join's table, does not.
+//! DataFusion's filter, a lookup in the join's table, does not. It is also small enough to cross an exchange.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -16,12 +16,16 @@ use datafusion::common::hash_utils::{RandomState, create_hashes};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::ColumnarValue;
 use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::expressions::{CastExpr, Column};
+use serde::{Deserialize, Serialize};
 
 /// A bitmap of hashes has this many bits for each key, and so passes about 6 % of the others.
 const HASH_BITS_PER_KEY: usize = 16;
 /// A bitmap of a range has at most this many for each key, unless it is small.
 const RANGE_BITS_PER_KEY_MAX: usize = 128;
 const SMALL_BITS: usize = 1 << 23;
+/// A bitmap of more than 8 MiB does not cross an exchange.
+const SENT_WORDS_MAX: usize = 1 << 20;
 
 /// The least and the greatest of integer keys.
 pub(super) fn range_of(keys: &[ArrayRef]) -> Option<RangeInclusive<i64>> {
@@ -39,21 +43,19 @@ pub(super) fn range_of(keys: &[ArrayRef]) -> Option<RangeInclusive<i64>> {
     range.map(|(low, high)| low..=high)
 }
 
+#[derive(Clone, Serialize, Deserialize)]
 struct Bitmap {
     words: Vec<u64>,
-    /// The integer of the first bit; `None` for hashes.
+    /// The integer of the first bit, a multiple of 64; `None` for hashes.
     first: Option<i64>,
-    hasher: RandomState,
 }
 
 impl Bitmap {
     fn of(keys: &[ArrayRef]) -> Result<Self> {
         let count: usize = keys.iter().map(Array::len).sum();
         let exact = range_of(keys).and_then(|range| {
-            Some((
-                *range.start(),
-                usize::try_from(range.end().abs_diff(*range.start())).ok()?,
-            ))
+            let first = range.start() & !63;
+            Some((first, usize::try_from(range.end().abs_diff(first)).ok()?))
         });
         let exact =
             exact.filter(|(_, last)| *last < SMALL_BITS.max(count * RANGE_BITS_PER_KEY_MAX));
@@ -64,7 +66,6 @@ impl Bitmap {
         let mut own = Self {
             words: vec![0; words],
             first: exact.map(|(first, _)| first),
-            hasher: RandomState::default(),
         };
         for part in keys {
             for bit in own.bits(part)? {
@@ -80,11 +81,42 @@ impl Bitmap {
         Ok(own)
     }
 
+    /// The keys of both; `None` if they are of different kinds, or too far apart.
+    fn union(&self, other: &Self) -> Option<Self> {
+        let first = self.first.min(other.first);
+        // The words of hashes repeat in a longer bitmap.
+        let placed = |own: &Self| match own.first.zip(first) {
+            Some((from, first)) => {
+                let skipped = usize::try_from(from.abs_diff(first) / 64).ok()?;
+                Some(skipped..skipped + own.words.len())
+            }
+            None => own
+                .first
+                .is_none()
+                .then_some(0..self.words.len().max(other.words.len())),
+        };
+        let parts = [(self, placed(self)?), (other, placed(other)?)];
+        let count = parts
+            .iter()
+            .map(|(_, place)| place.end)
+            .max()
+            .filter(|count| *count <= SENT_WORDS_MAX)?;
+        let mut words = vec![0; count];
+        for (own, place) in parts {
+            words
+                .get_mut(place)?
+                .iter_mut()
+                .zip(own.words.iter().cycle())
+                .for_each(|(word, bits)| *word |= bits);
+        }
+        Some(Self { words, first })
+    }
+
     /// The bit of each key.
     fn bits(&self, keys: &ArrayRef) -> Result<Vec<u64>> {
         let Some(first) = self.first else {
             let (mut hashes, mask) = (vec![0; keys.len()], self.words.len() as u64 * 64 - 1);
-            create_hashes([keys], &self.hasher, &mut hashes)?;
+            create_hashes([keys], &RandomState::default(), &mut hashes)?;
             hashes
                 .iter_mut()
                 .for_each(|hash| *hash = (*hash >> 24) & mask);
@@ -127,11 +159,50 @@ impl Bitmap {
     }
 }
 
+/// A key set on its way to the stage that computes the rows. DataFusion's hashes have a fixed seed.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct WantedKeys {
+    /// Among the columns of that stage.
+    pub(crate) column: usize,
+    /// The keys are the column's integers as int8.
+    is_widened: bool,
+    keys: Arc<Bitmap>,
+}
+
+impl WantedKeys {
+    /// Sets that keep the rows that all of `one` keep, and those that all of `other` keep.
+    pub(crate) fn either(one: Vec<Self>, mut other: Vec<Self>) -> Vec<Self> {
+        let united = one.into_iter().filter_map(|own| {
+            let at = other.iter().position(|theirs| {
+                (theirs.column, theirs.is_widened) == (own.column, own.is_widened)
+            })?;
+            Some(Self {
+                keys: Arc::new(own.keys.union(&other.remove(at).keys)?),
+                ..own
+            })
+        });
+        united.collect()
+    }
+
+    /// The dynamic filter for the column `name`.
+    pub(super) fn filter(&self, name: &str, schema: &Schema) -> Option<Arc<dyn PhysicalExpr>> {
+        let mut operand: Arc<dyn PhysicalExpr> =
+            Arc::new(Column::new_with_schema(name, schema).ok()?);
+        if self.is_widened {
+            operand = Arc::new(CastExpr::new(operand, DataType::Int64, None));
+        }
+        Some(Arc::new(KeySet {
+            operand,
+            keys: Arc::new(Arc::clone(&self.keys).into()),
+        }))
+    }
+}
+
 /// True for all rows until [`Self::fill`]. Its copies share the keys.
 #[derive(Clone)]
 pub(super) struct KeySet {
     operand: Arc<dyn PhysicalExpr>,
-    keys: Arc<OnceLock<Bitmap>>,
+    keys: Arc<OnceLock<Arc<Bitmap>>>,
 }
 
 impl KeySet {
@@ -142,11 +213,31 @@ impl KeySet {
         }
     }
 
+    /// Its keys, if it has them and tests a column of an operator that selects `projection` from a stage.
+    pub(super) fn wanted(&self, projection: &[usize]) -> Option<WantedKeys> {
+        let cast = self
+            .operand
+            .downcast_ref::<CastExpr>()
+            .filter(|cast| *cast.cast_type() == DataType::Int64);
+        let column = cast
+            .map_or(&self.operand, CastExpr::expr)
+            .downcast_ref::<Column>()?;
+        Some(WantedKeys {
+            column: *projection.get(column.index())?,
+            is_widened: cast.is_some(),
+            keys: Arc::clone(
+                self.keys
+                    .get()
+                    .filter(|keys| keys.words.len() <= SENT_WORDS_MAX)?,
+            ),
+        })
+    }
+
     /// Sets the keys, if a scan has taken the filter.
     pub(super) fn fill(&self, keys: &[ArrayRef]) -> Result<()> {
         if Arc::strong_count(&self.keys) > 1 {
             let bitmap = Bitmap::of(keys)?;
-            self.keys.get_or_init(|| bitmap);
+            self.keys.get_or_init(|| Arc::new(bitmap));
         }
         Ok(())
     }
@@ -248,6 +339,12 @@ mod tests {
                 bitmap.may_have(&make(-300..701)).unwrap().true_count(),
                 1_001
             );
+            let [few, many] = [1..38, 500..701].map(|keys| Bitmap::of(&[make(keys)]).unwrap());
+            for both in [few.union(&many).unwrap(), many.union(&few).unwrap()] {
+                let found = [1..38, 500..701, 38..500]
+                    .map(|keys| both.may_have(&make(keys)).unwrap().true_count());
+                assert!(matches!(found, [37, 201, ..100]), "{found:?}");
+            }
             for others in [-1_301..-300, 701..1_702] {
                 assert!(bitmap.may_have(&make(others)).unwrap().true_count() < 200);
             }

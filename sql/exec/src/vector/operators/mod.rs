@@ -1,6 +1,7 @@
 //! The operators and aggregates that Pontoon adds to DataFusion's.
 //!
 //! * `table`: the provider and the operator of a scan. `source`: a planned operator as the table of another plan.
+//! * `received`: the rows of another stage. `halves`: an aggregate across stages.
 //! * `boundary`: ends the part of a logical plan that stands for one operator of the planner.
 //! * `join`: a hash or nested loop join that spills. `key_set`: its dynamic filter.
 //! * `sort`: limits the batches of DataFusion's sort by bytes. `compact`: copies slices out of large buffers.
@@ -13,8 +14,10 @@ pub(crate) mod bridge;
 pub(crate) mod compact;
 pub(crate) mod custom;
 pub(crate) mod first;
+pub(crate) mod halves;
 pub(crate) mod join;
-mod key_set;
+pub(crate) mod key_set;
+pub(crate) mod received;
 pub(crate) mod runs;
 pub(crate) mod sort;
 pub(crate) mod source;

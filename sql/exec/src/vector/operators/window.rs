@@ -101,11 +101,8 @@ impl Window {
                 results: PagedList::spilling(files, bytes_max),
             });
         }
-        let stored = Arc::new(Schema::new(Vec::from_iter(
-            schema.fields().iter().take(self.width).cloned(),
-        )));
         let (mut store, mut partitions, mut peers) = (
-            BatchStore::new(resources, stored),
+            BatchStore::new(resources),
             self.partitions.clone(),
             self.peers.clone(),
         );

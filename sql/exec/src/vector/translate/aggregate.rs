@@ -78,9 +78,6 @@ impl Translator<'_> {
                 .aggregate_by_rows(plan, self.translate(input, Order::OfKeys).await?)
                 .await;
         };
-        if let Some(merged) = self.distributed_aggregate(plan, &functions).await? {
-            return Ok(merged);
-        }
         let mut below = self.translate(input, Order::Any).await?;
         let Some(grouping) = self.grouping(plan, &functions, &mut below).await? else {
             return self.aggregate_by_rows(plan, below).await;
@@ -200,7 +197,7 @@ impl Translator<'_> {
     }
 
     /// DataFusion's aggregate for each call of a plan; `None` if the plan needs the row engine.
-    pub(super) fn functions(&self, plan: &Plan) -> Option<Vec<Function>> {
+    pub(crate) fn functions(&self, plan: &Plan) -> Option<Vec<Function>> {
         match &plan.op {
             // DataFusion cannot produce a row without columns.
             Op::Aggregate {

@@ -91,7 +91,15 @@ fn inputs_of(operator: &Operator) -> Vec<&Operator> {
 
 /// Appends a line for each operator. Those that only rename columns or place tasks are left out.
 pub(crate) fn print(operator: &Operator, mut depth: usize, lines: &mut Vec<String>) {
-    if !["SourceExec", "WorkersExec", "BatchLimitExec", "TaskExec"].contains(&operator.name()) {
+    if ![
+        "SourceExec",
+        "WorkersExec",
+        "BatchLimitExec",
+        "TaskExec",
+        "FallbackExec",
+    ]
+    .contains(&operator.name())
+    {
         lines.push(format!(
             "{:1$}{2}",
             "",

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
+use futures::{FutureExt, StreamExt, TryFutureExt};
 use pontoon_base::error::SqlError;
 use pontoon_plan::node::{Op, Plan};
 
@@ -61,14 +61,10 @@ impl Translator<'_> {
         }
         let resources = Arc::clone(&own.cx.node_resources);
         let batches = on_ample_stack(async move {
-            let mut batches = operator
+            let batches = operator
                 .execute(0, resources.task_context())
                 .map_err(from_datafusion)?;
-            let mut store = BatchStore::new(&resources, operator.schema());
-            while let Some(batch) = batches.try_next().await.map_err(from_datafusion)? {
-                store.push(batch)?;
-            }
-            Ok(Arc::new(store))
+            BatchStore::of(&resources, batches).await
         });
         let (batches, columns) = (batches.shared(), query.columns.clone());
         if !is_deferred {
@@ -98,9 +94,9 @@ impl Translator<'_> {
             move |_, _| {
                 let positions = Arc::clone(&positions);
                 let projected = move |store: Arc<BatchStore>| {
-                    stream::iter(store.batches()).map(move |batch| {
-                        Ok(batch.map_err(into_datafusion)?.project(&positions)?)
-                    })
+                    store
+                        .stream()
+                        .map(move |batch| Ok(batch?.project(&positions)?))
                 };
                 Ok(lazily(
                     batches.clone().map_ok(projected).map_err(into_datafusion),

@@ -15,12 +15,11 @@ use pontoon_plan::node::{Op, Plan};
 
 use super::relation::Relation;
 use crate::query::is_worth_vectorizing;
-use crate::remote::{self, RequestedResult};
 use crate::rows::Executor;
+use crate::stages::StageInput;
 use crate::vector::form::Form;
 use crate::vector::operators::Operator;
 use crate::vector::operators::boundary::Passage;
-use crate::vector::operators::custom::schema_of;
 use crate::vector::operators::table::KvTable;
 
 /// A higher logical plan is ended. DataFusion's rules recurse, and some take quadratic time.
@@ -39,10 +38,12 @@ pub(super) enum Order {
 
 /// One translation of a plan.
 pub(crate) struct Translator<'p> {
-    pub(super) executor: Arc<Executor>,
+    pub(crate) executor: Arc<Executor>,
     pub(super) root: &'p Plan,
     /// For EXPLAIN: nothing runs, and the operators must not be executed.
-    pub(super) is_dry: bool,
+    pub(crate) is_dry: bool,
+    /// In a task: its inputs, by the numbers of their stages.
+    pub(crate) stage_inputs: HashMap<usize, Arc<StageInput>>,
     pub(super) names: AtomicUsize,
     pub(super) workers: OnceLock<usize>,
     /// For EXPLAIN: the name of the first key of each join's left side, by the id of the join.
@@ -69,6 +70,7 @@ impl<'p> Translator<'p> {
             executor: Arc::clone(executor),
             root,
             is_dry,
+            stage_inputs: HashMap::new(),
             names: AtomicUsize::new(0),
             workers: OnceLock::new(),
             left_keys: Mutex::default(),
@@ -99,6 +101,12 @@ impl<'p> Translator<'p> {
             }
             self.executor.register_subplans(plan);
             self.explain_subplans(plan).await?;
+            // A projection at the root of a stage might widen the rows that it sends.
+            if !matches!(plan.op, Op::Project { .. })
+                && let Some(gathered) = self.distributed(plan, order, None).await?
+            {
+                return Ok(gathered);
+            }
             let relation = self.operator(plan, order).await?;
             match relation.height > HEIGHT_MAX {
                 true => self.source(
@@ -117,13 +125,7 @@ impl<'p> Translator<'p> {
         order: Order,
     ) -> BoxFuture<'a, Result<Relation, SqlError>> {
         match &plan.op {
-            Op::Scan(_) => async move {
-                match self.distributed(plan, RequestedResult::Scan).await? {
-                    Some(gathered) => Ok(gathered),
-                    None => self.scan(plan, order),
-                }
-            }
-            .boxed(),
+            Op::Scan(_) => std::future::ready(self.scan(plan, order)).boxed(),
             Op::Filter { input, conditions } => self.filter(plan, input, conditions, order).boxed(),
             Op::Project { input, exprs } => self.projection(plan, input, exprs, order).boxed(),
             Op::ProjectSet { input, .. }
@@ -151,11 +153,7 @@ impl<'p> Translator<'p> {
             Op::CteRef { cte, positions, .. } => {
                 std::future::ready(self.cte_scan(plan, *cte, positions)).boxed()
             }
-            Op::ExchangeInput(number) => std::future::ready(self.source_for(
-                plan,
-                remote::exchange_input(&self.executor, *number, schema_of(&plan.columns)),
-            ))
-            .boxed(),
+            Op::ExchangeInput(stage) => self.received(plan, *stage).boxed(),
             Op::Function { args, .. } => std::future::ready(self.series(plan, args)).boxed(),
             Op::Unit
             | Op::Empty

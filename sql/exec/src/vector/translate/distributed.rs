@@ -1,8 +1,9 @@
-//! Translates a subplan whose ranges other nodes lead, to an operator that gathers the output of its plan fragments.
+//! Translates both ends of an exchange: a subplan that runs in stages, the fragment of a task, and that task's inputs.
 
+use std::ops::Range;
 use std::sync::Arc;
 
-use arrow::datatypes::SchemaRef;
+use arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::common::Result as DfResult;
 use datafusion::logical_expr::Expr as DfExpr;
 use datafusion::physical_expr::PhysicalExpr;
@@ -10,308 +11,248 @@ use datafusion::physical_expr::aggregate::AggregateExprBuilder;
 use datafusion::physical_expr::expressions::{Column as DfColumn, lit};
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode, PhysicalGroupBy};
 use datafusion::physical_plan::empty::EmptyExec;
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use pontoon_base::error::SqlError;
+use pontoon_bind::tree::Column;
 use pontoon_plan::node::{Op, Plan};
 
-use super::aggregate::{Function, Grouping};
-use super::descent::{Order, Translator, unexpected};
+use super::aggregate::Call;
+use super::descent::{Order, Translator, on_ample_stack, unexpected};
 use super::relation::Relation;
-use crate::error::{from_datafusion, into_datafusion};
-use crate::remote::{
-    self, AggregateStage, DistributedScan, Distribution, Placement, PlanFragment, PreparedFragment,
-    RemoteFragment, RequestedResult,
-};
+use crate::error::from_datafusion;
+use crate::stages::{self, Delivery, Output, Top};
 use crate::vector::form::Form;
-use crate::vector::operators::custom::{lazily, schema_of, unordered};
-use crate::vector::operators::{CustomExec, Operator};
+use crate::vector::operators::Operator;
+use crate::vector::operators::boundary::Boundary;
+use crate::vector::operators::custom::schema_of;
+use crate::vector::operators::first::first_value;
+use crate::vector::operators::halves::AggregateHalves;
+use crate::vector::operators::key_set::WantedKeys;
+use crate::vector::operators::received::ReceivedTable;
 
-/// The partial aggregate of one node, and the operator that has all its partitions.
-struct PartialAggregate {
-    exec: Arc<AggregateExec>,
-    gathered: Operator,
-}
-
-impl PartialAggregate {
-    /// Merges the partial results of any nodes.
-    fn merge(&self, partials: Operator) -> Result<Operator, SqlError> {
-        let (by, calls, filters) = (
-            self.exec.group_expr().as_final(),
-            self.exec.aggr_expr().to_vec(),
-            self.exec.filter_expr().to_vec(),
-        );
-        Ok(Arc::new(
-            AggregateExec::try_new(
-                AggregateMode::Final,
-                by,
-                calls,
-                filters,
-                partials,
-                self.exec.input_schema(),
-            )
-            .map_err(from_datafusion)?,
-        ))
+/// The schema of a stage that returns rows, and the positions of the keys of its shuffle.
+pub(crate) fn stage_schema(columns: &[Column], output: &Output) -> (SchemaRef, Range<usize>) {
+    let mut fields = schema_of(columns).fields().to_vec();
+    if let Output::Rows(keys) = output {
+        fields.extend(keys.iter().enumerate().map(|(at, (key, form))| {
+            Arc::new(Field::new(
+                format!("key{at}"),
+                form.data_type(key.ty().oid),
+                true,
+            ))
+        }));
     }
+    let keys = columns.len()..fields.len();
+    (Arc::new(Schema::new(fields)), keys)
 }
 
 impl Translator<'_> {
-    /// The rows of a scan or a join, or their first ones; `None` if this node computes them.
+    /// The rows of a plan, or some that include its `top` ones; `None` if this node computes its root.
     pub(super) async fn distributed(
         &self,
         plan: &Plan,
-        wanted: RequestedResult,
+        order: Order,
+        top: Option<Top>,
     ) -> Result<Option<Relation>, SqlError> {
-        let is_ordered = matches!(&wanted, RequestedResult::Scan)
-            || matches!(&wanted, RequestedResult::TopN(top) if top.keys.is_empty());
-        if self.is_dry {
-            return self.explain_distributed(plan, wanted).await;
-        }
-        let schema = schema_of(&plan.columns);
-        let gathered = match remote::distribution(&self.executor, plan, wanted).await? {
-            None => return Ok(None),
-            Some(Distribution::Scan(scan)) if is_ordered => {
-                let prepared = scan
-                    .in_order()
-                    .into_iter()
-                    .map(|placement| match placement.node {
-                        None => PreparedFragment::Local(self.run_here(
-                            &scan,
-                            placement.fragment,
-                            &schema,
-                        )),
-                        Some(node) => PreparedFragment::Remote(self.remote_fragment(
-                            &scan,
-                            (node, placement),
-                            &schema,
-                        )),
-                    });
-                remote::in_order(
-                    &self.executor,
-                    &scan,
-                    Arc::clone(&schema),
-                    prepared.collect(),
-                )
-            }
-            Some(Distribution::Scan(scan)) => {
-                self.gather(&scan, self.run_here(&scan, scan.local_fragment(), &schema))
-            }
-            Some(Distribution::Shuffled(shuffled)) => {
-                remote::shuffle(&self.executor, shuffled, schema)
-            }
-        };
-        self.source_for(plan, gathered).map(Some)
-    }
-
-    /// Assigns the fragments and runs none.
-    async fn explain_distributed(
-        &self,
-        plan: &Plan,
-        wanted: RequestedResult,
-    ) -> Result<Option<Relation>, SqlError> {
-        let Some(broadcasts) = remote::explain_distribution(&self.executor, plan, wanted)? else {
-            return Ok(None);
-        };
-        for input in broadcasts {
-            self.gathered(self.translate(input, Order::OfKeys).await?)
-                .await?;
-        }
-        let never = Arc::new(EmptyExec::new(schema_of(&plan.columns)));
-        self.source_for(
+        let Some(cut) = stages::cut(
+            self,
             plan,
-            Arc::new(CustomExec::over(
-                "GatherExec",
-                schema_of(&plan.columns),
-                never,
-                |batches| batches,
-            )),
-        )
-        .map(Some)
+            Delivery {
+                is_in_key_order: order != Order::Any,
+                top,
+            },
+        ) else {
+            return Ok(None);
+        };
+        let mut local = Vec::new();
+        for (stage, input) in cut.local_inputs() {
+            local.push((
+                stage,
+                self.finish(self.translate(input, Order::Any).await?, &input.columns)
+                    .await?,
+            ));
+        }
+        let (rows, id) = stages::gather(self, plan, cut, local).boxed().await?;
+        self.source(rows, &plan.columns, (id, plan.rows)).map(Some)
     }
 
-    /// Gathers the rows of `local` and of the fragments on other nodes, in any order.
-    fn gather(&self, scan: &DistributedScan, local: Operator) -> Operator {
-        let remotes = scan
-            .remote_fragments()
-            .into_iter()
-            .map(|placed| self.remote_fragment(scan, placed, &local.schema()))
-            .collect();
-        remote::gather(&self.executor, scan, local, remotes)
+    /// The operator of a task, with one partition. It may leave out the rows that lack one of the `wanted` keys.
+    pub(crate) fn stage<'a>(
+        &'a self,
+        output: &'a Output,
+        wanted: &'a [WantedKeys],
+    ) -> BoxFuture<'a, Result<Operator, SqlError>> {
+        on_ample_stack(async move {
+            let keys = match output {
+                Output::OrderedRows => return self.whole(&self.root.columns).await,
+                Output::PartialGroups => {
+                    let below = self.translate(input_of(self.root)?, Order::Any).await?;
+                    return Ok(
+                        self.coalesced(self.halves(self.root, below, Some(wanted)).await?.partial)
+                    );
+                }
+                Output::Rows(keys) => keys,
+            };
+            let mut rows = self.translate(self.root, Order::Any).await?;
+            rows.keep_columns()?;
+            let mut columns = rows.references();
+            self.offer(&mut rows, &columns, wanted)?;
+            let scope = self
+                .scope(&[&rows], Vec::new())
+                .await?
+                .ok_or_else(unexpected)?;
+            for (key, form) in keys {
+                columns.push(scope.expr(key, *form)?);
+            }
+            self.select(&mut rows, columns, &self.root.columns)?;
+            self.gathered(rows).await
+        })
     }
 
-    /// A fragment for another node, which runs here if that node cannot run it.
-    fn remote_fragment(
+    /// Offers the scans of a relation the keys that are wanted of `columns`.
+    fn offer(
         &self,
-        scan: &DistributedScan,
-        (node, placement): (pontoon_kv::NodeId, Placement),
-        schema: &SchemaRef,
-    ) -> RemoteFragment {
-        let Placement {
-            fragment,
-            fragment_stats,
-            ..
-        } = placement;
-        RemoteFragment {
-            node,
-            fallback: Some(self.run_here(scan, fragment.clone(), schema)),
-            fragment,
-            fragment_stats,
+        relation: &mut Relation,
+        columns: &[DfExpr],
+        wanted: &[WantedKeys],
+    ) -> Result<(), SqlError> {
+        let named = Vec::from_iter(wanted.iter().filter_map(|keys| {
+            Some((
+                columns.get(keys.column)?.try_as_col()?.name.clone(),
+                keys.clone(),
+            ))
+        }));
+        match named.is_empty() {
+            true => Ok(()),
+            false => relation.push(|input| {
+                Boundary::offering(
+                    Arc::unwrap_or_clone(input),
+                    self.planned_operator(0, self.root.rows),
+                    named,
+                )
+            }),
         }
     }
 
-    /// An operator that plans a fragment when it starts.
-    fn run_here(
-        &self,
-        scan: &DistributedScan,
-        fragment: PlanFragment,
-        schema: &SchemaRef,
-    ) -> Operator {
-        let (executor, read, fragment) = (
-            Arc::clone(&self.executor),
-            Arc::clone(&scan.rows_read),
-            Arc::new(fragment),
-        );
-        Arc::new(CustomExec::new(
-            "FragmentExec",
-            unordered(Arc::clone(schema), 1),
-            Vec::new(),
-            move |_, context| {
-                let (own, read, fragment) = (
-                    executor.for_local_fragment(&fragment),
-                    Arc::clone(&read),
-                    Arc::clone(&fragment),
-                );
-                Ok(lazily(async move {
-                    fragment
-                        .operator(&own, &read)
-                        .await
-                        .map_err(into_datafusion)?
-                        .execute(0, context)
-                }))
-            },
-        ))
+    /// The rows that this task gets from a stage.
+    pub(super) async fn received(&self, plan: &Plan, stage: usize) -> Result<Relation, SqlError> {
+        let input = Arc::clone(self.stage_inputs.get(&stage).ok_or_else(unexpected)?);
+        let halves = match &input.aggregate {
+            Some(aggregate) => Some(self.halves_of(aggregate).await?),
+            None => None,
+        };
+        let partitions = self.partitions_for(plan.rows);
+        let table = ReceivedTable {
+            input,
+            halves,
+            schema: self.new_schema(&plan.columns),
+            operator: self.planned_operator(plan.id, plan.rows),
+            partitions,
+        };
+        Relation::scan("received", Arc::new(table), &plan.columns, partitions)
     }
 
-    /// An aggregate of which each node computes a part; `None` if this node computes all of it.
-    pub(super) async fn distributed_aggregate(
+    /// The halves of an aggregate whose partial groups other tasks compute.
+    pub(crate) async fn halves_of(&self, plan: &Plan) -> Result<AggregateHalves, SqlError> {
+        let columns = &input_of(plan)?.columns;
+        let no_rows = self.source(
+            Arc::new(EmptyExec::new(schema_of(columns))),
+            columns,
+            (0, 0.0),
+        )?;
+        self.halves(plan, no_rows, None).boxed().await
+    }
+
+    /// A logical plan cannot end in a partial aggregate, so that is put above the planned input. Without `wanted`,
+    /// it will not run, and the input is not planned.
+    async fn halves(
         &self,
         plan: &Plan,
-        functions: &[Function],
-    ) -> Result<Option<Relation>, SqlError> {
-        // The partial results are shuffled and merged by the values of their keys.
-        if !matches!(&plan.op, Op::Aggregate { keys, .. } if keys.iter().all(|key| Form::for_equality(key.ty()) == Form::Plain))
-        {
-            return Ok(None);
-        }
-        if self.is_dry {
-            return self
-                .explain_distributed(plan, RequestedResult::Groups)
-                .await;
-        }
-        let merged =
-            match remote::distribution(&self.executor, plan, RequestedResult::Groups).await? {
-                None => return Ok(None),
-                Some(Distribution::Scan(scan)) => {
-                    let fragment = scan.local_fragment();
-                    let (own, local) = (
-                        self.executor.for_local_fragment(&fragment),
-                        fragment.operators.plan(&fragment.spans, &scan.rows_read),
-                    );
-                    let partial = Translator::new(&own, &local, false)
-                        .partial_aggregate(functions)
-                        .await?;
-                    partial.merge(self.gather(&scan, Arc::clone(&partial.gathered)))?
-                }
-                Some(Distribution::Shuffled(shuffled))
-                    if shuffled.operators.stage() == Some(AggregateStage::Final) =>
-                {
-                    remote::shuffle(&self.executor, shuffled, schema_of(&plan.columns))
-                }
-                Some(Distribution::Shuffled(shuffled)) => {
-                    // The fragments' plan is translated for its grouping and schema, but not executed here.
-                    let (own, theirs) = (
-                        self.executor.undistributed(),
-                        shuffled.operators.plan(&[], &Arc::default()),
-                    );
-                    let partial = Translator::new(&own, &theirs, false)
-                        .partial_aggregate(functions)
-                        .await?;
-                    partial.merge(remote::shuffle(
-                        &self.executor,
-                        shuffled,
-                        partial.gathered.schema(),
-                    ))?
-                }
-            };
-        self.source_for(plan, merged).map(Some)
-    }
-
-    /// The operator for one stage of the aggregate that is the root of a fragment.
-    pub(crate) async fn aggregate_stage(
-        &self,
-        stage: AggregateStage,
-    ) -> Result<Operator, SqlError> {
-        let partial = self
-            .partial_aggregate(&self.functions(self.root).ok_or_else(unexpected)?)
-            .await?;
-        match stage {
-            AggregateStage::Partial => Ok(partial.gathered),
-            AggregateStage::Final => partial.merge(remote::exchange_input(
-                &self.executor,
-                0,
-                partial.gathered.schema(),
-            )),
-        }
-    }
-
-    /// A logical plan cannot end in a partial aggregate, so that is put above the planned input.
-    async fn partial_aggregate(
-        &self,
-        functions: &[Function],
-    ) -> Result<PartialAggregate, SqlError> {
-        let Op::Aggregate { input, .. } = &self.root.op else {
-            return Err(unexpected());
-        };
-        let mut below = self.translate(input, Order::Any).await?;
+        mut below: Relation,
+        wanted: Option<&[WantedKeys]>,
+    ) -> Result<AggregateHalves, SqlError> {
+        let functions = self.functions(plan).ok_or_else(unexpected)?;
         let grouping = self
-            .grouping(self.root, functions, &mut below)
+            .grouping(plan, &functions, &mut below)
             .await?
             .ok_or_else(unexpected)?;
-        let exec = partial_over(
-            self.partitioned(below).await?,
-            grouping,
-            &schema_of(&self.root.columns),
-        )
-        .map_err(from_datafusion)?;
-        Ok(PartialAggregate {
-            gathered: self.coalesced(Arc::clone(&exec) as _),
-            exec,
+        let forms = grouping
+            .keys
+            .iter()
+            .map(|(key, ty)| self.in_form(key.clone(), *ty, Form::for_equality(*ty)));
+        let compared = self.extend(&mut below, forms.collect::<Result<_, _>>()?)?;
+        let (keys, mut calls) = (
+            Vec::from_iter(grouping.keys.into_iter().map(|(key, _)| key)),
+            grouping.calls,
+        );
+        let mut results = Vec::from_iter(0..keys.len() + calls.len());
+        for ((key, _), result) in keys
+            .iter()
+            .zip(&compared)
+            .zip(&mut results)
+            .filter(|((key, compared), _)| key != compared)
+        {
+            *result = keys.len() + calls.len();
+            calls.push(Call::new(first_value(), key.clone()));
+        }
+        let input = match wanted {
+            Some(wanted) => {
+                // A key in another form has several spellings, of which a filter could drop only some.
+                let plain = Vec::from_iter(
+                    wanted
+                        .iter()
+                        .filter(|own| keys.get(own.column) == compared.get(own.column))
+                        .cloned(),
+                );
+                self.offer(&mut below, &keys, &plain)?;
+                let operands = Vec::from_iter(
+                    calls
+                        .iter()
+                        .flat_map(|call| call.args.iter().chain(&call.filter))
+                        .chain(&compared),
+                );
+                below.project(
+                    below
+                        .references()
+                        .into_iter()
+                        .filter(|column| operands.contains(&column))
+                        .collect(),
+                )?;
+                self.partitioned(below).await?
+            }
+            None => Arc::new(EmptyExec::new(Arc::clone(below.logical.schema().inner()))),
+        };
+        Ok(AggregateHalves {
+            partial: partial_over(input, &compared, calls).map_err(from_datafusion)?,
+            results,
         })
     }
 }
 
-/// The partial aggregate whose results are named as in `output`.
-fn partial_over(
-    input: Operator,
-    grouping: Grouping,
-    output: &SchemaRef,
-) -> DfResult<Arc<AggregateExec>> {
-    let (schema, mut names) = (
-        input.schema(),
-        output.fields().iter().map(|field| field.name().clone()),
-    );
+fn input_of(aggregate: &Plan) -> Result<&Plan, SqlError> {
+    match &aggregate.op {
+        Op::Aggregate { input, .. } => Ok(input),
+        _ => Err(unexpected()),
+    }
+}
+
+/// The partial aggregate of `input`. Its operands are columns, or the constant of `count(*)`.
+fn partial_over(input: Operator, keys: &[DfExpr], all: Vec<Call>) -> DfResult<Arc<AggregateExec>> {
+    let (schema, mut names) = (input.schema(), (0..).map(|at| format!("result{at}")));
     let physical = |operand: &DfExpr| -> DfResult<Arc<dyn PhysicalExpr>> {
         Ok(match operand.try_as_col() {
             Some(column) => Arc::new(DfColumn::new_with_schema(&column.name, &schema)?),
             None => lit(true),
         })
     };
-    let keys = grouping
-        .keys
+    let keys = keys
         .iter()
         .zip(names.by_ref())
-        .map(|((key, _), name)| Ok((physical(key)?, name)))
+        .map(|(key, name)| Ok((physical(key)?, name)))
         .collect::<DfResult<_>>()?;
     let (mut calls, mut filters) = (Vec::new(), Vec::new());
-    for (call, name) in grouping.calls.into_iter().zip(names) {
+    for (call, name) in all.into_iter().zip(names) {
         let args = call.args.iter().map(physical).collect::<DfResult<_>>()?;
         calls.push(Arc::new(
             AggregateExprBuilder::new(call.function, args)

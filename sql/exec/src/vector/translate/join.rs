@@ -11,7 +11,6 @@ use pontoon_plan::node::{JoinKey, JoinType, Op, Plan};
 
 use super::descent::{Order, Translator, unexpected};
 use super::relation::Relation;
-use crate::remote::RequestedResult;
 use crate::vector::form::Form;
 use crate::vector::operators::boundary::Passage;
 
@@ -28,9 +27,6 @@ impl Translator<'_> {
         else {
             return Err(unexpected());
         };
-        if let Some(gathered) = self.distributed(plan, RequestedResult::Joined).await? {
-            return Ok(gathered);
-        }
         let order = if order == Order::Repeatable {
             order
         } else {

@@ -26,3 +26,5 @@ mod window;
 
 pub(crate) use choices::print;
 pub(crate) use descent::{Translator, operator_for};
+pub(crate) use distributed::stage_schema;
+pub(crate) use parallel::{is_parallel_safe, is_safe_expr};

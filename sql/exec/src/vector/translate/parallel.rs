@@ -4,7 +4,7 @@ use pontoon_base::stack::with_stack;
 use pontoon_bind::analysis::walk::is_volatile;
 use pontoon_bind::routines::user_function::is_user_call;
 use pontoon_bind::tree::{CastKind, Expr};
-use pontoon_plan::node::{Access, Op, Plan, TableScan};
+use pontoon_plan::node::{Access, Op, Plan, SpanPart, TableScan};
 use pontoon_plan::prune::{children, for_each_expr};
 use pontoon_types::registry::{Function, Volatility};
 
@@ -53,11 +53,21 @@ impl Translator<'_> {
             {
                 return 1;
             }
-            _ if cx.forces_datafusion => return self.workers(),
-            Access::Full | Access::Part(_) => estimate.rows(),
-            Access::Key(_) => plan.rows,
-            Access::Search(_) => return 1,
+            Access::Search(_) if !cx.forces_datafusion => return 1,
+            Access::Full
+            | Access::Part(SpanPart {
+                is_full_scan: true, ..
+            }) => estimate.rows(),
+            Access::Key(_) | Access::Part(_) | Access::Search(_) => plan.rows,
         };
+        self.partitions_for(rows)
+    }
+
+    /// The partitions that this many rows repay.
+    pub(super) fn partitions_for(&self, rows: f64) -> usize {
+        if self.executor.cx.forces_datafusion {
+            return self.workers();
+        }
         if rows < 2.0 * PARTITION_ROWS_MIN {
             return 1;
         }
@@ -76,7 +86,7 @@ pub(super) fn has_effects(plan: &Plan) -> bool {
 }
 
 /// Whether no function of a plan changes the session or runs statements in it, which only one thread may do.
-fn is_parallel_safe(plan: &Plan) -> bool {
+pub(crate) fn is_parallel_safe(plan: &Plan) -> bool {
     let mut is_safe = match &plan.op {
         Op::Function { function, .. } => is_safe_function(function),
         Op::ProjectSet { sets, .. } => sets.iter().all(|(function, _)| is_safe_function(function)),
@@ -93,7 +103,8 @@ fn is_parallel_safe(plan: &Plan) -> bool {
     is_safe && below.all(|input| with_stack(|| is_parallel_safe(input)))
 }
 
-fn is_safe_expr(expr: &Expr) -> bool {
+/// [`is_parallel_safe`] for an expression, without its subqueries.
+pub(crate) fn is_safe_expr(expr: &Expr) -> bool {
     let mut is_safe = match expr {
         Expr::Call { function, .. } | Expr::ArrayCompare { function, .. } => {
             is_safe_function(function)

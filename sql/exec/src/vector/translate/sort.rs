@@ -17,7 +17,8 @@ use pontoon_plan::node::{Op, Plan};
 
 use super::descent::{Order, Translator, unexpected};
 use super::relation::Relation;
-use crate::remote::{RequestedResult, Top};
+use crate::stages::Top;
+use crate::vector::evaluate::is_infallible;
 use crate::vector::form::Form;
 use crate::vector::operators::boundary::Passage;
 
@@ -165,11 +166,12 @@ impl Translator<'_> {
         wanted: Option<u64>,
         order: Order,
     ) -> Result<Relation, SqlError> {
-        if let Some(limit) = wanted
+        if let Some(limit) = wanted.filter(|_| crate::query::is_worth_vectorizing(plan))
             && let Some(gathered) = self
                 .distributed(
                     plan,
-                    RequestedResult::TopN(Top {
+                    order,
+                    Some(Top {
                         keys: keys.to_vec(),
                         limit,
                     }),
@@ -178,7 +180,19 @@ impl Translator<'_> {
         {
             return Ok(gathered);
         }
-        self.translate(plan, order).await
+        let rows = self.translate(plan, order).await?;
+        match &plan.op {
+            // PostgreSQL computes these for all rows. Whether the sort's dynamic filter hides an error would depend on timing.
+            Op::Project { exprs, .. } if !keys.is_empty() && !exprs.iter().all(is_infallible) => {
+                self.bound(
+                    rows,
+                    &Plan::new(Op::Empty, Vec::new(), plan.rows),
+                    None,
+                    Passage::Columns,
+                )
+            }
+            _ => Ok(rows),
+        }
     }
 }
 

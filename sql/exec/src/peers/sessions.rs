@@ -10,8 +10,7 @@ use pontoon_types::context::statistics::{StatementFilter, StatementStatistics};
 use serde::{Deserialize, Serialize};
 
 use super::SqlPeers;
-use super::serve::PeerRequest;
-use super::wire::{Reply, decode, encode};
+use super::wire::{PeerRequest, Reply, decode, encode};
 
 /// The receiving node's sessions. Implemented by `pontoon_sql::engine::Engine`.
 pub trait LocalSessions: Sync {
@@ -113,7 +112,7 @@ impl ForgetSequenceRequest {
     /// Sends the request; `None` without a valid response.
     pub async fn ask(self, sql_peers: &SqlPeers, node: NodeId) -> Option<()> {
         let reply = send(sql_peers, node, PeerRequest::ForgetSequence(self)).await?;
-        matches!(reply, Reply::Page(_)).then_some(())
+        matches!(reply, Reply::Done(_)).then_some(())
     }
 }
 
