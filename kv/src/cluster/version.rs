@@ -32,7 +32,7 @@ impl ClusterVersion {
             | Feature::ServerCode
             | Feature::Loads
             | Feature::Announcements
-            | Feature::NumericViews => Self(3),
+            | Feature::Stages => Self(3),
         }
     }
 
@@ -94,8 +94,8 @@ pub enum Feature {
     Loads,
     /// Transactions list each other's locks, to wait for the writers of rows that exclude theirs.
     Announcements,
-    /// Plan fragments exchange numerics as Arrow views.
-    NumericViews,
+    /// Queries run across nodes in stages, which exchange numerics as Arrow views.
+    Stages,
 }
 
 impl NodeRow {

@@ -95,7 +95,7 @@ pub fn ctes_of(rel: &Rel) -> BTreeSet<u32> {
 }
 
 /// The ids of columns.
-pub(crate) fn ids(columns: &[Column]) -> BTreeSet<ColId> {
+pub fn ids(columns: &[Column]) -> BTreeSet<ColId> {
     columns.iter().map(|c| c.id).collect()
 }
 

@@ -47,7 +47,7 @@ pub(super) enum PeerRequest {
     BackendsWithLogins(BackendsRequest),
     /// Replaces `ContendedTables` from [`pontoon_kv::Feature::ObjectLocks`] on.
     Schema(SchemaNotice),
-    /// From [`pontoon_kv::Feature::NumericViews`] on.
+    /// From [`pontoon_kv::Feature::Stages`] on.
     Stage(StageRequest),
 }
 
@@ -156,7 +156,10 @@ impl From<Failure> for SqlError {
 
 /// Encodes a message.
 pub(crate) fn encode(message: &impl Serialize) -> Result<Bytes, SqlError> {
-    let bytes = postcard::to_stdvec(message).map_err(SqlError::internal)?;
+    // A growing buffer would copy a page of rows again for the fields after it.
+    let size = postcard::serialize_with_flavor(message, postcard::ser_flavors::Size::default())
+        .map_err(SqlError::internal)?;
+    let bytes = postcard::to_io(message, Vec::with_capacity(size)).map_err(SqlError::internal)?;
     Ok(bytes.into())
 }
 
@@ -180,7 +183,7 @@ mod tests {
         let lost = error("any text").with_recovery(Recovery::LostFragment);
         assert_eq!(received(lost).recovery, Some(Recovery::LostFragment));
         assert_eq!(
-            received(error(UNFINISHED).with_hint("Wait.")).recovery,
+            received(error("n2 did not finish").with_hint("Wait.")).recovery,
             None
         );
     }

@@ -8,9 +8,12 @@
 use std::collections::BTreeSet;
 
 use pontoon_base::stack::with_stack;
-use pontoon_bind::tree::{AggCall, Expr};
+use pontoon_bind::tree::{AggCall, ColId, Column, Expr};
 use pontoon_kv::{Feature, NodeId};
+use pontoon_plan::free::ids;
 use pontoon_plan::node::{Access, JoinKey, JoinType, Op, Plan, TableScan};
+use pontoon_plan::prune::{children, for_each_expr};
+use pontoon_types::arrow::arrow_type;
 
 use super::fragment::{Fragment, Output, Step, TableRows, Top};
 use super::leaders::{SpanRun, runs_of};
@@ -21,12 +24,14 @@ use crate::query::is_worth_vectorizing;
 use crate::vector::form::Form;
 use crate::vector::translate::{Translator, is_parallel_safe};
 
-/// The assumed size of a value.
-const VALUE_BYTES: f64 = 8.0;
+type ColumnIds = BTreeSet<ColId>;
+
+/// The assumed size of a value of variable length.
+const VARIABLE_BYTES: usize = 24;
 /// So few bytes cost less to send to each node than a further stage does.
 const FEW_BYTES: f64 = 256e3;
 /// Of a deeper plan, only subtrees are distributed. The receiver decodes a fragment recursively.
-const DEPTH_MAX: usize = 64;
+const DEPTH_MAX: usize = 32;
 /// A longer top-N saves too little.
 const TOP_ROWS_MAX: u64 = 100_000;
 
@@ -111,7 +116,42 @@ impl Draft<'_> {
             own.inputs.extend(input.inputs);
             own.returns_reads |= input.returns_reads;
         }
+        if let Fragment {
+            step: Step::Filter(_) | Step::Join(..),
+            inputs,
+            columns,
+            ..
+        } = &mut own.fragment
+        {
+            let passed = ColumnIds::from_iter(inputs.iter().flat_map(|input| ids(&input.columns)));
+            columns.retain(|column| passed.contains(&column.id));
+        }
         own
+    }
+
+    /// Drops the columns that only its own conditions use. DataFusion cannot prune them across an exchange.
+    fn narrowed(self, needed: &ColumnIds) -> Self {
+        let columns = Vec::from_iter(
+            self.fragment
+                .columns
+                .iter()
+                .filter(|column| needed.contains(&column.id))
+                .cloned(),
+        );
+        if columns.len() == self.fragment.columns.len() {
+            return self;
+        }
+        let exprs = columns
+            .iter()
+            .map(|column| Expr::Column(column.id, column.ty))
+            .collect();
+        Self::over(
+            Fragment {
+                columns,
+                ..self.fragment.unmeasured(Step::Project(exprs))
+            },
+            [self],
+        )
     }
 
     /// Whether it only scans, filters and projects, so that a node without spans has no row.
@@ -133,7 +173,7 @@ pub(crate) fn local_reason(cx: &ExecContext) -> Option<&'static str> {
         Some("pontoon.distribute is off")
     } else if cx.txn.has_writes() || cx.catalog.is_uncommitted() {
         Some("the transaction has writes that other nodes cannot see")
-    } else if !cx.txn.supports(Feature::NumericViews) {
+    } else if !cx.txn.supports(Feature::Stages) {
         Some("the nodes run different releases")
     } else {
         None
@@ -162,7 +202,10 @@ pub(crate) fn cut<'p>(
         Op::Aggregate { .. } | Op::Distinct { .. } if delivery.top.is_none() => {
             cutter.aggregate(plan, 0)?
         }
-        _ => (cutter.draft(plan, 0)?, Output::Rows(Vec::new())),
+        _ => (
+            cutter.draft(plan, &ids(&plan.columns), 0)?,
+            Output::Rows(Vec::new()),
+        ),
     };
     if (delivery.is_in_key_order || cutter.has_ordered_scan) && draft.only_scans() {
         // The gateway reads the tables in turn.
@@ -196,8 +239,32 @@ pub(crate) fn cut<'p>(
     has_other_nodes.then_some(Cut { root })
 }
 
-fn bytes_of(plan: &Plan) -> f64 {
-    plan.rows * plan.columns.len().max(1) as f64 * VALUE_BYTES
+/// The estimated size of these columns of a plan's rows.
+fn bytes_of(plan: &Plan, columns: &ColumnIds) -> f64 {
+    let width = |column: &Column| {
+        arrow_type(column.ty.oid)
+            .primitive_width()
+            .unwrap_or(VARIABLE_BYTES)
+    };
+    let sent = plan
+        .columns
+        .iter()
+        .filter(|column| columns.contains(&column.id));
+    plan.rows * sent.map(width).sum::<usize>().max(1) as f64
+}
+
+/// The columns that an operator needs of its inputs, if those above it need `needed`.
+fn needed_below(plan: &Plan, needed: &ColumnIds) -> ColumnIds {
+    let mut below = match plan.op {
+        Op::Filter { .. } | Op::Join { .. } => needed.clone(),
+        Op::Project { .. } | Op::Aggregate { .. } => ColumnIds::new(),
+        _ => children(plan)
+            .into_iter()
+            .flat_map(|input| ids(&input.columns))
+            .collect(),
+    };
+    for_each_expr(plan, &mut |expr| below.extend(expr.columns()));
+    below
 }
 
 struct Cutter<'a> {
@@ -213,6 +280,7 @@ struct Cutter<'a> {
 struct JoinSide<'p> {
     plan: &'p Plan,
     draft: Option<Draft<'p>>,
+    bytes: f64,
     keys: Vec<(Expr, Form)>,
     /// The join returns rows of it that depend on all their matches, so only one task may have each.
     is_preserved: bool,
@@ -229,13 +297,15 @@ impl Cutter<'_> {
         make_portable(&mut exprs, self.cx).then_some(exprs)
     }
 
-    fn draft<'p>(&mut self, plan: &'p Plan, depth: usize) -> Option<Draft<'p>> {
+    /// A draft with at least the `needed` columns of a plan, in their order.
+    fn draft<'p>(&mut self, plan: &'p Plan, needed: &ColumnIds, depth: usize) -> Option<Draft<'p>> {
         if depth > DEPTH_MAX || !plan.subplans.is_empty() {
             return None;
         }
+        let needed = needed_below(plan, needed);
         let (step, inputs) = match &plan.op {
             Op::Scan(scan) => return self.scan(plan, scan),
-            Op::Join { .. } => return with_stack(|| self.join(plan, depth)),
+            Op::Join { .. } => return with_stack(|| self.join(plan, &needed, depth)),
             Op::Aggregate { .. } | Op::Distinct { .. } => {
                 let (draft, output) = with_stack(|| self.aggregate(plan, depth))?;
                 return matches!(output, Output::Rows(_)).then_some(draft);
@@ -257,7 +327,7 @@ impl Cutter<'_> {
         };
         let inputs = inputs
             .into_iter()
-            .map(|input| with_stack(|| self.draft(input, depth + 1)));
+            .map(|input| with_stack(|| self.draft(input, &needed, depth + 1)));
         let draft = Draft::over(
             Fragment::of(plan, step, Vec::new()),
             inputs.collect::<Option<Vec<_>>>()?,
@@ -336,11 +406,12 @@ impl Cutter<'_> {
             ),
             _ => return None,
         };
+        let needed = needed_below(plan, &ColumnIds::new());
         let operands = calls
             .iter_mut()
             .flat_map(|call| call.args.iter_mut().chain(&mut call.filter));
         let mut below =
-            make_portable(operands, self.cx).then(|| self.draft(input, depth + 1))??;
+            make_portable(operands, self.cx).then(|| self.draft(input, &needed, depth + 1))??;
         let (nodes, may_shuffle) = (
             below.nodes.clone(),
             !keys.is_empty() && !below.returns_reads,
@@ -352,15 +423,23 @@ impl Cutter<'_> {
                 .iter()
                 .map(|key| (key.clone(), Form::for_equality(key.ty())))
                 .collect();
-            below = may_shuffle
-                .then(|| self.exchange(below, (Output::Rows(by), Exchange::Shuffle), &nodes))?;
+            below = may_shuffle.then(|| {
+                self.exchange(
+                    below.narrowed(&needed),
+                    (Output::Rows(by), Exchange::Shuffle),
+                    &nodes,
+                )
+            })?;
         }
         let mut draft = Draft::over(
             Fragment::of(plan, Step::Aggregate(keys, calls), Vec::new()),
             [below],
         );
         if nodes.len() > 1 && is_divisible {
-            if !may_shuffle || bytes_of(plan) <= FEW_BYTES.min(self.cx.broadcast_max_bytes as f64) {
+            if !may_shuffle
+                || bytes_of(plan, &ids(&plan.columns))
+                    <= FEW_BYTES.min(self.cx.broadcast_max_bytes as f64)
+            {
                 return Some((draft, Output::PartialGroups));
             }
             draft = self.exchange(draft, (Output::PartialGroups, Exchange::Shuffle), &nodes);
@@ -369,7 +448,7 @@ impl Cutter<'_> {
         Some((draft, Output::Rows(Vec::new())))
     }
 
-    fn join<'p>(&mut self, plan: &'p Plan, depth: usize) -> Option<Draft<'p>> {
+    fn join<'p>(&mut self, plan: &'p Plan, needed: &ColumnIds, depth: usize) -> Option<Draft<'p>> {
         let Op::Join {
             kind,
             left,
@@ -391,7 +470,10 @@ impl Cutter<'_> {
         }
         let mut side = |plan: &'p Plan, key: fn(&JoinKey) -> &Expr, is_preserved| JoinSide {
             plan,
-            draft: self.draft(plan, depth + 1),
+            draft: self
+                .draft(plan, needed, depth + 1)
+                .map(|draft| draft.narrowed(needed)),
+            bytes: bytes_of(plan, needed),
             keys: keys
                 .iter()
                 .map(|own| (key(own).clone(), Form::for_join(own)))
@@ -408,7 +490,7 @@ impl Cutter<'_> {
             |key| &key.right,
             matches!(kind, JoinType::Right | JoinType::Full),
         );
-        let sides = match bytes_of(left.plan) < bytes_of(right.plan) {
+        let sides = match left.bytes < right.bytes {
             true => self.colocate(left, right)?,
             false => self
                 .colocate(right, left)
@@ -425,7 +507,7 @@ impl Cutter<'_> {
         let broadcast = (Output::Rows(Vec::new()), Exchange::Broadcast);
         let may_broadcast = |sent: &JoinSide<'_>, to: &JoinSide<'_>, bytes_max: f64| {
             let to = to.draft.as_ref().filter(|_| is_worth_vectorizing(to.plan));
-            bytes_of(sent.plan) <= bytes_max
+            sent.bytes <= bytes_max
                 && to.is_some_and(|to| !sent.is_preserved || to.nodes.len() == 1)
         };
         let bytes_max = self.cx.broadcast_max_bytes as f64;

@@ -1,5 +1,6 @@
 //! [`StageReports`]: where the tasks of a statement run and what they have done, for EXPLAIN.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
@@ -48,15 +49,13 @@ impl StageReports {
 impl StageReport {
     /// The report of a stage that this many tasks read.
     pub(super) fn new(stage: &Stage<'_>, readers: usize) -> Self {
+        let ranges = |node| {
+            let runs = stage.draft.runs.iter().filter(|run| run.node == node);
+            BTreeSet::from_iter(runs.flat_map(|run| run.ranges.clone()))
+        };
         let task = |node: &NodeId| TaskReport {
             node: *node,
-            ranges: stage
-                .draft
-                .runs
-                .iter()
-                .filter(|run| run.node == *node)
-                .flat_map(|run| run.ranges.clone())
-                .collect(),
+            ranges: ranges(*node).into_iter().collect(),
             is_stored: stage.draft.local.is_some(),
             stats: OnceLock::new(),
         };
@@ -96,6 +95,7 @@ fn work_of(stage: &Stage<'_>) -> String {
         Some(Step::Top(top)) => format!("First {} rows of {rows}", top.limit),
         Some(Step::Aggregate(..)) => format!("Aggregate over {rows}"),
         Some(Step::Join(..)) if joins == 1 => format!("Join of {source}"),
+        Some(Step::Join(..)) => format!("Joins of {source}"),
         Some(Step::Input(_))
             if stage
                 .draft

@@ -16,7 +16,15 @@ pub(crate) fn encode_batches(batches: &[RecordBatch]) -> Result<Bytes, SqlError>
     let Some(first) = batches.first() else {
         return Ok(Bytes::new());
     };
-    let mut writer = StreamWriter::try_new(Vec::new(), &first.schema()).map_err(from_arrow)?;
+    // Headers, bitmaps and padding add a little.
+    let bytes = batches
+        .iter()
+        .map(super::batch_size::bytes_of)
+        .sum::<usize>()
+        / 8
+        * 9;
+    let mut writer =
+        StreamWriter::try_new(Vec::with_capacity(bytes), &first.schema()).map_err(from_arrow)?;
     for batch in batches {
         let columns = batch.columns().iter().map(without_unused_bytes).collect();
         let batch =

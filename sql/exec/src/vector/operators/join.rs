@@ -56,7 +56,9 @@ const TABLE_BYTES_PER_ROW: usize = 48;
 /// DataFusion copies the build side into one batch, whose columns have offsets of 31 bits.
 const COLUMN_BYTES_MAX: usize = 1 << 30;
 /// An array of row numbers replaces the hash table of one integer key, if it has at most this many for each row.
-const ARRAY_SLOTS_PER_ROW_MAX: u64 = 256;
+const ARRAY_SLOTS_PER_ROW_MAX: u64 = 16;
+/// A small array may be sparser: its memory is not fresh from the system, which clears it page by page.
+const SMALL_ARRAY_SLOTS: u64 = 1 << 17;
 
 /// The replacement for one of DataFusion's joins.
 pub(crate) fn replacement(operator: &Operator) -> Result<Option<Operator>> {
@@ -250,7 +252,7 @@ impl JoinExec {
                 .filter(|_| on.len() == 1)
                 .map(|range| range.end().abs_diff(*range.start()));
             let slots = slots
-                .filter(|slots| *slots <= rows * ARRAY_SLOTS_PER_ROW_MAX)
+                .filter(|slots| *slots <= SMALL_ARRAY_SLOTS.max(rows * ARRAY_SLOTS_PER_ROW_MAX))
                 .and_then(|slots| usize::try_from(slots).ok());
             is_array = slots
                 .is_some_and(|slots| try_hold(&reservation, slots * size_of::<u32>(), memory_max));

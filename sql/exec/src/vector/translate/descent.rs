@@ -17,6 +17,7 @@ use super::relation::Relation;
 use crate::query::is_worth_vectorizing;
 use crate::rows::Executor;
 use crate::stages::StageInput;
+use crate::vector::evaluate::as_column;
 use crate::vector::form::Form;
 use crate::vector::operators::Operator;
 use crate::vector::operators::boundary::Passage;
@@ -101,10 +102,9 @@ impl<'p> Translator<'p> {
             }
             self.executor.register_subplans(plan);
             self.explain_subplans(plan).await?;
-            // A projection at the root of a stage might widen the rows that it sends.
-            if !matches!(plan.op, Op::Project { .. })
-                && let Some(gathered) = self.distributed(plan, order, None).await?
-            {
+            // A computation at the root of a stage might widen the rows that it sends.
+            let computes = matches!(&plan.op, Op::Project { exprs, .. } if exprs.iter().any(|expr| as_column(expr).is_none()));
+            if !computes && let Some(gathered) = self.distributed(plan, order, None).await? {
                 return Ok(gathered);
             }
             let relation = self.operator(plan, order).await?;
