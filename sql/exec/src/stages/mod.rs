@@ -37,5 +37,6 @@ pub use message::TaskSnapshot;
 #[cfg(test)]
 pub(crate) use message::TaskStats;
 pub(crate) use message::{StageReply, StageRequest, is_lost};
+pub(crate) use pages::in_full_batches;
 pub(crate) use registry::TaskRegistry;
 pub(crate) use report::{StageReport, StageReports, TaskReport};

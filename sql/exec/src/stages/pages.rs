@@ -2,11 +2,11 @@
 
 use arrow::array::RecordBatch;
 use arrow::compute::concat_batches;
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt, stream};
 use pontoon_base::error::SqlError;
 
 use super::message::Page;
-use crate::error::{from_arrow, from_datafusion};
+use crate::error::{from_arrow, from_datafusion, into_datafusion};
 use crate::vector::batch_size::{BATCH_ROWS, bytes_of};
 use crate::vector::ipc::encode_batches;
 use crate::vector::operators::Batches;
@@ -81,6 +81,18 @@ impl Pages {
     }
 }
 
+/// The same rows, in the batches that pages would have.
+pub(crate) fn in_full_batches(batches: Batches) -> Batches {
+    let pages = stream::unfold(Pages::new(batches, None), |mut pages| async {
+        Some((pages.next().await?, pages))
+    });
+    pages
+        .map_err(into_datafusion)
+        .map_ok(|page| stream::iter(page.batches).map(Ok))
+        .try_flatten()
+        .boxed()
+}
+
 /// Concatenates short batches, which filters and shuffles leave.
 fn combined(mut batches: &[RecordBatch]) -> Result<Vec<RecordBatch>, SqlError> {
     let mut all = Vec::new();
@@ -122,7 +134,6 @@ mod tests {
     use arrow::array::{ArrayRef, AsArray, StringArray};
 
     use super::*;
-    use crate::error::into_datafusion;
 
     #[tokio::test]
     async fn pages_keep_the_order_of_rows_and_of_an_error() {
@@ -137,10 +148,8 @@ mod tests {
         for fails in [false, true] {
             let batches = Vec::from_iter((0..40).map(|n| Ok(all.slice(n * 500, 500))));
             let error = fails.then(|| Err(into_datafusion(SqlError::internal("late"))));
-            let mut pages = Pages::new(
-                futures::stream::iter(batches.into_iter().chain(error)).boxed(),
-                None,
-            );
+            let mut pages =
+                Pages::new(stream::iter(batches.into_iter().chain(error)).boxed(), None);
             let (mut seen, mut ends) = (Vec::new(), Vec::new());
             while let Some(page) = pages.next().await {
                 ends.push(page.as_ref().ok().map(|page| page.is_last));

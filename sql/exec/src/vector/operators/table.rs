@@ -31,7 +31,7 @@ use futures::{StreamExt, TryFutureExt};
 use parking_lot::Mutex;
 use pontoon_base::error::SqlError;
 use pontoon_plan::access::Keys;
-use pontoon_plan::node::{Access, Op, Plan, TableScan};
+use pontoon_plan::node::{Access, Op, Plan, SpanPart, TableScan};
 use pontoon_types::Oid;
 use tokio::sync::OnceCell;
 
@@ -76,7 +76,14 @@ impl KvTable {
                 .filter(|_| is_plain)?;
             Some(PhysicalSortExpr::new_default(Arc::new(column)).nulls_last())
         };
-        let is_in_key_order = matches!(scan.access, Access::Full) && !scan.reverse;
+        let is_in_key_order = matches!(
+            scan.access,
+            Access::Full
+                | Access::Part(SpanPart {
+                    is_full_scan: true,
+                    ..
+                })
+        ) && !scan.reverse;
         Ok(scan
             .table
             .storage_key

@@ -23,13 +23,13 @@ use super::relation::Relation;
 use crate::error::from_datafusion;
 use crate::stages::{self, Delivery, Output, Top};
 use crate::vector::form::Form;
-use crate::vector::operators::Operator;
 use crate::vector::operators::boundary::Boundary;
 use crate::vector::operators::custom::schema_of;
 use crate::vector::operators::first::first_value;
 use crate::vector::operators::halves::AggregateHalves;
 use crate::vector::operators::key_set::WantedKeys;
 use crate::vector::operators::received::ReceivedTable;
+use crate::vector::operators::{CustomExec, Operator};
 
 /// The schema of a stage that returns rows, and the positions of the keys of its shuffle.
 pub(crate) fn stage_schema(columns: &[Column], output: &Output) -> (SchemaRef, Range<usize>) {
@@ -89,7 +89,7 @@ impl Translator<'_> {
                 Output::PartialGroups => {
                     let below = self.translate(input_of(self.root)?, Order::Any).await?;
                     return Ok(
-                        self.coalesced(self.halves(self.root, below, Some(wanted)).await?.partial)
+                        self.sent(self.halves(self.root, below, Some(wanted)).await?.partial)
                     );
                 }
                 Output::Rows(keys) => keys,
@@ -106,8 +106,18 @@ impl Translator<'_> {
                 columns.push(scope.expr(key, *form)?);
             }
             self.select(&mut rows, columns, &self.root.columns)?;
-            self.gathered(rows).await
+            Ok(self.sent(self.planned(rows).await?))
         })
+    }
+
+    /// Merges the partitions of a task. Each first combines its short batches, since every batch wakes other threads.
+    fn sent(&self, rows: Operator) -> Operator {
+        self.coalesced(Arc::new(CustomExec::over(
+            "CombineExec",
+            rows.schema(),
+            rows,
+            stages::in_full_batches,
+        )))
     }
 
     /// Offers the scans of a relation the keys that are wanted of `columns`.
@@ -219,7 +229,7 @@ impl Translator<'_> {
                         .filter(|column| operands.contains(&column))
                         .collect(),
                 )?;
-                self.partitioned(below).await?
+                self.planned(below).await?
             }
             None => Arc::new(EmptyExec::new(Arc::clone(below.logical.schema().inner()))),
         };

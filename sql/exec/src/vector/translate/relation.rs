@@ -231,6 +231,17 @@ impl Translator<'_> {
 
     /// The operator for all columns of a relation. Its partitions must be read concurrently.
     pub(super) async fn partitioned(&self, relation: Relation) -> Result<Operator, SqlError> {
+        let spawns = relation.is_parallel && relation.source.is_none();
+        let operator = self.planned(relation).await?;
+        Ok(if spawns {
+            self.on_workers(operator)
+        } else {
+            operator
+        })
+    }
+
+    /// [`Self::partitioned`] for a caller that already runs on the workers. The operator still states its order.
+    pub(super) async fn planned(&self, relation: Relation) -> Result<Operator, SqlError> {
         if let Some(source) = &relation.source {
             return Ok(source.select(
                 (0..source.schema.fields().len()).collect(),
@@ -250,11 +261,7 @@ impl Translator<'_> {
             .plan(&relation.logical, partitions)
             .await?;
         self.record_choices(&operator);
-        Ok(if relation.is_parallel {
-            self.on_workers(operator)
-        } else {
-            operator
-        })
+        Ok(operator)
     }
 
     /// [`Self::partitioned`] with one partition.
