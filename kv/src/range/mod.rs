@@ -103,6 +103,7 @@ pub(crate) use state::REPLICA_EVENTS_MAX;
 pub use state::{InitialState, RangeState, ReplicaEvent};
 pub use two_phase::{DecidedBy, PrewriteRequest, Prewritten};
 pub use watch::Watch;
+pub(crate) use writes::reserve_generously;
 pub use writes::{WriteEntry, Writes};
 
 #[cfg(test)]

@@ -32,6 +32,14 @@ impl WriteEntry {
     }
 }
 
+/// Makes room for `more` items, growing fourfold. A load's arrays would otherwise be copied to fresh pages twice as
+/// often, and pages that stay unused cost nothing.
+pub(crate) fn reserve_generously<T>(items: &mut Vec<T>, more: usize) {
+    if items.capacity() - items.len() < more {
+        items.reserve_exact(more.max(3 * items.len()));
+    }
+}
+
 /// Writes in key order, one for each key. Between nodes it has the encoding of a map.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Writes(Vec<(Bytes, WriteEntry)>);
@@ -138,7 +146,10 @@ impl Writes {
         };
         let kept = self.0.partition_point(|(key, _)| key < first);
         let mut earlier = self.0.split_off(kept).into_iter().peekable();
-        self.0.reserve(earlier.len() + later.len());
+        match earlier.len() {
+            0 => reserve_generously(&mut self.0, later.len()),
+            moved => self.0.reserve(moved + later.len()),
+        }
         for (key, mut write) in later.0 {
             while let Some(before) = earlier.next_if(|(own, _)| *own <= key) {
                 match before.0 == key {

@@ -106,6 +106,7 @@ struct RunCursor {
 }
 
 impl RunCursor {
+    #[inline]
     fn next_ascending(&mut self, extent: &Extent) -> lsm_tree::Result<Option<InternalValue>> {
         let mut steps = 0;
         while let Some(entry) = self.entries.next().transpose()? {
@@ -126,6 +127,21 @@ impl RunCursor {
             }
         }
         Ok(None)
+    }
+
+    /// [`Cursor::for_each`] for the keys after `head`.
+    fn visit_ascending(
+        &mut self,
+        extent: &Extent,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> lsm_tree::Result<bool> {
+        while let Some(entry) = self.next_ascending(extent)? {
+            let entry = self.head.insert(entry);
+            if !entry.is_tombstone() && !visit(&entry.key.user_key, &entry.value) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     fn next_descending(&mut self, extent: &Extent) -> lsm_tree::Result<Option<InternalValue>> {
@@ -243,6 +259,14 @@ impl Cursor for MergedCursor {
         while let Some(entry) = self.step()? {
             if !entry.is_tombstone() && !visit(&entry.key.user_key, &entry.value) {
                 return Ok(true);
+            }
+            // A loaded table is usually one run, which needs no merge.
+            if let ([only], false) = (self.runs.get_mut().as_mut_slice(), self.extent.reverse) {
+                let more = only.visit_ascending(&self.extent, visit);
+                if more.map_err(|error| read_error(&error.into()))? {
+                    return Ok(true);
+                }
+                self.runs.get_mut().clear();
             }
         }
         Ok(false)

@@ -88,6 +88,14 @@ pub struct KvBatch {
 }
 
 impl KvBatch {
+    /// An empty batch with room for this many rows and bytes.
+    pub(super) fn with_capacity((rows, bytes): (usize, usize)) -> Self {
+        Self {
+            data: Vec::with_capacity(bytes),
+            rows: Vec::with_capacity(rows),
+        }
+    }
+
     /// Adds a row.
     pub fn push(&mut self, key: &[u8], value: &[u8]) {
         if self.rows.is_empty() {

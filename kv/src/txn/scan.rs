@@ -41,6 +41,8 @@ pub struct Scan {
     batch_rows: usize,
     /// The rows that the last request has asked for.
     page_rows: u64,
+    /// The rows and bytes to reserve for a batch, from the size of the previous one.
+    batch_capacity: (usize, usize),
     /// The open scan of the stored rows of `part`.
     rows: Option<ScannedRows>,
     /// The transaction's writes, when there are some in the span.
@@ -85,6 +87,7 @@ impl Scan {
             rows_left: options.limit.unwrap_or(u64::MAX),
             batch_rows: options.batch_rows.max(1),
             page_rows: 0,
+            batch_capacity: (0, 0),
             rows: None,
             own,
             peeked: None,
@@ -250,7 +253,7 @@ impl Scan {
         let rows_max = usize::try_from(self.rows_left)
             .unwrap_or(usize::MAX)
             .min(self.batch_rows);
-        let mut batch = KvBatch::default();
+        let mut batch = KvBatch::with_capacity(self.batch_capacity);
         let more = match self.own.take() {
             None => fill(&mut rows, &mut batch, rows_max)?,
             Some(own) => {
@@ -263,6 +266,7 @@ impl Scan {
         self.rows_left -= u64::try_from(batch.len())
             .unwrap_or(u64::MAX)
             .min(self.rows_left);
+        self.batch_capacity = (batch.len(), batch.bytes().min(BATCH_BYTES_MAX) / 8 * 9);
         self.note(&batch, more)?;
         if more {
             self.rows = Some(rows);

@@ -25,7 +25,7 @@ pub(super) struct BackgroundSpill {
     run: oneshot::Receiver<Result<Arc<Run>, Error>>,
 }
 
-fn shutting_down() -> Error {
+pub(super) fn shutting_down() -> Error {
     let message = "the node is shutting down".into();
     Error::Unavailable { message }
 }

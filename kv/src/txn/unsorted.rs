@@ -3,13 +3,18 @@
 //! The rows lie in one buffer, and the sort compares a few words of each key without touching that buffer. Many
 //! rows go straight to a spill file.
 
+use std::hint::black_box;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use futures::future::BoxFuture;
+use tokio::sync::oneshot;
 
 use crate::error::Error;
+use crate::keys::Packer;
+use crate::range::reserve_generously;
 use crate::txn::private::private_index;
 use crate::txn::run::Run;
+use crate::txn::spill::shutting_down;
 use crate::txn::transaction::{Txn, check_put};
 
 /// The memory of the rows, as a fraction of that of a transaction.
@@ -18,6 +23,8 @@ const BATCHES_PER_LIMIT: usize = 4;
 const SPILLED_BYTES_MIN: usize = if cfg!(test) { 1 << 10 } else { 16 << 20 };
 /// Words of a key that the sort keeps beside the row's position: enough for two integers and a row id.
 const SORT_WORDS: usize = 3;
+/// Sorted rows that are brought into the processor's cache together, so that their misses overlap.
+const FETCHED_ROWS: usize = 64;
 
 /// Where a row lies in the buffer.
 struct RowPlace {
@@ -53,6 +60,8 @@ impl UnsortedRows {
     /// As [`Txn::put`] for a key or value that is too long.
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), Error> {
         check_put(key, value)?;
+        reserve_generously(&mut self.buffer, key.len() + value.len());
+        reserve_generously(&mut self.places, 1);
         let shared = self.buffer.iter().take(self.shared_len).zip(key);
         self.shared_len = match self.places.is_empty() {
             true => key.len(),
@@ -98,7 +107,20 @@ impl UnsortedRows {
         sort_from_word(&mut self.places, 0, buffer);
         self.places
             .dedup_by(|a, b| a.words == b.words && key(a) == key(b));
-        self.places.iter().map(|place| place.row(buffer))
+        let places = &self.places;
+        places.iter().enumerate().map(move |(at, place)| {
+            if at.is_multiple_of(FETCHED_ROWS) {
+                let next = places
+                    .iter()
+                    .skip(at)
+                    .take(FETCHED_ROWS)
+                    .map(|place| place.row(buffer));
+                next.for_each(|(key, value)| {
+                    black_box((key.first().copied(), value.last().copied()));
+                });
+            }
+            place.row(buffer)
+        })
     }
 }
 
@@ -120,28 +142,34 @@ fn sort_from_word(places: &mut [RowPlace], word: usize, buffer: &[u8]) {
 }
 
 impl Txn {
-    /// [`Self::put`] for each of the rows.
+    /// [`Self::put`] for each of the rows. Many rows are sorted on another thread, which starts at once; the
+    /// transaction sees them when the result is ready.
     ///
     /// # Errors
     /// Also [`Error::DiskFull`].
-    pub async fn put_unsorted(&self, mut rows: UnsortedRows) -> Result<(), Error> {
+    pub fn put_unsorted(&self, mut rows: UnsortedRows) -> BoxFuture<'_, Result<(), Error>> {
         if rows.bytes() < SPILLED_BYTES_MIN || rows.has_private_key {
-            let copy = |(key, value)| (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
-            let sorted = rows.sorted().map(copy).collect();
-            return self.put_all(sorted).await;
+            let mut packer = Packer::new(2 * rows.places.len());
+            let mut copy = |bytes: &[u8]| packer.pack(|to| to.extend_from_slice(bytes));
+            let sorted = rows.sorted().map(|(key, value)| (copy(key), copy(value)));
+            return Box::pin(self.put_all(sorted.collect()));
         }
         let (scratch, base) = (
             Arc::clone(&self.txn_context().scratch),
             self.inner.state.lock().read,
         );
-        let write = move || Run::of_rows(&*scratch, rows.sorted(), base);
-        let run = self.txn_context().runtime.try_blocking(write).await?;
-        // Files count as older than the writes in memory.
-        self.spill_to_disk().await?;
-        let mut state = self.inner.state.lock();
-        self.check_can_buffer(&state, 0)?;
-        state.writes.push_run(Arc::new(run));
-        Ok(())
+        let (sender, run) = oneshot::channel();
+        let write = move || drop(sender.send(Run::of_rows(&*scratch, rows.sorted(), base)));
+        self.txn_context().runtime.spawn_blocking(write);
+        Box::pin(async move {
+            let run = run.await.map_err(|_| shutting_down())??;
+            // Files count as older than the writes in memory.
+            self.spill_to_disk().await?;
+            let mut state = self.inner.state.lock();
+            self.check_can_buffer(&state, 0)?;
+            state.writes.push_run(Arc::new(run));
+            Ok(())
+        })
     }
 }
 
@@ -149,6 +177,7 @@ impl Txn {
 mod tests {
     use std::collections::BTreeMap;
 
+    use bytes::Bytes;
     use proptest::prelude::*;
 
     use super::*;

@@ -9,7 +9,7 @@ use pontoon_catalog::desc::TableDesc;
 use pontoon_exec::write::{ByPosition, null_row};
 use pontoon_plan::eval;
 use pontoon_types::registry::EvalContext;
-use pontoon_types::{Datum, io, typmod};
+use pontoon_types::{Datum, Oid, PgType, io, typmod};
 
 use super::binary::Tuple;
 use super::decode::{BYTE_ORDER_MARK, Record};
@@ -47,6 +47,24 @@ pub(super) fn shown(text: &str) -> String {
         Some(head) if head.len() < text.len() => format!("{head}..."),
         _ => text.to_owned(),
     }
+}
+
+/// Converts the commonest fields in place: plain integers, and strings that fit. `None` leaves a field to the input
+/// function and the typmod of its type, whose results are moved several times.
+#[inline]
+fn set_plain(place: &mut Datum, text: &str, ty: PgType) -> Option<()> {
+    // The typmod of a string type is its length plus 4.
+    let fits = || usize::try_from(ty.typmod).is_ok_and(|typmod| text.len() + 4 <= typmod);
+    match ty.oid {
+        Oid::INT4 => *place = Datum::Int4(text.parse().ok()?),
+        Oid::INT8 => *place = Datum::Int8(text.parse().ok()?),
+        Oid::TEXT => *place = Datum::Text(text.into()),
+        Oid::VARCHAR | Oid::BPCHAR if fits() && !text.ends_with(' ') => {
+            *place = Datum::Text(text.into())
+        }
+        _ => return None,
+    }
+    Some(())
 }
 
 impl RowConverter {
@@ -164,8 +182,13 @@ impl RowConverter {
                 }
                 other => other,
             };
-            let Some(text) = text else { continue };
-            let value = io::input(text, column.ty, self.eval.as_ref())
+            let (Some(text), Some(place)) = (text, row.get_mut(*position)) else {
+                continue;
+            };
+            if set_plain(place, text, column.ty).is_some() {
+                continue;
+            }
+            *place = io::input(text, column.ty, self.eval.as_ref())
                 .and_then(|v| typmod::apply(v, column.ty, false))
                 .map_err(|e| {
                     self.with_cause(e, record).with_context(format!(
@@ -176,9 +199,6 @@ impl RowConverter {
                         shown(text)
                     ))
                 })?;
-            if let Some(place) = row.get_mut(*position) {
-                *place = value;
-            }
         }
         self.complete(row, record.line)
     }

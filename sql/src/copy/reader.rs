@@ -136,7 +136,14 @@ impl Reader {
                 return Ok(None);
             }
         }
-        Ok(Some(self.take_batch()))
+        // The next batch is probably as large.
+        let next = Batch {
+            rows: Vec::with_capacity(self.batch.rows.len()),
+            bytes: 0,
+            lines: Vec::with_capacity(self.batch.lines.len()),
+            texts: String::with_capacity(self.batch.texts.len()),
+        };
+        Ok(Some(std::mem::replace(&mut self.batch, next)))
     }
 
     /// The rows converted since the last batch.

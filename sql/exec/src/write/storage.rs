@@ -109,8 +109,10 @@ pub async fn insert_in_batches(
 
 /// The entries of a new index on their way to the transaction.
 #[derive(Default)]
-struct NewEntries {
+struct NewEntries<'t> {
     unwritten: UnsortedRows,
+    /// The entries before those, which another thread sorts meanwhile.
+    writing: Option<BoxFuture<'t, pontoon_kv::Result<()>>>,
     /// The hashes of the unwritten keys that must be unique.
     unique_hashes: HashSet<u64>,
     /// The values seen in a deferrable unique index. In other unique indexes, duplicates have the same key.
@@ -119,7 +121,7 @@ struct NewEntries {
     key: Vec<u8>,
 }
 
-impl NewEntries {
+impl<'t> NewEntries<'t> {
     /// Adds the entries of a row. Returns false if it is a duplicate.
     async fn add(
         &mut self,
@@ -127,10 +129,10 @@ impl NewEntries {
         index: &IndexDesc,
         row: &IndexedRow<'_>,
         row_key: &[u8],
-        txn: &Txn,
+        txn: &'t Txn,
     ) -> Result<bool, SqlError> {
         if self.unwritten.is_full(txn) {
-            self.write(txn).await?;
+            self.begin_write(txn).await?;
         }
         if index.is_inverted() {
             row.for_each_entry(table, row_key, |entry, value| {
@@ -142,6 +144,7 @@ impl NewEntries {
         self.key.clear();
         let value = row.put_entry(table, row_key, &mut self.key)?;
         if row.omits_row_key() {
+            self.finish_write().await?;
             let hash = self.unique_hashes.hasher().hash_one(&self.key);
             while !self.unique_hashes.insert(hash) {
                 self.write(txn).await?;
@@ -160,9 +163,25 @@ impl NewEntries {
         Ok(true)
     }
 
-    async fn write(&mut self, txn: &Txn) -> Result<(), SqlError> {
+    /// Starts to write the entries so far, and completes the previous write.
+    async fn begin_write(&mut self, txn: &'t Txn) -> Result<(), SqlError> {
+        self.finish_write().await?;
         self.unique_hashes.clear();
-        Ok(Box::pin(txn.put_unsorted(std::mem::take(&mut self.unwritten))).await?)
+        self.writing = Some(txn.put_unsorted(std::mem::take(&mut self.unwritten)));
+        Ok(())
+    }
+
+    async fn finish_write(&mut self) -> Result<(), SqlError> {
+        match self.writing.take() {
+            Some(writing) => Ok(writing.await?),
+            None => Ok(()),
+        }
+    }
+
+    /// Makes all entries so far visible to the transaction.
+    async fn write(&mut self, txn: &'t Txn) -> Result<(), SqlError> {
+        self.begin_write(txn).await?;
+        self.finish_write().await
     }
 }
 
