@@ -5,7 +5,10 @@ use std::hash::BuildHasher;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
 use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::threads::LongThreads;
 use pontoon_bind::definitions::index::BoundIndex;
 use pontoon_catalog::desc::{IndexDesc, TableDesc};
 use pontoon_catalog::table::key::{self, IndexedRow};
@@ -185,6 +188,33 @@ impl<'t> NewEntries<'t> {
     }
 }
 
+/// An index build reads on another thread after this many rows, up to this many batches ahead.
+const READ_AHEAD_ROWS_MIN: u64 = 20_000;
+const READ_AHEAD_BATCHES: usize = 4;
+
+type Reads<T> = BoxStream<'static, Result<T, SqlError>>;
+
+/// The same items, which another thread reads until the result is dropped.
+fn read_ahead<T: Send + 'static>(mut items: Reads<T>, threads: &LongThreads) -> Reads<T> {
+    let (sender, receiver) = tokio::sync::mpsc::channel(READ_AHEAD_BATCHES);
+    threads.spawn(async move {
+        let mut has_more = true;
+        while has_more && let Ok(place) = sender.reserve().await {
+            let item = items.try_next().await;
+            has_more = matches!(item, Ok(Some(_)));
+            place.send(item);
+        }
+    });
+    let received = stream::try_unfold(receiver, |mut receiver| async {
+        let item = receiver
+            .recv()
+            .await
+            .ok_or_else(|| SqlError::internal("the scan of an index build has stopped"))??;
+        Ok(item.map(|item| (item, receiver)))
+    });
+    received.boxed()
+}
+
 /// Writes the entries of a new secondary index for all rows of a table. `table` describes the
 /// rows as they are stored; the index need not be in it.
 pub fn backfill_index<'a>(
@@ -197,16 +227,28 @@ pub fn backfill_index<'a>(
         let layout = cx.layout(table)?;
         // Also for an empty table: an index whose stored text does not bind would fail every write.
         BoundIndex::of(&cx.for_stored_expressions(), table, index)?;
-        let mut scan = cx.txn.scan(
+        let scan = cx.txn.scan(
             key::index_span(table.storage, key::PRIMARY),
             ScanOptions::default(),
         );
+        let mut batches = stream::try_unfold(scan, |mut scan| async {
+            Ok(scan.next_batch().await?.map(|batch| (batch, scan)))
+        })
+        .boxed();
+        // An expression may call a function that uses the transaction.
+        let mut threads = cx
+            .node_resources
+            .threads()
+            .filter(|_| !index.is_partial_or_has_expressions());
         let mut entries = NewEntries::default();
         let exclusion = Exclusion::new(table, index, cx);
         let is_read = |at: &usize| index.is_partial_or_has_expressions() || index.depends_on(*at);
         let read: Vec<usize> = (0..layout.width()).filter(is_read).collect();
         let (mut row, mut rows) = (vec![Datum::Null; layout.width()], 0);
-        while let Some(batch) = scan.next_batch().await? {
+        while let Some(batch) = batches.try_next().await? {
+            if let Some(threads) = threads.take_if(|_| rows >= READ_AHEAD_ROWS_MIN) {
+                batches = read_ahead(batches, threads);
+            }
             cx.eval.check_cancelled()?;
             cx.eval.writes()?.report_progress(Some(Progress::Index {
                 table: table.oid,
