@@ -173,7 +173,9 @@ impl Db {
     /// Whether this node knows of other nodes, which may lead ranges.
     #[inline]
     pub fn has_peers(&self) -> bool {
-        self.node.router.view_cache.node_count() > 1
+        let (view, id) = (&self.node.router.view_cache, self.node.router.id());
+        // A node that has joined has no view until its first heartbeat is answered.
+        view.node_count() > 1 || (id.0 > 1 && view.highest_node() < id)
     }
 
     /// The underlying node.
