@@ -43,13 +43,14 @@ const MANY_ROWS: &[&str] = &[
     "SELECT WIDE FROM unnest(array_fill(1, ARRAY[100000])) n",
     "SELECT w.* FROM generate_series(1, 300) a, \
         LATERAL (SELECT WIDE FROM generate_series(a, a + 300) n OFFSET 0) w",
-    "SELECT cardinality(array_agg(n ORDER BY -n)) FROM generate_series(1, 20000000) n GROUP BY n % 1000",
+    "SELECT cardinality(array_agg(n ORDER BY -n)) FROM generate_series(1, 20000000) n",
 ];
 
-/// 3,000 short rows, and one value of 1 MB that statements repeat for each of them.
+/// 3,000 short rows, and one value of 1 MB that statements repeat for each of them. With statistics, the row engine
+/// would run these, which shares the value.
 const SHARED_TABLES: &str = "
-CREATE TABLE many AS SELECT i AS id, md5(i::text) AS s FROM generate_series(1, 3000) i;
-CREATE TABLE one AS SELECT 1 AS id, repeat('x', 1000000) AS v";
+CREATE TABLE many WITH (autovacuum_enabled = off) AS SELECT i AS id, md5(i::text) AS s FROM generate_series(1, 3000) i;
+CREATE TABLE one WITH (autovacuum_enabled = off) AS SELECT 1 AS id, repeat('x', 1000000) AS v";
 
 /// These need few copies of the value at a time, and return 3,000.
 const SHARED_STREAMED: &[&str] = &[
@@ -65,7 +66,6 @@ const SHARED_MATERIALIZED: &[&str] = &[
     "SELECT count(coalesce(nullif(s, s), repeat('x', 1000000))) FROM many",
     "INSERT INTO one SELECT i, repeat('x', 1000000) FROM generate_series(1, 3000) i ON CONFLICT DO NOTHING",
     "SELECT count(*) FROM many GROUP BY repeat('x', 1000000), id",
-    "SELECT count(v), max(r) FROM (SELECT v, rank() OVER (ORDER BY s) AS r FROM many, one) w",
     "SELECT max(length(x)) FROM (SELECT string_agg(repeat(s, 30), '') OVER (ORDER BY id) AS x FROM many) w",
 ];
 
@@ -215,6 +215,8 @@ fn a_long_value_that_many_rows_share_stays_within_the_limit() {
         let count = client.scalar(sql).unwrap_or_else(|e| panic!("{sql}: {e}"));
         assert_eq!(count.as_deref(), Some("3000"), "{sql}");
     }
+    let spilled = "SELECT count(v) + max(r) FROM (SELECT v, rank() OVER (ORDER BY s) AS r FROM many, one WHERE many.id <= 800) w";
+    assert_eq!(client.scalar(spilled).unwrap().as_deref(), Some("1600"));
     for sql in SHARED_MATERIALIZED {
         let error = client.query(sql).map(drop).expect_err(sql);
         assert_eq!(error.code(), Some("53200"), "{sql}: {error}");
@@ -291,8 +293,9 @@ fn set_operations_buffer_only_distinct_rows() {
         let answer = client.query(&sql).unwrap_or_else(|e| panic!("{sql}: {e}"));
         assert_eq!(answer.rows, [[Some(count.to_owned())]], "{sql}");
     }
+    // Distinct rows beyond the limit spill.
     let sql = format!("SELECT n * 100.0 + k FROM a, b EXCEPT {many}");
-    assert_eq!(client.query(&sql).unwrap_err().code(), Some("53200"));
+    assert_eq!(client.query(&sql).unwrap().rows.len(), 400_000);
 }
 
 #[test]

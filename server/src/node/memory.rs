@@ -18,9 +18,11 @@ const VALUES_BYTES_MIN: usize = 256 << 20;
 /// The column cache and the query memory each take one of this many parts of the machine's memory.
 const MACHINE_PARTS: usize = 5;
 
-/// The size of the column cache, and of the query memory, if the user has set none; `None` if the machine's is unknown.
-pub(super) fn default_share() -> Option<usize> {
-    machine_bytes().map(|bytes| bytes / MACHINE_PARTS)
+/// The size of the column cache, and of the query memory, if the user has set none. A lower `limit` of the process
+/// takes the place of the machine's memory. `None` if both are unknown.
+pub(super) fn default_share(limit: Option<usize>) -> Option<usize> {
+    let bytes = machine_bytes().into_iter().chain(limit).min()?;
+    Some(bytes / MACHINE_PARTS)
 }
 
 /// The limit if the user has set none: the column cache and the memory for queries, plus [`VALUES_BYTES`]. It

@@ -281,17 +281,18 @@ async fn open_store(
 /// Opens the SQL engine, retrying until there is a quorum.
 async fn open_engine(db: &Db, config: &NodeConfig) -> Result<Arc<Engine>, SqlError> {
     let defaults = EngineConfig::default();
+    let share = memory::default_share(config.memory_bytes);
     let engine_config = EngineConfig {
         columns_bytes: config
             .column_cache_bytes
-            .or_else(memory::default_share)
+            .or(share)
             .unwrap_or(defaults.columns_bytes),
         columns_disk_bytes: config
             .column_cache_disk_bytes
             .unwrap_or(defaults.columns_disk_bytes),
         memory_bytes: config
             .query_memory_bytes
-            .or_else(memory::default_share)
+            .or(share)
             .unwrap_or(defaults.memory_bytes),
         disk_bytes: config.query_disk_bytes.unwrap_or(defaults.disk_bytes),
     };

@@ -268,9 +268,11 @@ impl SpillFile for Spilled {
                 if length == 0 {
                     return Ok(None);
                 }
-                let read = move || contents.file.read().read(at, length);
-                let read = tokio::task::spawn_blocking(read).await;
-                let read = read.map_err(io::Error::other).flatten();
+                // It blocks, as writes do. A hand-over for each read would move the statement through dozens of threads, whose
+                // heaps all keep memory.
+                pontoon_base::scheduling::yield_if_long().await;
+                pontoon_base::interrupt::check().map_err(into_datafusion_error)?;
+                let read = contents.file.read().read(at, length);
                 let bytes =
                     read.map_err(|error| into_datafusion_error(io_error("read", &error)))?;
                 Ok::<_, DataFusionError>(Some((bytes, at + length as u64)))

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use arrow::datatypes::DataType;
 use pontoon_base::error::SqlError;
 use pontoon_bind::analysis::same::same;
 use pontoon_bind::tree::{ColId, Column, Derivation, Expr, FrameUnit, SortKey, WindowCall};
 use pontoon_plan::node::Plan;
 use pontoon_plan::prune::for_each_expr;
+use pontoon_types::arrow::arrow_type;
 use pontoon_types::{Oid, PgType};
 
 use super::aggregate::guarded;
@@ -14,6 +16,7 @@ use super::descent::{Order, Translator, unexpected};
 use super::relation::Relation;
 use crate::query::column_positions;
 use crate::rows::Slots;
+use crate::vector::batch_size::{BATCH_BYTES, BATCH_ROWS};
 use crate::vector::form::Form;
 use crate::vector::operators::runs::RunStarts;
 use crate::vector::operators::window::{Window, WindowColumns};
@@ -31,6 +34,15 @@ fn share_window(a: &WindowCall, b: &WindowCall) -> bool {
             .zip(&b.partition)
             .all(|(a, b)| same(a, b))
         && a.order.iter().zip(&b.order).all(same_key)
+}
+
+/// Whether all rows have one value that may be long. A column would copy it for each; the row engine shares it.
+fn may_be_long_and_shared(arg: &Expr) -> bool {
+    let is_variable = matches!(arrow_type(arg.ty().oid), DataType::Utf8 | DataType::Binary);
+    match arg {
+        Expr::Const(value, _) => value.memory() > BATCH_BYTES / BATCH_ROWS,
+        _ => is_variable && arg.has_subquery() && arg.columns().is_empty(),
+    }
 }
 
 impl Translator<'_> {
@@ -58,6 +70,10 @@ impl Translator<'_> {
         let (mut rows, mut exprs) = (self.translate(input, Order::OfKeys).await?, Vec::new());
         for_each_expr(plan, &mut |expr| exprs.push(expr));
         if windows.len() > WINDOWS_MAX
+            || calls
+                .iter()
+                .flat_map(|call| &call.args)
+                .any(may_be_long_and_shared)
             || super::parallel::has_effects(plan)
             || self.scope(&[&rows], exprs).await?.is_none()
         {
