@@ -134,7 +134,10 @@ impl Window {
             for (oid, list) in &mut results {
                 let values = rows
                     .clone()
-                    .map(|row| Ok(list.get(row)?.cloned().unwrap_or_default()))
+                    .map(|row| {
+                        let value = list.get(row)?.cloned().unwrap_or_default();
+                        pontoon_base::memory_limit::track_allocation(value.memory()).map(|()| value)
+                    })
                     .collect::<Result<Vec<_>, SqlError>>()?;
                 columns.push(build_array(*oid, values.iter())?);
             }
