@@ -7,7 +7,7 @@
 //! or run another statement at another read timestamp, and no scan of a cursor must see that half done.
 
 use std::any::Any;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::future::{pending, poll_fn};
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::pin::pin;
@@ -27,6 +27,8 @@ use tokio::sync::oneshot;
 thread_local! {
     /// Set while this thread polls a parallel plan.
     static CURRENT: RefCell<Option<Workers>> = const { RefCell::new(None) };
+    /// The group of the task that this thread polls, only for comparison.
+    static ADMITTED_BY: Cell<*const TaskGroup> = const { Cell::new(std::ptr::null()) };
 }
 
 /// Pauses and resumes the tasks of one execution. They run until the first pause.
@@ -59,7 +61,7 @@ impl Drop for Driver<'_> {
 }
 
 impl TaskGroup {
-    /// Lets the tasks run until `work` has a result. Within another call, it only awaits `work`.
+    /// Lets the tasks run until `work` has a result. Within another call or one of the tasks, it only awaits `work`.
     pub(crate) async fn run_until<T>(
         &self,
         work: impl Future<Output = Result<T, SqlError>>,
@@ -103,7 +105,8 @@ impl TaskGroup {
 
     fn resume(&self) -> Option<Driver<'_>> {
         let mut gate = self.0.lock();
-        if std::mem::replace(&mut gate.is_driven, true) {
+        // A task may start a subquery just after the pause has begun. It would then wait for its own pause.
+        if std::ptr::eq(ADMITTED_BY.get(), self) || std::mem::replace(&mut gate.is_driven, true) {
             return None;
         }
         gate.is_paused = false;
@@ -127,7 +130,9 @@ impl TaskGroup {
             }
             gate.running += 1;
         }
+        let outer = ADMITTED_BY.replace(self);
         let polled = poll(cx);
+        ADMITTED_BY.set(outer);
         let mut gate = self.0.lock();
         gate.running -= 1;
         let is_last = gate.running == 0;
@@ -244,6 +249,16 @@ mod tests {
     use datafusion::common::runtime::SpawnedTask;
 
     use super::*;
+
+    #[test]
+    fn a_task_that_runs_a_subquery_does_not_wait_for_itself() {
+        let group = TaskGroup::default();
+        let mut subquery = group.run_until(async { Ok(()) }).boxed();
+        let polled = group.admit(&mut Context::from_waker(Waker::noop()), |cx| {
+            subquery.poll_unpin(cx)
+        });
+        assert!(polled.is_ready());
+    }
 
     #[tokio::test]
     async fn tasks_run_only_while_their_statement_waits_and_end_with_it() {
