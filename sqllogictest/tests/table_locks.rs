@@ -309,6 +309,39 @@ fn writers_and_schema_changes_wait_for_each_other() {
     });
 }
 
+/// COPY is not replayed, so a conflict would reach the client.
+#[test]
+fn a_load_commits_after_changes_on_which_its_rows_do_not_depend() {
+    compare(|[mut loader, mut other, _]| {
+        run(
+            &mut other,
+            "CREATE TABLE whole (k int NOT NULL) PARTITION BY LIST (k);
+             CREATE TABLE loaded PARTITION OF whole FOR VALUES IN (1);
+             CREATE TABLE done PARTITION OF whole FOR VALUES IN (2);
+             CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END'",
+        );
+        let changes = [
+            "CREATE TRIGGER g AFTER INSERT ON whole EXECUTE FUNCTION f()",
+            "ALTER TABLE ONLY whole ADD PRIMARY KEY (k)",
+            "CREATE INDEX whole_k ON ONLY whole (k)",
+            "CREATE INDEX done_k ON done (k); ALTER INDEX whole_k ATTACH PARTITION done_k",
+            "COMMENT ON TABLE whole IS 'all'; COMMENT ON COLUMN whole.k IS 'key'",
+        ];
+        Vec::from_iter(changes.map(|change| {
+            run(&mut loader, "BEGIN; TRUNCATE ONLY loaded");
+            loader
+                .simple_with_copy("COPY loaded FROM STDIN", Some(b"1\n"))
+                .unwrap();
+            run(&mut other, change);
+            let end = [
+                answer(&mut loader, "COMMIT"),
+                answer(&mut other, "TABLE whole"),
+            ];
+            format!("{change}: {end:?}")
+        }))
+    });
+}
+
 #[test]
 fn readers_do_not_wait() {
     let server = Server::start(Engine::Pontoon).unwrap();

@@ -1,14 +1,17 @@
 //! [`CatalogDependencies`]: the catalog rows that a transaction depends on, with their read timestamps.
 //!
 //! At every isolation level, a writing transaction fails if the definition of a table it uses changes before
-//! it commits. Changes of other catalog rows do not conflict.
+//! it commits. Changes of other catalog rows do not conflict, nor do those that the caller finds harmless.
 
+use futures::future::BoxFuture;
 use smallvec::SmallVec;
 
 use crate::concurrency::ReadSpan;
+use crate::error::Error;
 use crate::keys::Key;
 use crate::range::ReadEntry;
 use crate::timestamp::Timestamp;
+use crate::txn::Txn;
 
 /// The catalog dependencies of a transaction.
 #[derive(Clone, Debug)]
@@ -55,6 +58,44 @@ impl CatalogDependencies {
             at,
         };
         self.rows.iter().cloned().map(read).collect()
+    }
+}
+
+/// Whether the change of a catalog row, given by its key and both values, leaves a transaction valid.
+pub type IsHarmless<'a> = &'a (dyn Fn(&[u8], &[u8], &[u8]) -> bool + Sync);
+
+impl Txn {
+    /// Whether this node knows of a catalog change since the transaction began.
+    #[inline]
+    pub fn is_older_than_catalog(&self) -> bool {
+        self.txn_context().last_catalog_change() > self.start_timestamp()
+    }
+
+    /// Moves the catalog dependencies to the present, if all of their changes so far are harmless. Otherwise it
+    /// leaves them, and the commit fails.
+    pub fn accept_catalog_changes<'a>(
+        &'a self,
+        is_harmless: IsHarmless<'a>,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let Some(dependencies) = self.inner.state.lock().dependencies.clone() else {
+                return Ok(());
+            };
+            let context = self.txn_context();
+            let now = context.router.timestamps.now().await?;
+            for (key, at) in &dependencies.rows {
+                let old = Self::begin_at(context, *at, false).get(key).await?;
+                let new = Self::begin_at(context, now, false).get(key).await?;
+                let changed = old.as_ref().zip(new.as_ref());
+                if old != new && !changed.is_some_and(|(old, new)| is_harmless(key, old, new)) {
+                    return Ok(());
+                }
+            }
+            if let Some(dependencies) = &mut self.inner.state.lock().dependencies {
+                dependencies.move_to(now);
+            }
+            Ok(())
+        })
     }
 }
 

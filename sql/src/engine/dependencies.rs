@@ -7,7 +7,7 @@ use pontoon_bind::rights::access::{Protected, Requirement};
 use pontoon_bind::tree::BoundStatement;
 use pontoon_catalog::desc::{CatalogSnapshot, RelationKind, TableDesc};
 use pontoon_catalog::object::ObjectId;
-use pontoon_catalog::store::rows::RowKind;
+use pontoon_catalog::store::rows::{self, RowKind};
 use pontoon_kv::{IsolationLevel, Key, LockMode, Timestamp, Txn};
 use pontoon_types::Oid;
 
@@ -124,6 +124,30 @@ impl Dependencies {
             txn.require_unchanged(&self.rows, at);
         }
     }
+}
+
+/// Whether a transaction in `database` stays valid although a descriptor that it depends on has changed.
+pub(crate) fn is_harmless_change(database: Oid, key: &[u8], old: &[u8], new: &[u8]) -> bool {
+    let [old, new] = [old, new].map(|row| rows::decode(row).ok().map(relied_on));
+    RowKind::Table.span(database).contains(key) && old.is_some() && old == new
+}
+
+/// A table without the parts on which no row depends. PostgreSQL changes those beside open writers.
+fn relied_on(mut table: TableDesc) -> TableDesc {
+    (table.version, table.comment) = (0, None);
+    table.constraint_comments.clear();
+    for column in &mut table.columns {
+        column.comment = None;
+    }
+    // The partitions have their own indexes and row triggers.
+    if table.is_partitioned() {
+        table.next_index = 0;
+        table.indexes.clear();
+        table.triggers.clear();
+        table.inheritance.attached.clear();
+        table.inheritance.invalid_indexes.clear();
+    }
+    table
 }
 
 /// The lock on a relation on which a statement needs `privilege`.

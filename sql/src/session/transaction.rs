@@ -26,6 +26,7 @@ use crate::engine::advisory;
 use crate::engine::cancel::await_commit;
 use crate::engine::catalog_view::is_ahead;
 use crate::engine::context::now_micros;
+use crate::engine::dependencies::is_harmless_change;
 use crate::session::replay::ReplayLog;
 
 /// A named savepoint, with the transaction state that ROLLBACK TO restores.
@@ -413,6 +414,12 @@ impl Session {
             ),
             None => None,
         };
+        if txn.is_older_than_catalog() && txn.has_writes() {
+            let database = self.shared.catalog.database;
+            let is_harmless =
+                |key: &[u8], old: &[u8], new: &[u8]| is_harmless_change(database, key, old, new);
+            txn.accept_catalog_changes(&is_harmless).await?;
+        }
         self.commit_in_store(Some(txn)).await
     }
 
