@@ -155,7 +155,7 @@ async fn reads_match_the_transactions_view() {
         } else {
             Fixture::new(seed)
         };
-        let mut disk_bytes = 0;
+        let (mut disk_bytes, mut steps_with_columns) = (0, 0);
         // Transactions that stay open for a while: some read at an old timestamp, some have
         // writes of their own.
         let mut open: Vec<ExecContext> = Vec::new();
@@ -164,6 +164,7 @@ async fn reads_match_the_transactions_view() {
             cache.sweep();
             assert!(cache.memory() <= cache.budget());
             disk_bytes += cache.disk_bytes();
+            steps_with_columns += usize::from(cache.memory() > 0);
             match fixture.rng.random_range(0..10) {
                 0..3 => {
                     let cx = fixture.db.context(Vec::new()).await;
@@ -189,10 +190,8 @@ async fn reads_match_the_transactions_view() {
                 }
             }
         }
-        assert!(
-            fixture.db.node_resources.column_cache().memory() > 0,
-            "nothing was kept"
-        );
+        // At times the cache is empty: a reader of an old snapshot drops stale chunks and keeps no new ones.
+        assert!(steps_with_columns > 200, "{steps_with_columns} of 400");
         assert_eq!(disk_bytes > 0, has_files);
     }
 }
