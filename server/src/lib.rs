@@ -18,6 +18,7 @@ mod metrics;
 mod node;
 mod pgwire;
 mod rpc;
+mod sql_client;
 
 pub use cli::run;
 

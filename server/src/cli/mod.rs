@@ -3,6 +3,7 @@
 //!
 //! * `run`: dispatches the command, and runs the nodes of `start` and `demo`.
 //! * `contact`: the RPC client of the operator commands.
+//! * `sql_connection`: the flags of the commands that are SQL clients.
 //! * `log`: logging setup. `units`: parses sizes and durations.
 //! * `watch`: streams changes of the cluster metadata. `verify`: checks for isolation anomalies.
 
@@ -16,6 +17,7 @@ mod nodes;
 mod range_args;
 mod ranges;
 mod run;
+mod sql_connection;
 mod units;
 mod verify;
 mod watch;

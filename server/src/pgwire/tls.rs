@@ -37,7 +37,8 @@ pub(super) struct Channel {
     pub(super) encryption: Encryption,
 }
 
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+/// The certificates of a PEM file, at least one.
+pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let all = CertificateDer::pem_file_iter(path)
         .and_then(|certs| certs.collect::<Result<Vec<_>, _>>())
         .map_err(|e| format!("cannot read the TLS certificate {}: {e}", path.display()))?;
@@ -66,7 +67,7 @@ fn client_verifier(
 }
 
 /// `tls-server-end-point` of RFC 5929; `None` if the hash function of the signature is not known.
-fn end_point_hash(certificate: &CertificateDer<'_>) -> Option<Arc<[u8]>> {
+pub(crate) fn end_point_hash(certificate: &CertificateDer<'_>) -> Option<Arc<[u8]>> {
     let signature = X509Certificate::from_der(certificate)
         .ok()?
         .signature_algorithm()?;

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// One ErrorResponse, as the server sent it.
+/// One ErrorResponse or NoticeResponse, as the server sent it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ServerError {
-    /// `ERROR`, `FATAL` or `PANIC`.
+    /// `ERROR`, `FATAL` or `PANIC`; in a notice, `WARNING` or less.
     pub severity: String,
     /// The SQLSTATE, five characters.
     pub code: String,
@@ -18,6 +18,8 @@ pub struct ServerError {
     pub hint: Option<String>,
     /// The 1-based character position in the statement, if any.
     pub position: Option<String>,
+    /// Where the error arose, the innermost place first, such as a line of COPY data.
+    pub context: Option<String>,
 }
 
 impl ServerError {
@@ -43,6 +45,7 @@ impl ServerError {
             detail: take(b'D'),
             hint: take(b'H'),
             position: take(b'P'),
+            context: take(b'W'),
         }
     }
 }

@@ -1,10 +1,10 @@
 //! Frames of the wire protocol: building them, and reading them from a socket with a deadline.
 
-use std::io::{ErrorKind, Read};
-use std::net::TcpStream;
+use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
 use super::error::WireError;
+use super::transport::Transport;
 
 /// The largest frame this client accepts, in bytes: PostgreSQL's own limit.
 const FRAME_BYTES_MAX: usize = 0x3fff_ffff;
@@ -70,7 +70,7 @@ impl FrameReader {
     /// no server may send.
     pub fn next(
         &mut self,
-        stream: &mut TcpStream,
+        stream: &mut dyn Transport,
         deadline: Instant,
         wait_max: Duration,
     ) -> Result<Frame, WireError> {
@@ -97,13 +97,31 @@ impl FrameReader {
         Ok(Frame { kind, body })
     }
 
+    /// The next frame, if all of it has arrived.
+    ///
+    /// # Errors
+    /// As [`FrameReader::next`], except for `Timeout`.
+    pub fn poll(&mut self, stream: &mut dyn Transport) -> Result<Option<Frame>, WireError> {
+        let set_nonblocking =
+            |stream: &dyn Transport, on| stream.socket().set_nonblocking(on).map_err(WireError::Io);
+        set_nonblocking(stream, true)?;
+        // A read that would block ends the wait before any deadline.
+        let wait_max = Duration::from_secs(60);
+        let frame = self.next(stream, Instant::now() + wait_max, wait_max);
+        set_nonblocking(stream, false)?;
+        match frame {
+            Err(WireError::Timeout(_)) => Ok(None),
+            frame => frame.map(Some),
+        }
+    }
+
     fn pending(&self) -> &[u8] {
         self.buffer.get(self.start..).unwrap_or_default()
     }
 
     fn fill(
         &mut self,
-        stream: &mut TcpStream,
+        stream: &mut dyn Transport,
         want: usize,
         deadline: Instant,
         wait_max: Duration,
@@ -118,7 +136,8 @@ impl FrameReader {
             if left.is_zero() {
                 return Err(WireError::Timeout(wait_max.as_millis()));
             }
-            stream.set_read_timeout(Some(left)).map_err(WireError::Io)?;
+            let socket = stream.socket();
+            socket.set_read_timeout(Some(left)).map_err(WireError::Io)?;
             match stream.read(&mut chunk) {
                 Ok(0) => return Err(WireError::Closed),
                 Ok(count) => self

@@ -2,7 +2,8 @@
 //!
 //! It exists beside the real drivers because tests need what drivers hide: raw frames, the
 //! transaction status byte, COPY in the simple protocol, a deadline on every read. It knows text
-//! format only and no authentication but "trust" and a clear-text password.
+//! format only. By itself it has no encryption, and no authentication but "trust" and a clear-text password;
+//! `Client::start` takes both from its caller, as a `Transport` and a function.
 //!
 //! `Address` holds the connection parameters; `Outcome` is the answer to one statement.
 //! `bind_body` encodes a Bind message; `data_row` and `row_description` decode the messages of those names.
@@ -10,7 +11,9 @@
 mod client;
 mod error;
 mod frame;
+mod transport;
 
 pub use client::{Address, Client, Column, Outcome, bind_body, data_row, row_description};
 pub use error::{ServerError, WireError};
 pub use frame::{Frame, FrameReader, message, startup_message};
+pub use transport::Transport;

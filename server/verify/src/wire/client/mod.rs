@@ -3,12 +3,15 @@
 //! A simple or extended request ends at ReadyForQuery or marks the session dead; a dead session must be
 //! replaced ([`Client::is_dead`]). Nothing here retries.
 
-use std::io::Write;
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+mod streaming;
+
+use std::io::{self, Write};
+use std::net::{TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 use super::error::{ServerError, WireError};
 use super::frame::{Frame, FrameReader, message, startup_message};
+use super::transport::Transport;
 
 /// The server, user, database and timeout of a connection.
 #[derive(Debug, Clone)]
@@ -39,19 +42,14 @@ impl Address {
 
     /// A plain TCP connection to the server, nothing sent yet.
     ///
-    /// Fails with `Io` if the connection is refused.
+    /// Fails with `Io` if all addresses of the host refuse the connection.
     pub fn dial(&self) -> Result<TcpStream, WireError> {
-        let addresses: Vec<SocketAddr> = (self.host.as_str(), self.port)
-            .to_socket_addrs()
-            .map_err(WireError::Io)?
-            .collect();
-        let first = addresses.first().ok_or_else(|| {
-            WireError::Io(std::io::Error::new(
-                std::io::ErrorKind::NotFound,
-                "no such host",
-            ))
-        })?;
-        let stream = TcpStream::connect_timeout(first, self.wait_max).map_err(WireError::Io)?;
+        let addresses = (self.host.as_str(), self.port).to_socket_addrs();
+        let mut dialed = Err(io::Error::new(io::ErrorKind::NotFound, "no such host"));
+        for address in addresses.map_err(WireError::Io)? {
+            dialed = dialed.or_else(|_| TcpStream::connect_timeout(&address, self.wait_max));
+        }
+        let stream = dialed.map_err(WireError::Io)?;
         stream.set_nodelay(true).map_err(WireError::Io)?;
         stream
             .set_write_timeout(Some(self.wait_max))
@@ -96,7 +94,7 @@ impl Outcome {
 /// One open session.
 #[derive(Debug)]
 pub struct Client {
-    stream: TcpStream,
+    stream: Box<dyn Transport>,
     reader: FrameReader,
     address: Address,
     pid: i32,
@@ -104,6 +102,7 @@ pub struct Client {
     secret: Vec<u8>,
     status: u8,
     dead: bool,
+    on_notice: Option<fn(&ServerError)>,
 }
 
 impl Client {
@@ -119,14 +118,29 @@ impl Client {
     /// # Errors
     /// As [`Client::connect`].
     pub fn connect_with(address: &Address, extra: &[(&str, &str)]) -> Result<Self, WireError> {
+        Self::start(Box::new(address.dial()?), address, extra, clear_text_answer)
+    }
+
+    /// Starts a session on a connection to `address`. `authenticate` gets the body of each Authentication
+    /// message, the final AuthenticationOk included, and returns the bytes to send, which may be none.
+    ///
+    /// # Errors
+    /// As [`Client::connect`], or that of `authenticate`.
+    pub fn start(
+        stream: Box<dyn Transport>,
+        address: &Address,
+        extra: &[(&str, &str)],
+        mut authenticate: impl FnMut(&[u8]) -> Result<Vec<u8>, WireError>,
+    ) -> Result<Self, WireError> {
         let mut client = Self {
-            stream: address.dial()?,
+            stream,
             reader: FrameReader::new(),
             address: address.clone(),
             pid: 0,
             secret: Vec::new(),
             status: b'I',
             dead: false,
+            on_notice: None,
         };
         let mut parameters = vec![
             ("user", address.user.as_str()),
@@ -139,7 +153,7 @@ impl Client {
         loop {
             let frame = client.receive(deadline)?;
             match frame.kind {
-                b'R' => client.authenticate(&frame.body)?,
+                b'R' => client.send(&authenticate(&frame.body)?)?,
                 b'K' => {
                     let (pid, secret) = frame.body.split_at(frame.body.len().min(4));
                     client.pid = be_i32(pid);
@@ -171,6 +185,11 @@ impl Client {
         self.address.wait_max = wait_max;
     }
 
+    /// Passes each further notice to `report` as it arrives; by default, notices are dropped.
+    pub fn on_notice(&mut self, report: fn(&ServerError)) {
+        self.on_notice = Some(report);
+    }
+
     /// The server's process number for this session.
     pub fn pid(&self) -> i32 {
         self.pid
@@ -193,9 +212,7 @@ impl Client {
         sql: &str,
         data: Option<&[u8]>,
     ) -> Result<Vec<Outcome>, WireError> {
-        let mut body = sql.as_bytes().to_vec();
-        body.push(0);
-        self.send(&message(b'Q', &body))?;
+        self.send(&query_message(sql))?;
         self.collect(data)
     }
 
@@ -230,12 +247,7 @@ impl Client {
         sql: &str,
         parameters: &[Option<&str>],
     ) -> Result<Outcome, WireError> {
-        let mut out = Vec::new();
-        // The unnamed statement, its text, and no parameter types.
-        let mut parse = vec![0];
-        parse.extend_from_slice(sql.as_bytes());
-        parse.extend_from_slice(&[0, 0, 0]);
-        out.extend(message(b'P', &parse));
+        let mut out = parse_message(sql);
         out.extend(message(b'B', &bind_body("", "", parameters)));
         out.extend(message(b'D', b"P\0"));
         // Executes the unnamed portal without a row limit.
@@ -266,15 +278,9 @@ impl Client {
     /// # Errors
     /// When the socket refuses them; the session is then dead.
     pub fn send(&mut self, bytes: &[u8]) -> Result<(), WireError> {
-        self.stream.write_all(bytes).map_err(|error| {
-            self.dead = true;
-            match error.kind() {
-                std::io::ErrorKind::BrokenPipe | std::io::ErrorKind::ConnectionReset => {
-                    WireError::Closed
-                }
-                _ => WireError::Io(error),
-            }
-        })
+        let written = self.stream.write_all(bytes);
+        let flushed = written.and_then(|()| self.stream.flush());
+        flushed.map_err(|error| self.write_failure(error))
     }
 
     /// The next frame, whatever it is.
@@ -323,7 +329,8 @@ impl Client {
                 }
                 b'G' => self.feed(data)?,
                 b'd' => current.copied.extend_from_slice(&frame.body),
-                b'1' | b'2' | b'3' | b'n' | b't' | b'H' | b'c' | b'N' | b'S' | b'A' => {}
+                b'N' => self.report_notice(&frame.body),
+                b'1' | b'2' | b'3' | b'n' | b't' | b'H' | b'c' | b'S' | b'A' => {}
                 other => {
                     self.dead = true;
                     return Err(unexpected(other));
@@ -345,19 +352,18 @@ impl Client {
         self.send(&out)
     }
 
-    /// Handles AuthenticationOk (0) and AuthenticationCleartextPassword (3).
-    fn authenticate(&mut self, body: &[u8]) -> Result<(), WireError> {
-        match be_i32(body.get(..4).unwrap_or_default()) {
-            0 => Ok(()),
-            3 => {
-                let password = std::env::var("PGPASSWORD").unwrap_or_default();
-                let mut body = password.into_bytes();
-                body.push(0);
-                self.send(&message(b'p', &body))
-            }
-            other => Err(WireError::Protocol(format!(
-                "authentication method {other}"
-            ))),
+    fn report_notice(&self, body: &[u8]) {
+        if let Some(report) = self.on_notice {
+            report(&ServerError::parse(body));
+        }
+    }
+
+    /// Marks the session dead after a failed write.
+    fn write_failure(&mut self, error: io::Error) -> WireError {
+        self.dead = true;
+        match error.kind() {
+            io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset => WireError::Closed,
+            _ => WireError::Io(error),
         }
     }
 
@@ -367,7 +373,7 @@ impl Client {
 
     fn receive(&mut self, deadline: Instant) -> Result<Frame, WireError> {
         self.reader
-            .next(&mut self.stream, deadline, self.address.wait_max)
+            .next(self.stream.as_mut(), deadline, self.address.wait_max)
             .inspect_err(|_| self.dead = true)
     }
 }
@@ -376,9 +382,32 @@ impl Drop for Client {
     fn drop(&mut self) {
         if !self.dead {
             // The server notices a closed socket too; a failure here changes nothing.
-            let _ = self.stream.write_all(&message(b'X', &[]));
+            let _ = self.send(&message(b'X', &[]));
         }
     }
+}
+
+/// Answers AuthenticationOk (0) and AuthenticationCleartextPassword (3).
+fn clear_text_answer(body: &[u8]) -> Result<Vec<u8>, WireError> {
+    match be_i32(body.get(..4).unwrap_or_default()) {
+        0 => Ok(Vec::new()),
+        3 => {
+            let password = std::env::var("PGPASSWORD").unwrap_or_default();
+            Ok(message(b'p', &[password.as_bytes(), &[0]].concat()))
+        }
+        other => Err(WireError::Protocol(format!(
+            "authentication method {other}"
+        ))),
+    }
+}
+
+fn query_message(sql: &str) -> Vec<u8> {
+    message(b'Q', &[sql.as_bytes(), &[0]].concat())
+}
+
+/// A Parse message: the unnamed statement, its text, and no parameter types.
+fn parse_message(sql: &str) -> Vec<u8> {
+    message(b'P', &[&[0], sql.as_bytes(), &[0, 0, 0]].concat())
 }
 
 /// The body of a Bind message: all parameters and results in text format.
@@ -430,6 +459,11 @@ fn take_u16(rest: &mut &[u8]) -> usize {
 
 /// The columns that a RowDescription names.
 pub fn row_description(body: &[u8]) -> Vec<Column> {
+    let columns = columns_and_typmods(body).into_iter();
+    columns.map(|(column, _)| column).collect()
+}
+
+fn columns_and_typmods(body: &[u8]) -> Vec<(Column, i32)> {
     let mut rest = body;
     let count = take_u16(&mut rest);
     let mut columns = Vec::with_capacity(count);
@@ -442,9 +476,11 @@ pub fn row_description(body: &[u8]) -> Vec<Column> {
             .try_into()
             .map(u32::from_be_bytes)
             .unwrap_or_default();
-        // Skips the type's size, the typmod and the format code.
-        take(&mut rest, 2 + 4 + 2);
-        columns.push(Column { name, type_oid });
+        // The typmod lies between the type's size and the format code.
+        take(&mut rest, 2);
+        let typmod = be_i32(take(&mut rest, 4));
+        take(&mut rest, 2);
+        columns.push((Column { name, type_oid }, typmod));
     }
     columns
 }

@@ -1,0 +1,77 @@
+//! The flags of the commands that are SQL clients, and the session that they open.
+//!
+//! A flag has precedence over the URL, and the URL over libpq's `PG*` variables. No flag takes only a password,
+//! since other users of a machine can read a command line.
+
+use std::convert::Infallible;
+
+use clap::Args;
+use pontoon_verify::wire::{Client, ServerError};
+
+use crate::node::{Failure, Password};
+use crate::sql_client::{self, ConnectionParameters, SSL_MODES};
+
+/// The SQL connection to a node.
+#[derive(Args, Clone, Debug)]
+#[command(next_help_heading = "Connection")]
+pub(crate) struct SqlConnection {
+    /// postgresql://USER@HOST:PORT/DATABASE?sslmode=MODE, instead of the flags below. A password comes
+    /// from the URL, PGPASSWORD or ~/.pgpass.
+    #[arg(long, value_name = "URL", value_parser = secret)]
+    url: Option<Password>,
+    /// Any node of the cluster, by its --listen-sql [default: PGHOST and PGPORT, or 127.0.0.1:5432].
+    #[arg(long, value_name = "HOST:PORT")]
+    host: Option<String>,
+    /// The role [default: PGUSER, or postgres].
+    #[arg(long, value_name = "ROLE")]
+    user: Option<String>,
+    /// The database [default: PGDATABASE, or postgres].
+    #[arg(long, value_name = "NAME")]
+    database: Option<String>,
+    /// Whether to encrypt and to verify the node, as in libpq [default: PGSSLMODE, or prefer].
+    #[arg(long, value_name = "MODE", value_parser = SSL_MODES)]
+    sslmode: Option<String>,
+    /// The trusted certificates (PEM), such as a node's certs/sql.crt, or `system` [default:
+    /// PGSSLROOTCERT, or ~/.postgresql/root.crt].
+    #[arg(long, value_name = "FILE")]
+    sslrootcert: Option<String>,
+}
+
+/// Hides a URL from `Debug`. It is parsed later, because clap's errors repeat the value.
+fn secret(url: &str) -> Result<Password, Infallible> {
+    Ok(Password(url.to_owned()))
+}
+
+impl SqlConnection {
+    /// Opens a session. [`Client::query`] returns rows as text, waits for any time, and prints the server's
+    /// notices on standard error as they arrive; [`Client::on_notice`] redirects them.
+    pub(crate) fn connect(&self) -> Result<Client, Failure> {
+        let mut parameters = ConnectionParameters::default();
+        let host = self.host.as_deref().unwrap_or_default();
+        if host.contains(['@', '/']) {
+            let message = "--host takes HOST:PORT; give a URL with --url";
+            return Err(Failure::Message(message.to_owned()));
+        }
+        parameters.add_host(host);
+        for (keyword, flag) in [
+            ("user", &self.user),
+            ("dbname", &self.database),
+            ("sslmode", &self.sslmode),
+            ("sslrootcert", &self.sslrootcert),
+        ] {
+            parameters.add(keyword, flag.as_deref().unwrap_or_default());
+        }
+        if let Some(Password(url)) = &self.url {
+            parameters.add_url(url).map_err(Failure::Message)?;
+        }
+        parameters.add_environment();
+        let mut client = sql_client::connect(&parameters).map_err(Failure::Message)?;
+        client.on_notice(print_notice);
+        Ok(client)
+    }
+}
+
+fn print_notice(notice: &ServerError) {
+    let severity = notice.severity.to_lowercase();
+    eprintln!("{severity}: {}", sql_client::explain(notice));
+}
