@@ -183,7 +183,13 @@ impl ConnectionParameters {
             ));
         }
         let text = fs::read_to_string(&path).map_err(unreadable)?;
-        let found = text.lines().find_map(|line| password_in(line, address));
+        // As in libpq, the default host is `localhost` here.
+        let host = self.value("host").unwrap_or("localhost").to_owned();
+        let login = Address {
+            host,
+            ..address.clone()
+        };
+        let found = text.lines().find_map(|line| password_in(line, &login));
         found.ok_or_else(|| missing.to_owned())
     }
 }

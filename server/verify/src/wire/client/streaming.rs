@@ -92,33 +92,41 @@ impl Client {
     }
 
     /// Sends a whole message, even if an error arrives meanwhile: the server discards it then.
+    ///
+    /// Invariant: nothing is read once the message is sent, since the answer to CopyDone belongs to the caller.
     fn send_while_reading(&mut self, mut rest: &[u8]) -> Result<(), WireError> {
         let (deadline, mut error) = (self.deadline(), None);
         self.set_write_timeout(READ_INTERVAL)?;
         loop {
-            let written = self.write_some(&mut rest);
-            while error.is_none() {
-                let frame = self.reader.poll(self.stream.as_mut());
-                match frame.inspect_err(|_| self.dead = true)? {
-                    Some(frame) if frame.kind == b'E' => error = Some(frame),
-                    Some(frame) if frame.kind == b'N' => self.report_notice(&frame.body),
-                    Some(_) => {}
-                    None => break,
-                }
+            if error.is_none() {
+                error = self.poll_error()?;
             }
-            match written {
+            match self.write_some(&mut rest) {
                 Ok(()) => break,
                 Err(blocked) if is_blocked(&blocked) && Instant::now() < deadline => {}
                 Err(failed) => {
                     let failed = self.write_failure(failed);
+                    let reason = error.or_else(|| self.poll_error().ok()?);
                     return Err(
-                        error.map_or(failed, |frame| ServerError::parse(&frame.body).into())
+                        reason.map_or(failed, |frame| ServerError::parse(&frame.body).into())
                     );
                 }
             }
         }
         self.set_write_timeout(self.address.wait_max)?;
         error.map_or(Ok(()), |frame| Err(self.failure(&frame)))
+    }
+
+    /// Reads the frames that have arrived during COPY, up to an ErrorResponse.
+    fn poll_error(&mut self) -> Result<Option<Frame>, WireError> {
+        loop {
+            let frame = self.reader.poll(self.stream.as_mut());
+            match frame.inspect_err(|_| self.dead = true)? {
+                Some(frame) if frame.kind == b'N' => self.report_notice(&frame.body),
+                Some(frame) if frame.kind != b'E' => {}
+                error => return Ok(error),
+            }
+        }
     }
 
     /// Writes and flushes `rest`. After an error, it holds the bytes that are not written.
@@ -145,4 +153,67 @@ fn is_blocked(error: &io::Error) -> bool {
         error.kind(),
         ErrorKind::WouldBlock | ErrorKind::TimedOut | ErrorKind::Interrupted
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+    use std::io::{Read, Write};
+    use std::net::{TcpListener, TcpStream};
+
+    use super::super::super::{Address, Transport};
+    use super::*;
+
+    /// A server whose next answer has arrived by the time that a write returns.
+    #[derive(Debug)]
+    struct InstantServer {
+        answers: VecDeque<Vec<u8>>,
+        arrived: VecDeque<u8>,
+        socket: TcpStream,
+    }
+
+    impl Read for InstantServer {
+        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+            match self.arrived.is_empty() {
+                true => Err(ErrorKind::WouldBlock.into()),
+                false => self.arrived.read(buffer),
+            }
+        }
+    }
+
+    impl Write for InstantServer {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.arrived
+                .extend(self.answers.pop_front().unwrap_or_default());
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    impl Transport for InstantServer {
+        fn socket(&self) -> &TcpStream {
+            &self.socket
+        }
+    }
+
+    #[test]
+    fn an_immediate_answer_to_the_end_of_the_data_is_not_lost() {
+        let ready = message(b'Z', b"I");
+        let done = [message(b'C', b"COPY 1\0"), ready.clone()].concat();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = Address::local(listener.local_addr().unwrap().port());
+        let server = InstantServer {
+            answers: [ready, message(b'G', &[0; 3]), Vec::new(), done].into(),
+            arrived: VecDeque::new(),
+            socket: address.dial().unwrap(),
+        };
+        let mut client =
+            Client::start(Box::new(server), &address, &[], |_| Ok(Vec::new())).unwrap();
+        client.begin_copy("COPY t FROM STDIN").unwrap();
+        client.write_copy(b"1\n").unwrap();
+        assert_eq!(client.end_copy().unwrap().affected(), 1);
+    }
 }
