@@ -3,7 +3,8 @@
 //! [`cli`] runs the commands and builds the node's configuration, [`node`] opens and shuts down the data
 //! directory and the listeners, [`pgwire`] serves SQL clients, [`admin`] serves operators, [`rpc`] connects
 //! nodes, [`certs`] holds their certificates, and [`health`] diagnoses the cluster. `diagnosis` holds
-//! the findings of `health` and words them for operators.
+//! the findings of `health` and words them for operators. `files` imports and exports files, as a client that
+//! `sql_client` connects.
 
 // Nested async state machines exceed the default recursion limit.
 #![recursion_limit = "256"]
@@ -13,6 +14,7 @@ mod allocator;
 mod certs;
 mod cli;
 mod diagnosis;
+mod files;
 mod health;
 mod metrics;
 mod node;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use pontoon_kv::cluster::Topic;
 
+use super::files::{ExportCommand, ImportCommand};
 use super::range_args::RangeCommand;
 use super::units::{bytes, duration};
 use super::verify::VerifyCommand;
@@ -43,6 +44,10 @@ pub(crate) enum Command {
     Watch(WatchCommand),
     /// Run concurrent transactions and check their history against an isolation level.
     Verify(VerifyCommand),
+    /// Load a file of CSV, JSON lines or Parquet into a table: all rows or none.
+    Import(ImportCommand),
+    /// Write a table or the result of a query as CSV, JSON lines or Parquet.
+    Export(ExportCommand),
 }
 
 /// Flags of the demo.

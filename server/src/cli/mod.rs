@@ -3,7 +3,7 @@
 //!
 //! * `run`: dispatches the command, and runs the nodes of `start` and `demo`.
 //! * `contact`: the RPC client of the operator commands.
-//! * `sql_connection`: the flags of the commands that are SQL clients.
+//! * `sql_connection`: the flags of the commands that are SQL clients. `files`: `import` and `export`.
 //! * `log`: logging setup. `units`: parses sizes and durations.
 //! * `watch`: streams changes of the cluster metadata. `verify`: checks for isolation anomalies.
 
@@ -12,6 +12,7 @@ mod config;
 mod config_file;
 mod contact;
 mod demo;
+mod files;
 mod log;
 mod nodes;
 mod range_args;

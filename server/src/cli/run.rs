@@ -11,7 +11,7 @@ use futures::future::try_join_all;
 use pontoon_kv::cluster::Roles;
 
 use super::args::{Arguments, Command};
-use super::{demo, log, nodes, ranges, verify, watch};
+use super::{demo, files, log, nodes, ranges, verify, watch};
 use crate::allocator;
 use crate::node::{BoundNode, Failure, Node, NodeConfig, PeerMode};
 
@@ -35,6 +35,8 @@ fn execute(command: Command) -> Result<(), Failure> {
         Command::Range(command) => return ranges::run(command),
         Command::Watch(command) => return watch::run(command),
         Command::Verify(command) => return verify::run(command),
+        Command::Import(command) => return files::import(command),
+        Command::Export(command) => return files::export(command),
     };
     let is_demo = demo_nodes.is_some();
     let nodes = demo_nodes.map_or(1, usize::from);
