@@ -1,6 +1,6 @@
 //! The Arrow type of a column, and its arrays from the server's text.
 //!
-//! Invariant: [`array`] succeeds for the type that [`Measure`] chooses, since both use the same parsers.
+//! Invariant: [`array()`] succeeds for the type that [`Measure`] chooses, since both use the same parsers.
 
 use std::sync::Arc;
 
