@@ -51,7 +51,8 @@ impl ExportOptions {
             (None, _) => Format::of_name(&self.file).ok_or_else(|| {
                 FileError::Invalid(format!(
                     "the name {name} implies no format\n\
-                     End it in .csv, .tsv, .jsonl or .parquet, or add --format. For a spreadsheet, use .csv and --spreadsheet."
+                     End it in .csv, .tsv, .jsonl or .parquet, or add --format. For a spreadsheet, \
+                     use .csv and --spreadsheet."
                 ))
             })?,
         };

@@ -48,7 +48,13 @@ pub(crate) struct ImportOptions {
     pub(super) date_order: Option<DateOrder>,
     /// The earliest year that two digits stand for: with 1950, 49 is 2049 and 50 is 1950. It needs
     /// --date-order, since such a year can also come first.
-    #[arg(long, value_name = "YEAR", value_parser = clap::value_parser!(i32).range(1..=9900), requires = "date_order", help_heading = "Values")]
+    #[arg(
+        long,
+        value_name = "YEAR",
+        value_parser = clap::value_parser!(i32).range(1..=9900),
+        requires = "date_order",
+        help_heading = "Values"
+    )]
     pub(super) first_year: Option<i32>,
     /// A text that means NULL, such as n/a; may be repeated.
     #[arg(

@@ -297,7 +297,8 @@ impl Reading {
                 .ok_or_else(|| format!("is not a date with {}, {reason}", order.description()))?,
             (None, Some(day_first), Some(month_first)) if day_first != month_first => {
                 return Err(format!(
-                    "is ambiguous\nAdd --date-order dmy to read it as {day_first}, or --date-order mdy to read it as {month_first}."
+                    "is ambiguous\nAdd --date-order dmy to read it as {day_first}, or \
+                     --date-order mdy to read it as {month_first}."
                 ));
             }
             (None, day_first, month_first) => day_first
@@ -319,8 +320,11 @@ fn unparsed_date(to: &ColumnType, text: &str) -> Result<String, String> {
         .split_once([' ', 'T'])
         .map_or("", |(_, time)| time);
     let has_zone = time.contains(|c: char| !c.is_ascii_digit() && !":.".contains(c));
+    let is_infinite = text
+        .trim_start_matches('-')
+        .eq_ignore_ascii_case("infinity");
     match to {
-        _ if text.trim_start_matches('-').eq_ignore_ascii_case("infinity") || (text.len() == 8 && is_digits(text)) => Ok(text.to_owned()),
+        _ if is_infinite || (text.len() == 8 && is_digits(text)) => Ok(text.to_owned()),
         ColumnType::Timestamp { has_zone: false, .. } if starts_as_iso(text) && has_zone => Err(DROPS_ZONE.to_owned()),
         _ if starts_as_iso(text) && (time.is_empty() || *to != ColumnType::Date) => Ok(text.to_owned()),
         _ if text.replace(',', ".").parse::<f64>().is_ok_and(f64::is_finite) => Err(

@@ -320,7 +320,10 @@ impl Profile {
 
     /// The reason why a type that the file declares cannot hold the values.
     pub(super) fn exceeds(&self, declared: &DeclaredType) -> Option<String> {
-        let has_seconds = matches!(declared, DeclaredType::Named(name) if name.starts_with("time") || name.starts_with("interval"));
+        let has_seconds = match declared {
+            DeclaredType::Named(name) => name.starts_with("time") || name.starts_with("interval"),
+            DeclaredType::BuiltIn { .. } => false,
+        };
         let example = self.too_precise.as_ref().filter(|_| has_seconds)?;
         Some(format!("{example} has digits beyond microseconds"))
     }
