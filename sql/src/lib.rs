@@ -7,6 +7,7 @@
 //!
 //! * `session`: transactions, prepared statements and portals. `engine`: the state that a node's sessions share.
 //! * `copy`: the data formats of COPY. `ddl`: runs schema changes. `plpgsql`: runs the bodies of functions.
+//! * `script`: prints a catalog as SQL.
 
 // Nested async state machines exceed the default recursion limit.
 #![recursion_limit = "256"]
@@ -23,6 +24,8 @@ mod copy;
 mod ddl;
 pub mod engine;
 mod plpgsql;
+#[allow(dead_code, unused_imports, reason = "BACKUP and RESTORE will call it")]
+mod script;
 pub mod session;
 
 // Links the bodies of the built-in functions.
