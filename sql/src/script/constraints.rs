@@ -204,7 +204,11 @@ impl Printer<'_> {
             let clause = self.constraint_clause(&key.name, key.oid)?;
             let mut statement = format!("ALTER TABLE {} ADD {clause}", name_of(table));
             statement.extend((is_to_target && !key.not_valid).then_some(" NOT VALID"));
-            let mut entry = Entry::new(Section::ForeignKeys, vec![statement]);
+            let section = match self.catalog.tables.get(&key.parent) {
+                Some(parent) if parent.is_partitioned() => Section::KeysToPartitionedTables,
+                _ => Section::ForeignKeys,
+            };
+            let mut entry = Entry::new(section, vec![statement]);
             entry.depth = self.depth(table);
             self.entries.push(entry);
         }

@@ -73,6 +73,8 @@ pub(super) enum Section {
     Checks,
     Indexes,
     ForeignKeys,
+    /// PostgreSQL adds a constraint for each referenced partition, under a name that is still free.
+    KeysToPartitionedTables,
     Triggers,
     Policies,
     /// Properties of what the earlier sections have created, also in partitions and children.

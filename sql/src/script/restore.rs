@@ -40,8 +40,8 @@ pub(crate) struct TableScript {
 /// They can run in one transaction.
 ///
 /// # Errors
-/// `42P07` if the name of a table is taken, `42809` for another kind of relation, and `42P01` if a policy, a type
-/// or a function of the tables needs a table that is neither chosen nor in the target.
+/// `42P07` if the name of a table is taken, `42809` for another kind of relation, `42712` for a table that is chosen
+/// under two names, and `42P01` if the tables need another that is neither chosen nor in the target.
 pub(crate) fn table_script<'a>(
     engine: &'a Arc<Engine>,
     source: &'a Arc<CatalogSnapshot>,

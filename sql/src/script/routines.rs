@@ -58,6 +58,7 @@ impl Printer<'_> {
         entry.uses(own.required_types());
         entry.uses(own.defaults.iter().flat_map(|sql| self.used_by(sql)));
         if own.bound_body.is_some() {
+            entry.uses(self.parts_used_by_body(own));
             entry.placeholder = Some(self.function_placeholder(own)?);
         }
         self.entries.push(entry);
@@ -71,6 +72,24 @@ impl Printer<'_> {
             self.grants(&granted.in_schema(own.schema), &own.grants);
         }
         Ok(())
+    }
+
+    /// The keys and triggers without which a bound body may not bind. The catalog records only their relations.
+    fn parts_used_by_body(&self, own: &FunctionDesc) -> Vec<Oid> {
+        let text = own.body.to_ascii_lowercase();
+        let may_need_keys = text.contains("group") || text.contains("conflict");
+        let relations = own.bound_body.iter().flat_map(|body| body.uses.keys());
+        let mut parts = Vec::new();
+        for relation in relations.filter_map(|oid| self.catalog.tables.get(oid)) {
+            let keys = relation
+                .indexes
+                .iter()
+                .filter(|index| may_need_keys && (index.is_unique() || index.is_exclusion()));
+            // INSTEAD OF makes a view writable.
+            let triggers = relation.triggers.iter().filter(|_| relation.view.is_some());
+            parts.extend(keys.map(|key| key.oid).chain(triggers.map(|own| own.oid)));
+        }
+        parts
     }
 
     fn part(&self, own: &FunctionDesc, part: FunctionPart) -> Result<String, SqlError> {

@@ -56,14 +56,19 @@ impl Printer<'_> {
         let Some(extension) = all_extensions().find(|own| own.oid == installed.oid) else {
             return;
         };
-        let (name, schema) = (quoted(extension.name), self.schema_name(installed.schema));
+        // Pontoon installs it in pg_catalog under any clause, and PostgreSQL refuses that schema.
+        let public = self.catalog.schema_named("public");
+        let schema = public
+            .filter(|_| extension.name == "pg_stat_statements")
+            .unwrap_or(installed.schema);
+        let name = quoted(extension.name);
         let statement = format!(
             "CREATE EXTENSION IF NOT EXISTS {name} WITH SCHEMA {}",
-            quoted(schema)
+            quoted(self.schema_name(schema))
         );
         let required = all_extensions().filter(|own| Some(own.name) == extension.required());
         let mut entry = Entry::new(Section::Extensions, vec![statement]);
-        entry.uses(required.map(|own| own.oid).chain([installed.schema]));
+        entry.uses(required.map(|own| own.oid).chain([schema]));
         for object in installed.domain.into_iter().chain([installed.oid]) {
             entry.creates(object);
         }

@@ -98,14 +98,22 @@ impl<'a> Printer<'a> {
             Some(Identity::Always) => "ALWAYS",
             Some(Identity::ByDefault) | None => "BY DEFAULT",
         };
-        let mut statements = vec![format!(
+        let add = format!(
             "ALTER TABLE ONLY {} ALTER COLUMN {} ADD GENERATED {when} AS IDENTITY (\n    \
-             SEQUENCE NAME {}\n    {}\n)",
+             SEQUENCE NAME {}",
             name_of(table),
             quoted(&column.name),
             qualified(&sequence.schema_name, &sequence.name),
-            options(sequence),
-        )];
+        );
+        let (ty, options) = (self.type_name(PgType::new(sequence.ty)), options(sequence));
+        // The sequence begins with the type of its column, whose range may not include its bounds.
+        let mut statements = match sequence.ty == column.ty.oid {
+            true => vec![format!("{add}\n    {options}\n)")],
+            false => vec![
+                add + "\n)",
+                format!("ALTER {subject} AS {ty} {options} RESTART"),
+            ],
+        };
         if sequence.is_unlogged != table.tuning.is_unlogged {
             let not = if sequence.is_unlogged { "UN" } else { "" };
             statements.push(format!("ALTER {subject} SET {not}LOGGED"));

@@ -52,6 +52,7 @@ struct TableDefinition {
     elements: Vec<String>,
     /// The statements that follow it directly.
     corrections: Vec<String>,
+    /// The objects that must exist before it.
     used: Vec<Oid>,
 }
 

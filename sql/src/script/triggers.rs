@@ -43,7 +43,12 @@ impl Printer<'_> {
             if trigger.parent.is_none() || is_alone {
                 let statement = self.definition(CatalogFunction::TriggerDefinition, trigger.oid)?;
                 let used = trigger.required_types().chain(trigger.referenced);
-                self.add_using(Section::Triggers, statement, used.collect());
+                self.create(
+                    Section::Triggers,
+                    trigger.oid,
+                    vec![statement],
+                    used.chain([table.oid]),
+                );
             }
             let mode = match trigger.mode {
                 TriggerMode::Origin => "ENABLE",

@@ -14,6 +14,7 @@ mod online;
 mod partitions;
 mod past;
 mod policies;
+mod script;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
