@@ -93,6 +93,10 @@ pub(crate) enum Fault {
     SplitDropsLoadedRun,
     /// The cache of recent writes does not learn that a load has committed.
     UnnotedLoad,
+    /// The change log does not learn that a load has committed.
+    UnloggedLoad,
+    /// A change log that has just turned on counts as complete for earlier commits too.
+    TrustsNewChangeLog,
 }
 
 /// The bug planted in a component, if any.

@@ -62,6 +62,7 @@ pub use config::DbConfig;
 pub use db::{DataStats, Db};
 pub use error::{ConflictReason, Error};
 pub use keys::{Key, Span, Value};
+pub use mvcc::WrittenVersion;
 pub use pontoon_kv_api::timestamp::{self, Timestamp};
 pub use pontoon_raft::NodeId;
 pub use range::{PrefetchLock, PrefetchRow, StoredBytes, Watch};
@@ -70,7 +71,7 @@ pub use txn::{
     AllocatedRowIds, CatalogCacheEntry, CommitInfo, FIRST_PRIVATE_TABLE_ID,
     ForeignKeyMarkerPrefixes, IsolationLevel, KvBatch, LeaderSpan, LongWait, ObjectLocks,
     ParentLookup, PrivateRows, RequestStats, RowChanges, Savepoint, Scan, ScanOptions, SessionLock,
-    SpanGuard, Txn, TxnOptions, UnsortedRows, WaitObserver,
+    SpanGuard, Txn, TxnOptions, UnsortedRows, WaitObserver, WrittenScan,
 };
 
 /// The result of an operation of this crate.

@@ -32,7 +32,8 @@ impl ClusterVersion {
             | Feature::ServerCode
             | Feature::Loads
             | Feature::Announcements
-            | Feature::Stages => Self(3),
+            | Feature::Stages
+            | Feature::Jobs => Self(3),
         }
     }
 
@@ -96,6 +97,8 @@ pub enum Feature {
     Announcements,
     /// Queries run across nodes in stages, which exchange numerics as Arrow views.
     Stages,
+    /// Long work is stored as jobs, which any node continues. Ranges list their changes for backups.
+    Jobs,
 }
 
 impl NodeRow {

@@ -22,6 +22,8 @@ use crate::txn::{self, TxnContext};
 
 /// A node's part of the KV layer. Each component uses only those listed after it.
 pub struct Node {
+    /// The random id of its cluster.
+    pub cluster: u64,
     tasks: Mutex<Vec<JoinHandle<()>>>,
     /// Heartbeats, and the coordination of the cluster.
     pub coordinator: Arc<Coordinator>,
@@ -79,6 +81,7 @@ impl Node {
             router,
             pending_upgrade: tokio::sync::Mutex::default(),
             engine: parts.engine,
+            cluster: parts.cluster,
         });
         let handler: Weak<Self> = Arc::downgrade(&node);
         node.router.local_handler.get_or_init(|| handler);

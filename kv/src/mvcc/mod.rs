@@ -29,6 +29,7 @@
 //! * `CommitProtocolMark`: the variant of two-phase commit that an intent's transaction uses.
 //! * `LoadCommits`: supplies the commit timestamps of loaded rows. A row without one is *pending*, and no version.
 //! * `Changes`: the writes between two timestamps, in commit order.
+//! * `WrittenVersion`: one of those writes, as a listing in key order returns it.
 //! * `stage`: adds a new version to a batch. `collect`: one step of garbage collection.
 //! * `rows_at`: the rows of a span as of a timestamp, each as the `KeyChange` that last wrote it.
 //! * `committed_by`: the timestamp at which a given transaction committed a key, if it did.
@@ -44,6 +45,7 @@ mod read;
 mod scan;
 mod version;
 mod write;
+mod written;
 
 pub use changes::{Changes, KeyChange, rows_at};
 pub(crate) use dead_spans::DeadSpans;
@@ -57,6 +59,8 @@ pub(crate) use version::decode_history_key;
 pub use version::{HEADER_LEN, Header, Version, encode_version, history_key};
 pub(crate) use version::{PENDING, history_bound};
 pub use write::{Replaced, Write, stage};
+pub(crate) use written::{PAGE_BYTES, next_rows_after_entry, scan_written};
+pub use written::{WrittenBounds, WrittenPage, WrittenVersion};
 
 #[cfg(test)]
 mod tests;

@@ -1,9 +1,12 @@
-//! Change feed: the writes to a range after a timestamp.
+//! The writes to a range after a timestamp: in commit order for watches, and in key order for backups.
 
 use crate::concurrency::ReadSpan;
+use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys::Span;
-use crate::mvcc::{Changes, KeyChange, rows_at};
+use crate::mvcc::{Changes, KeyChange, WrittenBounds, WrittenPage, rows_at, scan_written};
+use crate::oracle::TimestampSource;
+use crate::range::change_log::PageSource;
 use crate::range::replica::{NO_TXN, Refusal, Replica};
 use crate::timestamp::Timestamp;
 
@@ -55,5 +58,45 @@ impl Replica {
         }
         let upto = changes.upto();
         Ok(ChangePage::Changes(changes.into_vec(), upto))
+    }
+
+    /// The first page of the versions within `bounds`.
+    ///
+    /// Invariant: it misses no commit up to `bounds.at`, for the reason that a read misses none.
+    pub(crate) async fn written(
+        &self,
+        mut bounds: WrittenBounds,
+        timestamps: &dyn TimestampSource,
+    ) -> Result<WrittenPage, Refusal> {
+        let (log, epoch) = (&self.state().change_log, self.rows_epoch());
+        let read = ReadSpan::Range(bounds.span.clone());
+        self.prepare_read(&read, NO_TXN, bounds.at).await?;
+        if let Some(generation) = log.turn_on() {
+            let now = match self.state().planted.has(Fault::TrustsNewChangeLog) {
+                true => Timestamp::ZERO,
+                false => timestamps.reading().await?.at,
+            };
+            log.set_complete(generation, now);
+        }
+        if bounds.since >= bounds.at {
+            return Ok(WrittenPage::default());
+        }
+        let (source, snapshot) = (log.first_page(&bounds), self.state().engine.snapshot());
+        self.check_rows_epoch(epoch)?;
+        let end = match source {
+            PageSource::Log(page) => return Ok(page),
+            PageSource::Store(end) => end,
+        };
+        // After the snapshot, so garbage collection had removed no version of the interval then.
+        self.check_history(bounds.since)?;
+        let rest = (end < bounds.span.end).then(|| (end.clone(), bounds.since));
+        bounds.span.end = end;
+        let scan = move || scan_written(&*snapshot, &bounds);
+        let page = self.runtime.blocking(scan).await;
+        let page = page.unwrap_or(Err(Error::Cancelled))?;
+        Ok(WrittenPage {
+            next: page.next.or(rest),
+            ..page
+        })
     }
 }

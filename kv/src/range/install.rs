@@ -351,6 +351,7 @@ fn reload_state(
     state.safe_point.store(safe_point, Ordering::Release);
     state.measured.store(false, Ordering::Relaxed);
     state.recent_writes.lock().forget();
+    state.change_log.forget();
     state.watches.forget();
     state.dead_spans.forget();
     let loaded = state.intents.load(&descriptor.span);

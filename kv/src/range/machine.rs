@@ -515,6 +515,7 @@ impl RangeMachine {
             if let Some(commit) = commit {
                 let keys = writes.iter().map(|write| &write.key);
                 state.recent_writes.lock().note(*commit, keys.clone());
+                state.change_log.note(*commit, writes);
                 // Before the watches: the scan of a watch that misses this commit must not skip its rows.
                 if !state.planted.has(Fault::KeepsDeadSpans) {
                     state.dead_spans.note(keys.clone());

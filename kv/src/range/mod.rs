@@ -45,6 +45,7 @@
 
 mod admission;
 mod bulk;
+mod change_log;
 mod changes;
 mod closed;
 mod command;

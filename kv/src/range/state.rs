@@ -15,6 +15,7 @@ use crate::error::Error;
 use crate::fault::Planted;
 use crate::keys::{Span, meta};
 use crate::mvcc::DeadSpans;
+use crate::range::change_log::ChangeLog;
 use crate::range::descriptor::Descriptor;
 use crate::range::event_counter::EventCounter;
 use crate::range::heartbeats::TxnHeartbeats;
@@ -39,6 +40,8 @@ pub struct RangeState {
     pub(crate) recent_writes: Mutex<RecentWrites>,
     /// Track the keys written to spans, for cache invalidation.
     pub(crate) watches: Arc<Watches>,
+    /// The latest commits, while a backup follows them.
+    pub(crate) change_log: ChangeLog,
     /// The spans that hold only deleted keys.
     pub(crate) dead_spans: Arc<DeadSpans>,
     pub(crate) intents: Intents,
@@ -190,6 +193,7 @@ impl RangeState {
             inherited: Mutex::default(),
             recent_writes: Mutex::default(),
             watches: Arc::default(),
+            change_log: ChangeLog::default(),
             intents,
             records: AtomicUsize::new(records),
             heartbeats: TxnHeartbeats::default(),
@@ -266,6 +270,7 @@ impl RangeState {
         self.intents.load(&all)?;
         // The cache lacks earlier writes to the merged keys, which validation must not miss.
         self.recent_writes.lock().forget();
+        self.change_log.forget();
         {
             let mut bounds = self.descriptor.write();
             // The closed timestamp does not hold for the merged keys.

@@ -6,7 +6,7 @@ use pontoon_raft::LogPosition;
 use serde::{Deserialize, Serialize};
 
 use crate::concurrency::{LockInfo, Owner};
-use crate::mvcc::Outcome;
+use crate::mvcc::{Outcome, WrittenPage};
 use crate::oracle::TimestampSource;
 use crate::range::{
     FrozenRange, LoadRequest, LockRequest, Locked, MergeOutcome, PrefetchRequest, PrefetchedRow,
@@ -14,9 +14,9 @@ use crate::range::{
 };
 use crate::requests::{
     CloseTimestamp, CommitInRange, Decide, DecideMerge, FinishPrewrites, Freeze, Get, GetMany,
-    GetWriter, HeartbeatTxn, LastWritten, ListBlockers, ListWriters, MeasureSpan, ProbeKey,
-    PushTxn, RaiseMinCommit, ReadOrClose, ReleaseLocks, RemoveRecord, ResolveIntents, RowPage,
-    SampleSpan, ScanPage, ScanPages, SplitRange, Unfreeze, Validate,
+    GetWriter, HeartbeatTxn, LastWritten, ListBlockers, ListWriters, ListWritten, MeasureSpan,
+    ProbeKey, PushTxn, RaiseMinCommit, ReadOrClose, ReleaseLocks, RemoveRecord, ResolveIntents,
+    RowPage, SampleSpan, ScanPage, ScanPages, SplitRange, Unfreeze, Validate,
 };
 use crate::timestamp::Timestamp;
 
@@ -75,6 +75,7 @@ pub enum Request {
     ReadOrClose(ReadOrClose),
     ListWriters(ListWriters),
     Load(LoadRequest),
+    ListWritten(ListWritten),
 }
 
 /// Any reply of a range.
@@ -108,6 +109,7 @@ pub enum Response {
     Read(Option<Box<Response>>),
     Writers(Vec<LockInfo>),
     Loaded(bool),
+    Written(WrittenPage),
 }
 
 /// Pairs each variant of [`Request`] with the variant of [`Response`] that carries its reply.
@@ -171,6 +173,7 @@ replies! {
     ReadOrClose(ReadOrClose) -> Read,
     ListWriters(ListWriters) -> Writers,
     Load(LoadRequest) -> Loaded,
+    ListWritten(ListWritten) -> Written,
 }
 
 impl Request {

@@ -32,7 +32,7 @@ pub(crate) use message::{Evaluate, Leader, RangeRequest};
 pub use message::{Request, Response};
 pub(crate) use read::FollowerRead;
 pub use read::{
-    CloseTimestamp, Get, GetMany, GetWriter, LastWritten, MeasureSpan, ReadOrClose, RowPage,
-    SampleSpan, ScanPage, ScanPages, Validate,
+    CloseTimestamp, Get, GetMany, GetWriter, LastWritten, ListWritten, MeasureSpan, ReadOrClose,
+    RowPage, SampleSpan, ScanPage, ScanPages, Validate,
 };
 pub use split_merge::{DecideMerge, Freeze, SplitRange, Unfreeze};

@@ -5,6 +5,7 @@ use pontoon_raft::LogPosition;
 use serde::{Deserialize, Serialize};
 
 use crate::keys::Span;
+use crate::mvcc::{WrittenBounds, WrittenPage};
 use crate::range::{ReadEntry, Refusal, SamplePage, StoredBytes};
 use crate::requests::{Evaluate, Leader, Response};
 use crate::timestamp::Timestamp;
@@ -151,6 +152,18 @@ impl Evaluate for SampleSpan {
             .replica
             .sample(&self.span, self.at, self.priority_max)
             .await
+    }
+}
+
+/// Lists the first versions that were written within an interval. Needs [`crate::Feature::Jobs`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ListWritten(pub(crate) WrittenBounds);
+
+impl Evaluate for ListWritten {
+    type Reply = WrittenPage;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        Box::pin(leader.replica.written(self.0, leader.timestamps)).await
     }
 }
 

@@ -45,7 +45,7 @@ pub(super) async fn read(
 }
 
 /// The rows of a span, and whether any of its keys has a version above the read timestamp.
-async fn scan(txn: &Txn, span: &Span) -> Result<(BTreeMap<Key, Value>, bool), Error> {
+pub(super) async fn scan(txn: &Txn, span: &Span) -> Result<(BTreeMap<Key, Value>, bool), Error> {
     let mut scan = txn.scan(span.clone(), ScanOptions::default());
     let mut rows = BTreeMap::new();
     while let Some(batch) = scan.next_batch().await? {

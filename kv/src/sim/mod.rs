@@ -32,6 +32,7 @@
 //! * `bounds` tests that ranges never overlap, `past` historical reads, and `references` foreign keys.
 //! * `table_locks` tests that a migration under a table lock loses no row, and `loads` that loads are atomic.
 //! * `watcher` checks metadata watches, which deliver the changes of the cluster metadata.
+//! * `written` copies a table by listing the versions that commits have written.
 //! * `cached_span` checks span watches, which record the keys written in a span.
 //! * `deadline` tests that a request's retries share one deadline, and `session_locks` advisory locks.
 
@@ -57,6 +58,7 @@ mod run;
 mod session_locks;
 mod table_locks;
 mod watcher;
+mod written;
 
 use crate::fault::Fault;
 use cluster::{Bug, Shape, Stress};

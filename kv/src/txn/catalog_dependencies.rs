@@ -62,7 +62,7 @@ impl CatalogDependencies {
 }
 
 /// Whether the change of a catalog row, given by its key and both values, leaves a transaction valid.
-pub type IsHarmless<'a> = &'a (dyn Fn(&[u8], &[u8], &[u8]) -> bool + Sync);
+type IsHarmless<'a> = &'a (dyn Fn(&[u8], &[u8], &[u8]) -> bool + Sync);
 
 impl Txn {
     /// Whether this node knows of a catalog change since the transaction began.

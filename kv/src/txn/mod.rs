@@ -25,6 +25,7 @@
 //! * `LeaderSpan`: the part of a span that lies in one range.
 //! * `large`: commits transactions that are too large for memory or for one Raft command.
 //! * `prefetch`: reads and locks the rows of the next statements in one request.
+//! * `WrittenScan`: lists the versions that were written since a timestamp, for backups.
 //! * `sweep_abandoned`: the task that cleans up abandoned intents and row locks.
 //! * `HolderEntryId`: identifies one stored holder of a `SessionLock`. `KvBatch`: scanned rows in one buffer.
 
@@ -68,6 +69,7 @@ mod spill;
 mod state;
 mod transaction;
 mod unsorted;
+mod written;
 
 pub use active::ActiveTxns;
 pub use api::{
@@ -91,6 +93,7 @@ pub(crate) use session_lock::HolderEntryId;
 pub use session_lock::SessionLock;
 pub use transaction::Txn;
 pub use unsorted::UnsortedRows;
+pub use written::WrittenScan;
 
 #[cfg(test)]
 mod length_tests;

@@ -111,6 +111,9 @@ impl ResolveLoad {
             for run in state.intents.loaded_by(self.start, &self.span, usize::MAX) {
                 state.dead_spans.note_span(&run.span);
                 state.watches.invalidate(&run.span);
+                if !state.planted.has(Fault::UnloggedLoad) {
+                    state.change_log.note_load(commit, &run.span);
+                }
             }
         }
         state
