@@ -6,6 +6,7 @@
 //! other statement, and runs that row by row or through DataFusion.
 //!
 //! * `session`: transactions, prepared statements and portals. `engine`: the state that a node's sessions share.
+//! * `backup`: backups and restores.
 //! * `copy`: the data formats of COPY. `ddl`: runs schema changes. `plpgsql`: runs the bodies of functions.
 //! * `script`: prints a catalog as SQL.
 
@@ -20,11 +21,11 @@
     )
 )]
 
+pub mod backup;
 mod copy;
 mod ddl;
 pub mod engine;
 mod plpgsql;
-#[allow(dead_code, unused_imports, reason = "BACKUP and RESTORE will call it")]
 mod script;
 pub mod session;
 

@@ -20,6 +20,7 @@ use pontoon_sql::engine::Engine;
 use pontoon_sql::memory_limit::used_bytes;
 use tokio::sync::watch;
 
+use super::backups::BackupHealth;
 use super::cluster;
 use crate::admin::StartupPhase;
 use crate::health::Monitor;
@@ -46,6 +47,13 @@ pub(crate) struct PageSources {
     pub(crate) metrics: Arc<Metrics>,
     /// The RPC network, unless the node is standalone.
     pub(crate) network: Option<Network>,
+}
+
+impl PageSources {
+    fn backups(&self) -> BackupHealth {
+        let status = self.engine.upgrade().map(|engine| engine.backup_status());
+        BackupHealth::of(status.unwrap_or_default())
+    }
 }
 
 /// An HTTP response.
@@ -102,7 +110,7 @@ async fn health_route(
     State(phase): State<StartupPhase>,
     RawQuery(query): RawQuery,
 ) -> Result<Page, Page> {
-    Ok(health(&query.unwrap_or_default(), &serving(&phase)?.monitor).await)
+    Ok(health(&query.unwrap_or_default(), serving(&phase)?).await)
 }
 
 async fn metrics_route(State(phase): State<StartupPhase>) -> Result<Page, Page> {
@@ -152,12 +160,14 @@ fn metrics(sources: &PageSources) -> String {
         column_cache_bytes: engine.map_or(0, |engine| engine.column_cache_bytes()),
     });
     cluster::metrics(&sources.monitor, sources.network.as_ref(), &mut text);
+    sources.backups().metrics(&mut text);
     text
 }
 
 /// Reports whether the node is up or, by running a probe, whether it can read or write. The first line is
 /// `ok` unless the check fails or no statement can run.
-async fn health(query: &str, monitor: &Monitor) -> Page {
+async fn health(query: &str, sources: &PageSources) -> Page {
+    let (monitor, backups) = (&sources.monitor, sources.backups());
     let (node, diagnosis) = (monitor.db().node(), monitor.diagnosis());
     let problem = match diagnosis.is_healthy() {
         true => String::new(),
@@ -171,18 +181,30 @@ async fn health(query: &str, monitor: &Monitor) -> Page {
             return Page::text(OK, problem + &role(node));
         }
         "node" => Ok(Ok(())),
+        "backup" if backups.is_good() => Ok(Ok(())),
+        "backup" => {
+            return Page::text(
+                UNAVAILABLE,
+                format!("no current backup\n{}", backups.lines()),
+            );
+        }
         "read" => tokio::time::timeout(PROBE_TIME_MAX, node.txn_context.probe_read()).await,
         "write" if diagnosis.refuses_writes => return Page::text(UNAVAILABLE, problem),
         "write" => tokio::time::timeout(PROBE_TIME_MAX, node.txn_context.probe_write()).await,
         _ => {
             return Page::text(
                 StatusCode::BAD_REQUEST,
-                "scope must be node, read or write\n",
+                "scope must be node, read, write or backup\n",
             );
         }
     };
     let reason = match probe {
-        Ok(Ok(())) => return Page::text(OK, format!("ok\n{problem}{}", role(node))),
+        Ok(Ok(())) => {
+            return Page::text(
+                OK,
+                format!("ok\n{problem}{}{}", role(node), backups.lines()),
+            );
+        }
         Ok(Err(error)) => error.to_string(),
         Err(_) => format!("no answer within {} s", PROBE_TIME_MAX.as_secs()),
     };
@@ -233,6 +255,7 @@ fn status_page(sources: &PageSources) -> String {
         ("Errors sent", metrics.errors.value().to_string()),
         ("Memory", memory),
         ("Disk", disk),
+        ("Backups", sources.backups().age()),
     ];
     let mut table = String::new();
     for (name, value) in rows {

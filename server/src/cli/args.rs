@@ -42,6 +42,10 @@ pub(crate) enum Command {
     Range(RangeCommand),
     /// Print nodes, ranges, settings, requested split keys or placement rules, and then follow their changes.
     Watch(WatchCommand),
+    /// Back up the cluster, a database or tables now; list and verify backups.
+    Backup(super::backup::BackupCommand),
+    /// Restore the cluster, a database or tables from a backup, as of any moment that it covers.
+    Restore(super::backup::RestoreCommand),
     /// Run concurrent transactions and check their history against an isolation level.
     Verify(VerifyCommand),
     /// Load a file of CSV, JSON lines or Parquet into a table: all rows or none.
@@ -261,6 +265,14 @@ pub(crate) struct NodeArguments {
     /// never retry a transaction need read-committed.
     #[arg(long, value_name = "LEVEL", ignore_case = true)]
     pub(crate) default_isolation: Option<DefaultIsolation>,
+    /// Keeps a schedule of backups of the cluster to a folder, or to
+    /// s3://BUCKET/PREFIX?endpoint=URL&access_key_id=ID&secret_access_key=KEY.
+    #[arg(long, value_name = "LOCATION", value_parser = super::backup::location)]
+    pub(crate) backup_to: Option<crate::node::Password>,
+    /// File with a passphrase that encrypts those backups. The variable PONTOON_BACKUP_PASSPHRASE does the
+    /// same.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) backup_passphrase_file: Option<PathBuf>,
     /// Memory use of the node above which statements cannot create large values [default: the
     /// column cache, the query memory and 2 GiB; the 2 GiB shrink, down to 256 MiB, to keep the sum
     /// within three quarters of the machine's memory].

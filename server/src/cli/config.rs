@@ -6,6 +6,7 @@ use std::time::Duration;
 use pontoon_kv::cluster::Roles;
 
 use super::args::{NodeArguments, Role};
+use super::backup::location;
 use super::config_file::{File, read_text};
 use crate::node::{NodeConfig, Password, PeerMode, SessionLimit, share_open_files};
 
@@ -103,6 +104,13 @@ impl NodeConfig {
             column_cache_bytes: args.column_cache_bytes.or(file.column_cache_bytes),
             query_memory_bytes: args.query_memory_bytes.or(file.query_memory_bytes),
             default_isolation: args.default_isolation.or(file.default_isolation),
+            backup_to: (args.backup_to.clone())
+                .or(file.backup_to.and_then(|text| location(&text).ok())),
+            backup_passphrase: backup_passphrase(
+                (args.backup_passphrase_file.clone())
+                    .or(file.backup_passphrase_file)
+                    .as_deref(),
+            )?,
             memory_bytes: args.memory_bytes.or(file.memory_bytes),
             column_cache_disk_bytes: args
                 .column_cache_disk_bytes
@@ -114,17 +122,25 @@ impl NodeConfig {
     }
 }
 
-/// The first line of the file or else, unless it is empty, the variable.
 fn first_password(file: Option<&Path>) -> Result<Option<Password>, String> {
+    secret(file, "password file", "PONTOON_PASSWORD")
+}
+
+pub(super) fn backup_passphrase(file: Option<&Path>) -> Result<Option<Password>, String> {
+    secret(file, "passphrase file", "PONTOON_BACKUP_PASSPHRASE")
+}
+
+/// The first line of the file or else, unless it is empty, the variable.
+fn secret(file: Option<&Path>, kind: &str, variable: &str) -> Result<Option<Password>, String> {
     let Some(path) = file else {
-        return Ok(std::env::var("PONTOON_PASSWORD")
+        return Ok(std::env::var(variable)
             .ok()
             .filter(|text| !text.is_empty())
             .map(Password));
     };
-    match read_text(path, "password file")?.lines().next() {
+    match read_text(path, kind)?.lines().next() {
         None | Some("") => Err(format!(
-            "the first line of the password file {} is empty",
+            "the first line of the {kind} {} is empty",
             path.display()
         )),
         Some(line) => Ok(Some(Password(line.to_owned()))),

@@ -44,6 +44,8 @@ pub(super) struct File {
     /// For all queries of the node together.
     pub(super) query_memory_bytes: Option<usize>,
     pub(super) default_isolation: Option<DefaultIsolation>,
+    pub(super) backup_to: Option<String>,
+    pub(super) backup_passphrase_file: Option<PathBuf>,
     #[serde(deserialize_with = "size")]
     pub(super) memory_bytes: Option<usize>,
     #[serde(deserialize_with = "size")]

@@ -8,6 +8,7 @@
 //! * `watch`: streams changes of the cluster metadata. `verify`: checks for isolation anomalies.
 
 mod args;
+mod backup;
 mod config;
 mod config_file;
 mod contact;

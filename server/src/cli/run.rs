@@ -34,6 +34,8 @@ fn execute(command: Command) -> Result<(), Failure> {
         Command::Node(command) => return nodes::run(command),
         Command::Range(command) => return ranges::run(command),
         Command::Watch(command) => return watch::run(command),
+        Command::Backup(command) => return super::backup::run_backup(command),
+        Command::Restore(command) => return super::backup::run_restore(command),
         Command::Verify(command) => return verify::run(command),
         Command::Import(command) => return files::import(command),
         Command::Export(command) => return files::export(command),

@@ -43,6 +43,19 @@ fn secret(url: &str) -> Result<Password, Infallible> {
 }
 
 impl SqlConnection {
+    /// The value of --database.
+    pub(crate) fn database(&self) -> Option<&str> {
+        self.database.as_deref()
+    }
+
+    /// The connection to the default database, for a command whose --database need not exist.
+    pub(crate) fn without_database(self) -> Self {
+        Self {
+            database: None,
+            ..self
+        }
+    }
+
     /// Opens a session. [`Client::query`] returns rows as text, waits for any time, and prints the server's
     /// notices on standard error as they arrive; [`Client::on_notice`] redirects them.
     pub(crate) fn connect(&self) -> Result<Client, Failure> {

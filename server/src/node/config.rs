@@ -65,6 +65,10 @@ pub(crate) struct NodeConfig {
     pub(crate) column_cache_disk_bytes: Option<u64>,
     /// Memory for queries; `None`: the default.
     pub(crate) query_memory_bytes: Option<usize>,
+    /// The location to which the cluster keeps a schedule of backups. It may hold keys.
+    pub(crate) backup_to: Option<Password>,
+    /// Encrypts those backups.
+    pub(crate) backup_passphrase: Option<Password>,
     /// Becomes the default of the cluster at the start.
     pub(crate) default_isolation: Option<DefaultIsolation>,
     /// The node's memory limit, above which large allocations are refused; `None`: the default.

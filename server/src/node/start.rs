@@ -21,6 +21,7 @@ use tokio::sync::watch;
 use super::bound::{BoundNode, address};
 use super::clients::Clients;
 use super::data_dir::DataDir;
+use super::first_password::Password;
 use super::peers::Peers;
 use super::{Failure, first_password, memory};
 use crate::admin::pages::{self, PageSources};
@@ -108,6 +109,11 @@ impl Node {
             let set = engine.set_default_isolation(level.name()).await;
             set.map_err(|e| Failure::Message(format!("cannot set the default isolation: {e}")))?;
         }
+        if let Some(Password(url)) = &config.backup_to {
+            let passphrase = config.backup_passphrase.clone().map(|Password(text)| text);
+            let kept = engine.keep_backup_schedule(url, passphrase);
+            kept.map_err(|e| Failure::Message(format!("--backup-to: {e}")))?;
+        }
         let metrics = Arc::new(Metrics::new());
         let serve = |sql| Clients::serve(sql, tls, config, &engine, &metrics, shutdown_rx.clone());
         let clients = sql.map(serve).transpose()?;
@@ -190,6 +196,7 @@ impl Node {
 
     /// Ends all sessions and makes the data durable. With `drain`, transfers leaderships to other nodes.
     async fn stop(mut self, drain: bool) -> Result<(), Failure> {
+        self.engine().begin_stopping();
         // All receivers may be gone.
         let _ = self.shutdown.send(true);
         if let Some(clients) = &mut self.clients {
@@ -250,7 +257,7 @@ async fn open(
     if let Some(network) = network {
         engine.set_peers(Arc::new(network));
     }
-    engine.start_resuming_index_builds();
+    engine.start_jobs();
     engine.start_migrating_definitions().await;
     slot.get_or_init(|| Arc::downgrade(&engine));
     Ok((monitor, engine))

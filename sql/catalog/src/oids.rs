@@ -22,13 +22,13 @@ pub struct OidAllocator {
 }
 
 impl OidAllocator {
-    /// Allocates the next OID.
-    pub async fn next(&self, db: &Db) -> Result<Oid, SqlError> {
+    /// Allocates the next OID that is at least `floor`.
+    pub async fn next(&self, db: &Db, floor: u32) -> Result<Oid, SqlError> {
         loop {
-            if let Some(oid) = self.block.lock().next() {
+            if let Some(oid) = self.block.lock().find(|oid| *oid >= floor) {
                 return Ok(Oid(oid));
             }
-            let fresh = take_block(db).await?;
+            let fresh = take_block(db, floor).await?;
             let mut block = self.block.lock();
             if block.is_empty() {
                 *block = fresh;
@@ -39,14 +39,14 @@ impl OidAllocator {
 
 /// Reserves the next block. OIDs also serve as table ids in keys, so they stay below
 /// `FIRST_PRIVATE_TABLE_ID`, where the ids of temporary tables start.
-fn take_block(db: &Db) -> BoxFuture<'_, Result<std::ops::Range<u32>, SqlError>> {
+fn take_block(db: &Db, floor: u32) -> BoxFuture<'_, Result<std::ops::Range<u32>, SqlError>> {
     Box::pin(async move {
         let key = rows::next_oid_key();
         let mut attempt = 0;
         loop {
             let txn = db.begin(TxnOptions::default()).await?;
             let start = match txn.get(&key).await? {
-                Some(bytes) => rows::decode_u32(&bytes)?,
+                Some(bytes) => rows::decode_u32(&bytes)?.max(floor),
                 None => FIRST_USER_OID,
             };
             let end = start

@@ -3,6 +3,7 @@
 
 use sqlparser::tokenizer::Token;
 
+use crate::backup;
 use crate::cursor::{Parse, ParseError, Parser};
 use crate::ddl::function::RoutineKeyword;
 use crate::ddl::{
@@ -198,6 +199,9 @@ fn session_statement(p: &mut Parser<'_>, word: &str) -> Parse<Option<Statement>>
             Some(p.column_id()?.value)
         }),
         "checkpoint" => Statement::Checkpoint,
+        "backup" | "schedule" | "restore" | "pause" | "resume" | "cancel" => {
+            backup::statement(p, word)?
+        }
         _ => {
             p.back();
             return Ok(None);

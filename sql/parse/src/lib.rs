@@ -23,6 +23,7 @@
     )
 )]
 
+mod backup;
 mod command;
 mod cursor;
 pub mod ddl;
@@ -38,6 +39,7 @@ mod stored;
 mod syntax;
 mod utility;
 
+pub use backup::without_secrets;
 pub use ddl::storage::{OnCommit, TEMPORARY_ALIAS, TEMPORARY_SCHEMA_NAME, is_temporary};
 pub use expressions::xml::identifier_of_xml_name;
 pub use split::{

@@ -4,15 +4,13 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
-use std::ops::Range;
-use std::sync::Arc;
-
 use pontoon_base::error::{Severity, SqlError, SqlState};
 use pontoon_base::memory_limit;
 use pontoon_base::stack::with_stack;
 use sqlparser::ast::{Expr, Query};
 use sqlparser::tokenizer::Token;
+use std::collections::BTreeSet;
+use std::ops::Range;
 
 use crate::command::statement;
 use crate::cursor::{Parse, Parser};
@@ -103,8 +101,12 @@ pub fn split(sql: &str) -> Result<Vec<Parsed>, SqlError> {
         if as_of.is_some() {
             as_of::check(&statement)?;
         }
+        let text = sql.get(first.start..last.end).unwrap_or("");
         out.push(Parsed {
-            text: Arc::from(sql.get(first.start..last.end).unwrap_or("")),
+            text: match statement {
+                crate::Statement::Backup(_) => crate::without_secrets(text).into(),
+                _ => text.into(),
+            },
             fingerprint: normal::fingerprint(sql, part),
             statement,
             as_of: as_of.map(|(_, when)| when),

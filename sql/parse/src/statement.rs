@@ -18,6 +18,7 @@ use crate::queries::merge::Merge;
 use crate::queries::with::WithWrites;
 use crate::syntax::clauses::Tree;
 
+pub use crate::backup::{BackupAction, BackupObjects, BackupStatement, JobAction};
 pub use crate::ddl::ddl_ast::*;
 pub use sqlparser::ast::DataType;
 
@@ -152,6 +153,10 @@ pub enum Statement {
     Call(Tree<sqlparser::ast::Function>),
     /// CHECKPOINT.
     Checkpoint,
+    /// BACKUP, SCHEDULE BACKUP and RESTORE.
+    Backup(Box<BackupStatement>),
+    /// PAUSE, RESUME or CANCEL JOB, with the id of the job.
+    ControlJob(JobAction, i64),
     /// An unsupported PostgreSQL statement, by name ("CREATE RULE").
     Unsupported(&'static str),
 }
@@ -212,6 +217,8 @@ impl Statement {
             | Self::Lock(..)
             | Self::Do(..)
             | Self::Checkpoint
+            | Self::Backup(..)
+            | Self::ControlJob(..)
             | Self::Unsupported(..) => StatementClass::Long,
         }
     }

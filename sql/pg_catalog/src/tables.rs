@@ -13,7 +13,7 @@ use pontoon_catalog::virtual_tables::{
 use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, Oid};
 
-use crate::live::{activity, cluster, counters, locks, session_views, sizes, statements};
+use crate::live::{activity, cluster, counters, jobs, locks, session_views, sizes, statements};
 use crate::rights::roles;
 use crate::row::Row;
 use crate::system::{access_methods, built_in, registered, text_search};
@@ -30,6 +30,7 @@ pub static TABLES: LazyLock<Vec<VirtualTable>> = LazyLock::new(|| {
         cluster::COLUMNS,
         sizes::COLUMNS,
         statements::COLUMNS,
+        jobs::COLUMNS,
     ];
     let lines = lists.into_iter().flat_map(str::lines);
     lines.filter_map(parse).collect()
@@ -84,6 +85,7 @@ fn parse(line: &'static str) -> Option<VirtualTable> {
         columns: columns.leak(),
         rows: match schema {
             "pontoon_internal" if name == "sizes" => VirtualRowSource::Catalog(sizes::sizes),
+            "pontoon_internal" if name == "jobs" => VirtualRowSource::Catalog(jobs::jobs),
             "pontoon_internal" => VirtualRowSource::Cluster(cluster::rows(name)?),
             "pg_catalog" if name == "pg_locks" => VirtualRowSource::Locks(locks::pg_locks),
             "pg_catalog" if name == "pg_stat_activity" => {

@@ -8,6 +8,7 @@ use pontoon_catalog::virtual_tables::{VirtualRowSource, VirtualTable};
 use pontoon_kv::StoredBytes;
 use pontoon_types::context::backend::{Backend, Signal};
 use pontoon_types::context::catalog::CatalogFunction;
+use pontoon_types::context::job::{JobProgress, JobRecord};
 use pontoon_types::context::services::{ClusterAccess, SequenceAccess, Services};
 use pontoon_types::context::statistics::{StatementFilter, StatementStatistics};
 use pontoon_types::context::stored::StoredObject;
@@ -47,6 +48,9 @@ impl SequenceAccess for IdleCluster {
 }
 
 impl ClusterAccess for IdleCluster {
+    fn jobs(&self) -> Result<Vec<(JobRecord, JobProgress)>, SqlError> {
+        Ok(Vec::new())
+    }
     fn node_start_time(&self) -> i64 {
         0
     }

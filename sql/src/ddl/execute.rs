@@ -152,7 +152,8 @@ impl Ddl {
 
     /// Allocates an OID for a new object.
     pub(crate) async fn new_oid(&self) -> Result<Oid, SqlError> {
-        self.engine().oids.next(&self.engine().db).await
+        let floor = self.catalog().roles.login.oid_floor;
+        self.engine().oids.next(&self.engine().db, floor).await
     }
 
     pub(crate) fn search_path(&self) -> &[String] {

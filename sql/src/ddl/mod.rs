@@ -29,6 +29,7 @@ mod types;
 
 pub(crate) use execute::execute;
 pub(crate) use objects::database::template_name;
+pub(crate) use objects::restored::{RestoredDatabase, check_restorable, restore_databases};
 pub(crate) use publish::publish;
 pub(crate) use rights::authorize::authorize_database_command;
 pub(crate) use tables::expression::column_default;

@@ -68,7 +68,7 @@ pub(crate) async fn publish(
 
 impl CatalogChange {
     /// Finishes the change of a background job, and commits the transaction of `runner`.
-    pub(super) async fn commit(self, runner: &Runner, queueing: Queueing) -> Result<(), SqlError> {
+    pub(crate) async fn commit(self, runner: &Runner, queueing: Queueing) -> Result<(), SqlError> {
         let catalog = self.finish(runner, queueing).await?;
         let Some(own) = catalog
             .as_ref()

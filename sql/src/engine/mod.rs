@@ -7,6 +7,7 @@
 //! * `services`: the optional concerns of that context. `listener`: the variables that the node's options decide.
 //! * `registry`: the node's sessions. `Termination`: a request to end one.
 //! * `fragments`: serves other nodes' requests, such as for plan fragments.
+//! * `jobs`: long work that any node can continue.
 //! * `removal`: deletes the data of dropped objects in the background.
 //! * `statistics`: the data of `pg_stat_statements`. `lock_log`: implements `log_lock_waits`.
 //! * `advisory`, `temporary`: a session's advisory locks and temporary objects.
@@ -32,6 +33,7 @@ pub(crate) mod dependencies;
 mod fragments;
 pub(crate) mod function_cursors;
 pub(crate) mod identity;
+pub(crate) mod jobs;
 mod listener;
 pub(crate) mod lock_log;
 pub(crate) mod node;
@@ -50,6 +52,7 @@ pub(crate) mod table_lock;
 pub(crate) mod temporary;
 pub(crate) mod termination;
 
+pub use jobs::{BackupStatus, ScheduleStatus};
 pub use listener::ListenerSettings;
 pub use lock_log::STATEMENT_LOG;
 pub use node::{Engine, EngineConfig, SessionStart};

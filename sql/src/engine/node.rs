@@ -15,6 +15,7 @@ use pontoon_exec as exec;
 use pontoon_kv::{Db, NodeId, Txn, TxnOptions};
 use tokio::sync::Notify;
 
+use super::jobs::NodeJobs;
 use super::listener::ListenerSettings;
 use super::notifier::Notifier;
 use super::registry::OpenSessions;
@@ -73,6 +74,7 @@ pub struct Engine {
     pub(crate) replays: AtomicU64,
     pub(crate) oids: OidAllocator,
     pub(crate) sequences: Sequences,
+    pub(crate) jobs: NodeJobs,
     pub(crate) node_resources: Arc<exec::NodeResources>,
     pub(super) notifier: Arc<Notifier>,
     /// Unset on a node that accepts no clients.
@@ -112,6 +114,7 @@ impl Engine {
                 replays: AtomicU64::new(0),
                 oids: OidAllocator::default(),
                 sequences: Sequences::default(),
+                jobs: NodeJobs::default(),
                 node_resources: Arc::new(node_resources),
                 listener: OnceLock::new(),
                 threads,

@@ -14,8 +14,8 @@ use futures::future::{BoxFuture, join, join_all};
 use parking_lot::Mutex;
 use pontoon_base::error::{Severity, SqlError, SqlState};
 use pontoon_exec::peers::{
-    BackendsRequest, DatabaseSessionsRequest, ForgetSequenceRequest, LocalSessions, SchemaNotice,
-    StatisticsRequest, ask_progress,
+    BackendsRequest, DatabaseSessionsRequest, ForgetSequenceRequest, JobRequest, LocalSessions,
+    SchemaNotice, StatisticsRequest, ask_progress,
 };
 use pontoon_kv::NodeId;
 use pontoon_kv::cluster::NodeState;
@@ -123,11 +123,15 @@ impl LocalSessions for Engine {
     fn receive(&self, notice: SchemaNotice) -> BoxFuture<'_, ()> {
         Box::pin(self.apply_notice(notice))
     }
+
+    fn answer_job(&self, request: JobRequest) -> BoxFuture<'_, Result<Vec<u8>, SqlError>> {
+        Box::pin(self.jobs.answer(request))
+    }
 }
 
 impl Engine {
     /// The other nodes that are configured to run queries, each with whether it is alive.
-    fn other_nodes(&self) -> Vec<(NodeId, bool)> {
+    pub(super) fn other_nodes(&self) -> Vec<(NodeId, bool)> {
         let (me, nodes) = (self.db.node().id(), self.db.node().router.view().nodes);
         let nodes = nodes
             .iter()

@@ -47,7 +47,7 @@ impl Position {
         bytes.into()
     }
 
-    fn decode(bytes: &[u8]) -> Result<Self, SqlError> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, SqlError> {
         match (bytes.first_chunk::<8>(), bytes.get(8), bytes.len()) {
             (Some(last), Some(called), 9) => Ok(Self {
                 last: i64::from_be_bytes(*last),

@@ -23,6 +23,7 @@ use pontoon_types::context::backend::{
     Backend, BackendState, Endpoints, ListedCursor, ListedStatement, Progress, Signal,
 };
 use pontoon_types::context::eval::EvalContext;
+use pontoon_types::context::job::{JobProgress, JobRecord};
 use pontoon_types::context::services::{
     ClusterAccess, NotificationAccess, SequenceAccess, SessionAccess, TransactionAccess, UserCode,
     WriteSupport,
@@ -288,6 +289,11 @@ impl NotificationAccess for StatementContext {
 }
 
 impl ClusterAccess for StatementContext {
+    fn jobs(&self) -> Result<Vec<(JobRecord, JobProgress)>, SqlError> {
+        self.shared.prevent_replay();
+        wait_blocking(self.interrupts.run(self.shared.engine.all_jobs()))
+    }
+
     fn node_start_time(&self) -> i64 {
         self.shared.engine.start_time
     }

@@ -147,7 +147,7 @@ impl Printer<'_> {
     }
 
     /// The options of CREATE ROLE, with the verifier of the password.
-    pub(super) fn attributes(&self, role: &RoleDesc) -> String {
+    fn attributes(&self, role: &RoleDesc) -> String {
         let flags = [
             (role.is_superuser, "SUPERUSER"),
             (role.inherits, "INHERIT"),

@@ -27,8 +27,11 @@ mod types;
 mod views;
 
 pub(crate) use globals::globals_script;
+#[cfg(test)]
 pub(crate) use order::SchemaScript;
 pub(crate) use rename::TableChoice;
-pub(crate) use restore::{TableScript, table_script};
+#[cfg(test)]
+pub(crate) use restore::TableScript;
+pub(crate) use restore::table_script;
 pub(crate) use selection::database_script;
 pub(crate) use sequences::SequencePositions;

@@ -27,7 +27,6 @@ use crate::engine::run::Runner;
 /// The result of [`table_script`].
 #[derive(Debug)]
 pub(crate) struct TableScript {
-    /// May create roles with their password verifiers, so it belongs in no log.
     pub(crate) script: SchemaScript,
     /// Each restored table that holds rows, partitions too: its OID in the source, and its quoted and qualified name
     /// in the target.
@@ -184,7 +183,8 @@ impl<'a> Comparison<'a> {
         Ok(true)
     }
 
-    /// CREATE ROLE for each role that the script names and the target lacks.
+    /// CREATE ROLE for each role that the script names and the target lacks. It gets no attributes, since the
+    /// target may have dropped it on purpose.
     fn missing_roles(&mut self, printer: &Printer<'_>) -> Vec<String> {
         let mut statements = Vec::new();
         for role in printer
@@ -193,10 +193,10 @@ impl<'a> Comparison<'a> {
             .filter_map(|oid| self.source.roles.get(*oid))
         {
             if self.target.roles.named(&role.name).is_err() {
-                let (name, attributes) = (&role.name, printer.attributes(role));
-                statements.push(format!("CREATE ROLE {} WITH {attributes}", quoted(name)));
+                let name = &role.name;
+                statements.push(format!("CREATE ROLE {}", quoted(name)));
                 self.notices
-                    .push(format!("role \"{name}\" does not exist and is created"));
+                    .push(format!("role \"{name}\" is created with NOLOGIN"));
             }
         }
         statements

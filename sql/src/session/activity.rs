@@ -52,7 +52,8 @@ impl Session {
         activity.query_started = Some(now);
         activity.transaction_started.get_or_insert(now);
         activity.query.clear();
-        activity.query.push_str(truncated(text, SHOWN_BYTES_MAX));
+        let shown = pontoon_parse::without_secrets(truncated(text, SHOWN_BYTES_MAX));
+        activity.query.push_str(&shown);
     }
 
     /// Marks the session as idle. The server calls it with each ReadyForQuery.

@@ -12,6 +12,7 @@
 //! * `notify`: LISTEN and NOTIFY. `calls`: statements that call functions. `nested`: the statements of functions.
 //! * `named`: the prepared statements and cursors, which a client shares with its functions.
 //! * `login`: admits a client and opens its session. `redact`: hides values in its errors.
+//! * `jobs`: BACKUP, RESTORE and the control of jobs.
 //! * `databases`: checks cluster-wide which sessions use one.
 
 mod activity;
@@ -24,6 +25,7 @@ mod databases;
 mod explain;
 mod extended;
 mod fill_table;
+mod jobs;
 mod lock_table;
 mod login;
 mod maintenance;

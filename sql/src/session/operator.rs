@@ -21,9 +21,12 @@ use crate::engine::node::Engine;
 const CATALOG_TIME_MAX: Duration = Duration::from_secs(1);
 
 impl Engine {
-    /// Starts the background task that continues the index builds of sessions and nodes that are gone.
-    pub fn start_resuming_index_builds(self: &Arc<Self>) {
+    /// Starts to run jobs, and to continue those of sessions and nodes that are gone.
+    pub fn start_jobs(self: &Arc<Self>) {
         self.spawn_index_builder(|| Arc::<super::calls::Caller>::default());
+        self.run_jobs(crate::backup::job_kinds(), || {
+            Arc::<super::calls::Caller>::default()
+        });
     }
 
     /// Formats key spans for display, using the latest catalog available within a short timeout.

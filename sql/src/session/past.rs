@@ -30,7 +30,7 @@ fn invalid(message: String) -> SqlError {
 }
 
 /// Converts the value of an AS OF clause to a timestamp. An interval is added to `now`, the cluster time.
-fn as_of_timestamp(
+pub(super) fn as_of_timestamp(
     value: &Datum,
     now: Timestamp,
     cx: &dyn EvalContext,

@@ -118,6 +118,8 @@ impl Session {
             Statement::Discard(what) => self.discard(*what).await,
             Statement::Lock(lock) => self.lock_tables(lock).await,
             Statement::Checkpoint => self.checkpoint().boxed().await,
+            Statement::Backup(statement) => self.run_backup_statement(statement).await,
+            Statement::ControlJob(action, id) => self.control_job(*action, *id).await,
             Statement::Listen(channel) => {
                 self.change_channels(ChannelChange::Listen(channel.as_str().into()));
                 done("LISTEN")
@@ -163,6 +165,7 @@ impl Session {
     pub(crate) fn utility_columns(&self, statement: &Statement) -> Option<Arc<[OutputColumn]>> {
         match statement {
             Statement::Show(name) => Some(show_columns(name)),
+            Statement::Backup(_) => Some(super::jobs::job_columns()),
             Statement::Explain(explain) => Some(super::explain::explain_columns(explain)),
             Statement::Execute(e) => self.named.statement(&e.name)?.output.clone(),
             Statement::Fetch(f) if !f.is_move => {

@@ -1,5 +1,6 @@
 //! Sessions from query string to rows, over a store in memory.
 
+mod backups;
 mod catalog_cache;
 mod catalog_keys;
 mod concurrent;

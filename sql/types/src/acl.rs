@@ -86,6 +86,13 @@ pub fn quoted_role(name: &str) -> String {
 pub struct Acl(Vec<AclItem>);
 
 impl Acl {
+    /// Replaces each role with its counterpart in another cluster.
+    pub fn map_roles(&mut self, counterpart: &dyn Fn(Oid) -> Oid) {
+        for item in &mut self.0 {
+            (item.grantee, item.grantor) = (counterpart(item.grantee), counterpart(item.grantor));
+        }
+    }
+
     /// The list of an object on which nothing was granted or revoked.
     pub fn initial(class: AclClass, owner: Oid) -> Self {
         let [public, own] = class.initial_privileges();

@@ -105,6 +105,9 @@ pub struct LoginDesc {
     /// ALTER SYSTEM SET: variables and their values at the start of a session.
     #[serde(default)]
     pub settings: Vec<(String, String)>,
+    /// New objects get OIDs from this one on. Restored objects keep theirs, which nodes may have reserved.
+    #[serde(default)]
+    pub oid_floor: u32,
 }
 
 /// All roles.

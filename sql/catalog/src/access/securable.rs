@@ -61,6 +61,23 @@ impl From<Relation> for Securable {
 }
 
 impl Securable {
+    /// Replaces each role of its owner, grants and policies with its counterpart in another cluster.
+    pub fn map_roles(&mut self, counterpart: &dyn Fn(Oid) -> Oid) {
+        let owner = counterpart(self.owner());
+        of_descriptor!(self, desc => Arc::make_mut(desc).owner = owner);
+        if let Some(grants) = self.grants_mut() {
+            for acl in grants.acl.iter_mut().chain(grants.columns.values_mut()) {
+                acl.map_roles(counterpart);
+            }
+        }
+        if let Self::Relation(table) = self {
+            let policies = &mut Arc::make_mut(table).row_security.policies;
+            for role in policies.iter_mut().flat_map(|policy| &mut policy.roles) {
+                *role = counterpart(*role);
+            }
+        }
+    }
+
     pub fn oid(&self) -> Oid {
         of_descriptor!(self, desc => desc.oid)
     }

@@ -255,7 +255,7 @@ pub fn initial_schemas() -> [SchemaDesc; 3] {
 
 /// Adds the schemas that are not stored, so that stores of older versions have them too. An existing user schema
 /// of such a name takes precedence.
-fn add_internal(snapshot: &mut CatalogSnapshot) {
+pub(super) fn add_internal(snapshot: &mut CatalogSnapshot) {
     for (oid, name, comment) in [
         (PG_TOAST, "pg_toast", "reserved schema for TOAST tables"),
         (

@@ -9,6 +9,7 @@ use pontoon_types::{FunctionDesc, Oid, TypeDesc};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::image::CatalogImage;
 use super::rows::{self, RowKind};
 use crate::access::securable::DefaultAclDesc;
 use crate::desc::{CatalogSnapshot, SchemaDesc, SequenceDesc, TableDesc};
@@ -56,6 +57,13 @@ macro_rules! descriptors {
         pub(crate) async fn load_all(snapshot: &mut CatalogSnapshot, txn: &Txn) -> Result<(), SqlError> {
             let database = snapshot.database;
             $(load::<$ty>(snapshot, txn, RowKind::$kind.span(database)).await?;)*
+            Ok(())
+        }
+
+        /// [`load_all`] from an image.
+        pub(super) fn add_all(snapshot: &mut CatalogSnapshot, image: &CatalogImage) -> Result<(), SqlError> {
+            let database = snapshot.database;
+            $(image.decode(RowKind::$kind.span(database), |oid, object| <$ty>::set(snapshot, oid, object))?;)*
             Ok(())
         }
     };

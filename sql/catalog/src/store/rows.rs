@@ -22,6 +22,7 @@
 //! jobs    ‖ 'h' ‖ storage (4) [‖ index (4)]   history marker of a dropped table or index
 //! jobs    ‖ 'i' ‖ database (4) ‖ oid (4)      job that builds an index
 //! jobs    ‖ 'm'                 exists once the stored definitions of earlier releases are migrated
+//! jobs    ‖ 'j', 'f', 'p', 'n', 'c', 'b'      the rows of jobs: see `sql/src/engine/jobs/store.rs`
 //! ```
 //!
 //! `catalog`, `state` and `jobs` are key prefixes. `storage` is the id under which a table's rows or a
@@ -92,6 +93,17 @@ pub enum RowKind {
 }
 
 impl RowKind {
+    const OF_DATABASES: [Self; 8] = [
+        Self::DefaultAcl,
+        Self::Schema,
+        Self::Table,
+        Self::Sequence,
+        Self::Type,
+        Self::Extension,
+        Self::Collation,
+        Self::Function,
+    ];
+
     pub(crate) fn byte(self) -> u8 {
         match self {
             Self::Database => b'b',
@@ -137,6 +149,19 @@ impl RowKind {
         key.extend_from_slice(&oid.0.to_be_bytes());
         key.into()
     }
+}
+
+/// The database and the kind of the descriptor with this key; `None` for the rows that all databases share.
+pub fn database_of(key: &[u8]) -> Option<(Oid, RowKind)> {
+    let (database, kind) = match key.strip_prefix(&keys::catalog_prefix()[..])? {
+        [b'D', a, b, c, d, kind, ..] => (Oid(u32::from_be_bytes([*a, *b, *c, *d])), kind),
+        [kind, _, _, _, _] => (POSTGRES_DATABASE, kind),
+        _ => return None,
+    };
+    let kind = RowKind::OF_DATABASES
+        .into_iter()
+        .find(|own| own.byte() == *kind)?;
+    Some((database, kind))
 }
 
 /// The version row.

@@ -1,7 +1,8 @@
 //! Requests between the SQL layers of nodes.
 //!
 //! * `wire`: the messages. `serve`: answers them.
-//! * `sessions`: the requests for a node's sessions, statement statistics, reserved sequence values and table locks.
+//! * `sessions`: the requests for a node's sessions, statement statistics, reserved sequence values, table locks
+//!   and jobs.
 //!
 //! Those for the tasks of distributed queries belong to [`crate::stages`].
 
@@ -23,7 +24,7 @@ use crate::stages::TaskSnapshot;
 pub use serve::answer;
 pub use sessions::{
     BackendsRequest, ContendedTablesRequest, DatabaseSessionsRequest, ForgetSequenceRequest,
-    LocalSessions, SchemaNotice, StatisticsRequest, ask_progress,
+    JobRequest, LocalSessions, SchemaNotice, StatisticsRequest, ask_progress,
 };
 pub(crate) use wire::{decode, encode};
 

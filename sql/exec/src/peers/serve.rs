@@ -21,6 +21,10 @@ pub async fn answer(
                 Err(error) => Reply::Failed(error.into()),
             }
         }
+        PeerRequest::Job(request) => match sessions.answer_job(request).await {
+            Ok(reply) => Reply::Job(reply),
+            Err(error) => Reply::Failed(error.into()),
+        },
         PeerRequest::Sessions(request) => Reply::Sessions(sessions.count(request)),
         PeerRequest::Backends(request) => Reply::Backends(sessions.backends(request)),
         PeerRequest::Statistics(request) => Reply::Statistics(sessions.statistics(request)),

@@ -1,7 +1,8 @@
-//! Inter-node requests for sessions and what they share: statement statistics, reserved sequence values and
-//! table locks.
+//! Inter-node requests for sessions and what they share: statement statistics, reserved sequence values,
+//! table locks and jobs.
 
 use futures::future::BoxFuture;
+use pontoon_base::error::SqlError;
 use pontoon_kv::{NodeId, Timestamp};
 use pontoon_types::Oid;
 use pontoon_types::acl::POSTGRES_ROLE;
@@ -24,6 +25,8 @@ pub trait LocalSessions: Sync {
     fn forget_sequence(&self, request: ForgetSequenceRequest);
     /// Follows a schema change or a table lock of another node.
     fn receive(&self, notice: SchemaNotice) -> BoxFuture<'_, ()>;
+    /// Follows a request about jobs.
+    fn answer_job(&self, request: JobRequest) -> BoxFuture<'_, Result<Vec<u8>, SqlError>>;
 }
 
 /// Asks for the statistics of a node's statements.
@@ -144,6 +147,30 @@ impl SchemaNotice {
             Self::Released(_) | Self::Committed(_) => return,
         };
         send(sql_peers, node, request).await;
+    }
+}
+
+/// A request about jobs.
+#[derive(Clone, Serialize, Deserialize)]
+pub enum JobRequest {
+    /// A job has been created or has changed its state.
+    Changed,
+    /// Runs a part of a job. Its kind defines the task and the reply.
+    Task { kind: String, task: Vec<u8> },
+}
+
+impl JobRequest {
+    /// Sends the request; `None` without a valid response.
+    pub async fn ask(
+        self,
+        sql_peers: &SqlPeers,
+        node: NodeId,
+    ) -> Option<Result<Vec<u8>, SqlError>> {
+        match send(sql_peers, node, PeerRequest::Job(self)).await? {
+            Reply::Job(reply) => Some(Ok(reply)),
+            Reply::Failed(failure) => Some(Err(failure.into())),
+            _ => None,
+        }
     }
 }
 

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::SqlPeers;
 use super::sessions::{
     BackendsRequest, ContendedTablesRequest, DatabaseSessionsRequest, ForgetSequenceRequest,
-    SchemaNotice, StatisticsRequest,
+    JobRequest, SchemaNotice, StatisticsRequest,
 };
 use crate::stages::{StageReply, StageRequest};
 
@@ -49,6 +49,8 @@ pub(super) enum PeerRequest {
     Schema(SchemaNotice),
     /// From [`pontoon_kv::Feature::Stages`] on.
     Stage(StageRequest),
+    /// From [`pontoon_kv::Feature::Jobs`] on.
+    Job(JobRequest),
 }
 
 /// Cluster version 2 reads these bytes as an empty page of rows, which is its acknowledgement.
@@ -78,6 +80,8 @@ pub(super) enum Reply {
     BackendsWithLogins(Vec<(Oid, Option<Encryption>, Backend)>),
     /// For [`PeerRequest::Stage`].
     Stage(StageReply),
+    /// For [`PeerRequest::Job`].
+    Job(Vec<u8>),
 }
 
 impl SqlPeers {

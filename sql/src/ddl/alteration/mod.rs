@@ -9,4 +9,4 @@ mod alter_column;
 pub(super) mod alter_passes;
 pub(super) mod alter_tree;
 mod rename;
-pub(super) mod rewrite;
+pub(crate) mod rewrite;

@@ -10,7 +10,8 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_catalog::access::securable::Securable;
 use pontoon_catalog::database::{DatabaseDesc, DatabaseLocale, LOCALE};
 use pontoon_catalog::desc::{
-    CatalogSnapshot, PG_TOAST, PONTOON_INTERNAL, PUBLIC, RelationKind, SequenceDesc, TableDesc,
+    CatalogSnapshot, PG_TOAST, PONTOON_INTERNAL, PUBLIC, RelationKind, SchemaDesc, SequenceDesc,
+    TableDesc,
 };
 use pontoon_catalog::settings::values::Settings;
 use pontoon_catalog::settings::variables::{self, join_set_values};
@@ -20,6 +21,7 @@ use pontoon_parse::statement::{DatabaseCommand, DatabaseOption, SetValue};
 use pontoon_types::Oid;
 use pontoon_types::collation::check_locale;
 
+use crate::ddl::change::CatalogChange;
 use crate::ddl::execute::Ddl;
 
 /// The name of the template that CREATE DATABASE copies.
@@ -176,6 +178,48 @@ pub(crate) fn store_variable(
         (_, None) => settings.retain(|(known, _)| known != name),
     }
     Ok(())
+}
+
+impl CatalogChange {
+    /// Begins the change of the empty database `to` with all objects of `from` but its relations. `counterpart` maps
+    /// the roles.
+    pub(super) fn of_new_database(
+        &self,
+        from: &CatalogSnapshot,
+        to: Oid,
+        counterpart: &dyn Fn(Oid) -> Oid,
+    ) -> Result<Self, SqlError> {
+        let empty = CatalogSnapshot::empty(to, Arc::clone(&from.databases));
+        let mut copy = self.of_database(&Arc::new(empty));
+        if !from.schemas.contains_key(&PUBLIC) {
+            copy.remove_schema(PUBLIC)?;
+        }
+        let is_stored = |schema: &&Arc<SchemaDesc>| {
+            !matches!(schema.oid, PG_TOAST | PONTOON_INTERNAL)
+                && !initial_schemas().contains(schema)
+        };
+        let objects = (from
+            .schemas
+            .values()
+            .filter(is_stored)
+            .cloned()
+            .map(Securable::Schema))
+        .chain(from.extensions.values().cloned().map(Securable::Extension))
+        .chain(from.collations.values().cloned().map(Securable::Collation))
+        .chain(from.functions.values().cloned().map(Securable::Function))
+        .chain(from.types.values().cloned().map(Securable::Type));
+        for mut object in objects {
+            object.map_roles(counterpart);
+            copy.put_securable(object)?;
+        }
+        for default_acl in from.default_acls.values() {
+            let mut default_acl = default_acl.as_ref().clone();
+            default_acl.role = counterpart(default_acl.role);
+            default_acl.acl.map_roles(counterpart);
+            copy.put(default_acl)?;
+        }
+        Ok(copy)
+    }
 }
 
 impl Ddl {
@@ -350,33 +394,7 @@ impl Ddl {
     }
 
     async fn copy_objects(&mut self, from: &CatalogSnapshot, to: Oid) -> Result<(), SqlError> {
-        let empty = CatalogSnapshot::empty(to, Arc::clone(&from.databases));
-        let mut copy = self.change.of_database(&Arc::new(empty));
-        if !from.schemas.contains_key(&PUBLIC) {
-            copy.remove_schema(PUBLIC)?;
-        }
-        for schema in from.schemas.values() {
-            if !matches!(schema.oid, PG_TOAST | PONTOON_INTERNAL)
-                && !initial_schemas().contains(schema)
-            {
-                copy.put_schema(schema.as_ref().clone())?;
-            }
-        }
-        for extension in from.extensions.values() {
-            copy.put(extension.as_ref().clone())?;
-        }
-        for collation in from.collations.values() {
-            copy.put(collation.as_ref().clone())?;
-        }
-        for function in from.functions.values() {
-            copy.put(function.as_ref().clone())?;
-        }
-        for default_acl in from.default_acls.values() {
-            copy.put(default_acl.as_ref().clone())?;
-        }
-        for ty in from.types.values() {
-            copy.put(ty.as_ref().clone())?;
-        }
+        let mut copy = self.change.of_new_database(from, to, &|role| role)?;
         for old in from.tables.values() {
             let mut table = TableDesc::clone(old);
             if table.kind == RelationKind::Table {

@@ -3,6 +3,7 @@
 //! * `view_use`: the views that use a column.
 
 pub(super) mod database;
+pub(super) mod restored;
 
 mod schema;
 mod sequence;

@@ -176,7 +176,7 @@ async fn an_interrupted_build_is_unused_until_a_node_finishes_it() {
     c.check("UPDATE t SET a = a + 1000 WHERE id IN (5, 505)", "UPDATE 2")
         .await;
 
-    engine.start_resuming_index_builds();
+    engine.start_jobs();
     let is_finished = async {
         while c.sql(is_valid).await != "t\nSELECT 1" {
             sleep(Duration::from_millis(10)).await;

@@ -301,11 +301,12 @@ async fn an_unrelated_database_gets_what_the_tables_need() {
     let restored = restore(&engine, &source, &[("orders", "")], "")
         .await
         .unwrap();
-    assert!(restored.notices.contains(&created("role \"clerk\"")));
+    let without_login = "role \"clerk\" is created with NOLOGIN".to_owned();
+    assert!(restored.notices.contains(&without_login));
     client
         .check(
             "SELECT rolcanlogin FROM pg_roles WHERE rolname = 'clerk'",
-            "t\nSELECT 1",
+            "f\nSELECT 1",
         )
         .await;
 }

@@ -3,6 +3,7 @@
 //! * `eval`, `catalog`: what every context has. `services`: what a context may lack.
 //! * `fixed_settings`: a context that depends on no session.
 //! * `backend`, `statistics`: the rows of `pg_stat_activity` and `pg_stat_statements`.
+//! * `job`: the rows of `pontoon_internal.jobs`.
 //! * `stored`: identifies an object, such as a table, whose storage size the catalog reports.
 //! * `advisory`: requests from the advisory lock functions to their session.
 
@@ -11,6 +12,7 @@ pub mod backend;
 pub mod catalog;
 pub mod eval;
 pub mod fixed_settings;
+pub mod job;
 pub mod services;
 pub mod statistics;
 pub mod stored;

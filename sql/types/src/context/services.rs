@@ -12,6 +12,7 @@ use crate::context::backend::{
     Backend, Endpoints, ListedCursor, ListedStatement, Progress, Signal,
 };
 use crate::context::eval::EvalContext;
+use crate::context::job::{JobProgress, JobRecord};
 use crate::context::statistics::{StatementFilter, StatementStatistics};
 use crate::context::stored::StoredObject;
 use crate::datum::Datum;
@@ -170,6 +171,8 @@ pub trait NotificationAccess: Send + Sync {
 pub trait ClusterAccess: Send + Sync {
     /// Microseconds since 1970-01-01 UTC at the start of the node.
     fn node_start_time(&self) -> i64;
+    /// The unfinished jobs, and the latest finished ones.
+    fn jobs(&self) -> Result<Vec<(JobRecord, JobProgress)>, SqlError>;
     /// The backends that block the given one on a row lock.
     fn blocking_pids(&self, backend: i32) -> Result<Vec<i32>, SqlError>;
     /// The sessions of all nodes.

@@ -1,0 +1,38 @@
+//! Backups and restores, as [jobs](crate::engine::jobs). `docs/internals/backups.md` has the argument and the format.
+//!
+//! A *full backup* is a read at one timestamp. *Segments* record the changes between timestamps. A *series* is all
+//! that one cluster has written for one *scope*: the cluster, some databases or some tables.
+//!
+//! * `files`: the target and what it holds. `scope`: what a series covers. `options`: those of the statements.
+//! * `full`, `record`: write a full backup, and a segment. `single`: the job of BACKUP. `schedule`: that of
+//!   SCHEDULE BACKUP. `restore`: that of RESTORE.
+//! * `counters`: the positions of sequences.
+//! * `inspect`: lists and verifies backups, without a cluster.
+
+mod counters;
+mod files;
+mod full;
+mod inspect;
+pub(crate) mod options;
+mod record;
+pub(crate) mod restore;
+pub(crate) mod schedule;
+pub(crate) mod scope;
+pub(crate) mod single;
+
+use std::sync::Arc;
+
+pub(crate) use files::names::timestamp_named;
+pub(crate) use full::BackupWork;
+pub use inspect::{BackupSummary, Verification, list_backups, verify_backups};
+
+use crate::engine::jobs::JobKind;
+
+/// The kinds of jobs of this module.
+pub(crate) fn job_kinds() -> Vec<Arc<dyn JobKind>> {
+    vec![
+        Arc::new(single::SingleBackup),
+        Arc::new(schedule::Schedule),
+        Arc::new(restore::Restore),
+    ]
+}

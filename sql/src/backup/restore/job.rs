@@ -1,0 +1,185 @@
+//! The job of RESTORE: stages the rows, and then adds the objects to the catalog.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_catalog::database::{DatabaseDesc, TEMPLATE0};
+use pontoon_catalog::desc::{CatalogSnapshot, RelationKind};
+use pontoon_kv::Timestamp;
+use pontoon_types::Oid;
+
+use super::plan::{OpenBackup, RestoreWork, RestoredObjects, table_choices};
+use super::staging::{Staging, StorageMap};
+use super::tables::create_tables;
+use crate::backup::files::inventory::Series;
+use crate::backup::files::names::time_text;
+use crate::backup::files::target::Target;
+use crate::backup::scope::with_partitions;
+use crate::ddl::{RestoredDatabase, restore_databases};
+use crate::engine::jobs::{Job, JobKind};
+use crate::engine::table_lock::Queueing;
+
+pub(super) const KIND: &str = "restore";
+/// How long a restore waits for the cluster's time to pass that of the backup.
+const CLOCK_WAIT_MAX: Duration = Duration::from_secs(60);
+
+pub(crate) struct Restore;
+
+impl JobKind for Restore {
+    fn name(&self) -> &'static str {
+        KIND
+    }
+
+    fn run<'a>(&'a self, job: &'a Job) -> BoxFuture<'a, Result<(), SqlError>> {
+        Box::pin(async move {
+            let work: RestoreWork = job.work()?;
+            await_clock(job, work.at).await?;
+            let target = Target::reopen(&work.access).await?;
+            let series = Series::read(&target, &work.series).await?;
+            let backup = OpenBackup::read(&target, &series, &work.manifest, work.at).await?;
+            let (databases, chosen) = match &work.objects {
+                RestoredObjects::Databases(all, _) => {
+                    (Vec::from_iter(all.iter().map(|(oid, _)| *oid)), None)
+                }
+                RestoredObjects::Tables { source, chosen, .. } => (
+                    vec![*source],
+                    Some(Vec::from_iter(chosen.iter().map(|(oid, _)| *oid))),
+                ),
+            };
+            let catalogs = databases.iter().map(|oid| backup.snapshot(*oid));
+            let catalogs: Vec<_> = catalogs.collect::<Result<_, _>>()?;
+            let (tables, sequences) = storages(&catalogs, chosen.as_deref());
+            let map = StorageMap::of(job, tables, sequences).await?;
+            let staging = Staging {
+                job,
+                work: &work,
+                target: &target,
+                backup: &backup,
+                map: &map,
+            };
+            Box::pin(staging.load_rows(&databases)).await?;
+            Box::pin(staging.apply_changes(&series)).await?;
+            let catalogs = Vec::from_iter(catalogs.iter().map(|own| map.staged(own)));
+            let outcome = format!("restored as of {}", time_text(work.at));
+            match (&work.objects, catalogs.first()) {
+                (RestoredObjects::Databases(all, is_cluster), _) => {
+                    Box::pin(add_databases(&staging, all, catalogs, *is_cluster, outcome)).await
+                }
+                (RestoredObjects::Tables { target, chosen, .. }, Some(source)) => {
+                    job.report(|progress| {
+                        (progress.status, progress.total) = ("creating the tables".into(), 0)
+                    });
+                    Box::pin(create_tables(
+                        &staging,
+                        source,
+                        &table_choices(chosen),
+                        *target,
+                        outcome,
+                    ))
+                    .await
+                }
+                (RestoredObjects::Tables { .. }, None) => {
+                    Err(SqlError::internal("a restore without a database"))
+                }
+            }
+        })
+    }
+
+    fn revert<'a>(&'a self, job: &'a Job) -> BoxFuture<'a, Result<(), SqlError>> {
+        Box::pin(async move {
+            let txn = job.begin().await?;
+            StorageMap::noted(job)
+                .await?
+                .unwrap_or_default()
+                .drop_all(&txn)?;
+            txn.commit().await?;
+            job.engine.wake_dropped_storage_removal();
+            Ok(())
+        })
+    }
+
+    fn can_run_here<'a>(&'a self, work: &'a str) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            match serde_json::from_str::<RestoreWork>(work) {
+                Ok(work) => Target::is_shared(&work.access).await,
+                Err(_) => true,
+            }
+        })
+    }
+}
+
+/// Hidden row ids are timestamps, so new ones must be above those of the backup.
+async fn await_clock(job: &Job, at: Timestamp) -> Result<(), SqlError> {
+    loop {
+        let now = job.engine.db.now().await?;
+        let behind = Duration::from_millis((at.millis() + 1).saturating_sub(now.millis()));
+        if now > at {
+            return Ok(());
+        }
+        if behind > CLOCK_WAIT_MAX {
+            let message = format!(
+                "the backup is of {}, but the cluster's time is {}",
+                time_text(at),
+                time_text(now)
+            );
+            return Err(
+                SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                    .with_hint("Set the clocks of the nodes."),
+            );
+        }
+        tokio::time::sleep(behind).await;
+    }
+}
+
+/// The storage ids of the tables, or of the `chosen` ones, and those of all sequences.
+fn storages(catalogs: &[Arc<CatalogSnapshot>], chosen: Option<&[Oid]>) -> (Vec<u32>, Vec<u32>) {
+    let (mut tables, mut sequences) = (Vec::new(), Vec::new());
+    for catalog in catalogs {
+        let own = match chosen {
+            Some(chosen) => with_partitions(catalog, chosen),
+            None => catalog
+                .tables
+                .values()
+                .filter(|own| own.kind == RelationKind::Table)
+                .collect(),
+        };
+        tables.extend(own.iter().map(|table| table.storage));
+        sequences.extend(catalog.sequences.values().map(|own| own.storage));
+    }
+    (tables, sequences)
+}
+
+async fn add_databases(
+    staging: &Staging<'_>,
+    names: &[(Oid, String)],
+    catalogs: Vec<Arc<CatalogSnapshot>>,
+    is_cluster: bool,
+    outcome: String,
+) -> Result<(), SqlError> {
+    let Staging { job, backup, .. } = staging;
+    staging.build_indexes(&Vec::from_iter(&catalogs)).await?;
+    let mut databases = Vec::new();
+    for ((oid, name), objects) in names.iter().zip(catalogs) {
+        let database = backup.shared.databases.0.get(oid);
+        let database =
+            database.ok_or_else(|| SqlError::internal("a restored database has no descriptor"))?;
+        let database = DatabaseDesc {
+            name: name.clone(),
+            ..DatabaseDesc::clone(database)
+        };
+        databases.push(RestoredDatabase { database, objects });
+    }
+    // No restore changes this database.
+    let runner = job.runner(TEMPLATE0, job.begin().await?)?;
+    let roles = (&*backup.shared.roles, backup.image.oid_ceiling()?);
+    let adding = async {
+        let (change, notices) = restore_databases(&runner, &databases, roles, is_cluster).await?;
+        job.succeed_in(&runner.txn, outcome, notices).await?;
+        change.commit(&runner, Queueing::Yielding).await
+    };
+    let added = Box::pin(adding).await;
+    runner.shared.release_locks();
+    added
+}

@@ -1,0 +1,15 @@
+//! Restores a cluster, databases or tables to a moment.
+//!
+//! The job *stages* the rows under new storage ids, of which the catalog knows nothing, and then adds the objects in
+//! one transaction. So nothing is visible before the end, and a failure leaves only storage to remove.
+//!
+//! * `plan`: chooses the backup, and finds the objects in it. `job`: the steps of the job.
+//! * `staging`: loads rows, applies changes and builds indexes. `tables`: creates single tables by SQL.
+
+mod job;
+mod plan;
+mod staging;
+mod tables;
+
+pub(super) use job::Restore;
+pub(crate) use plan::{RestoreRequest, start};

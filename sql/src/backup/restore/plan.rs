@@ -1,0 +1,447 @@
+//! Chooses the backup for a RESTORE and finds its objects there. It raises the errors that need no rows, so most
+//! failures come before there is a job.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use pontoon_base::error::{SqlError, SqlState};
+use pontoon_catalog::database::DatabaseDesc;
+use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
+use pontoon_catalog::names;
+use pontoon_catalog::store::cache::SharedObjects;
+use pontoon_catalog::store::image::CatalogImage;
+use pontoon_kv::{Timestamp, TxnOptions, WrittenVersion};
+use pontoon_parse::statement::{BackupObjects, Name};
+use pontoon_types::Oid;
+use serde::{Deserialize, Serialize};
+
+use super::job::KIND;
+use crate::backup::files::inventory::{Segment, Series, missing_changes};
+use crate::backup::files::location::Location;
+use crate::backup::files::manifest::Manifest;
+use crate::backup::files::names::time_text;
+use crate::backup::files::target::{Target, TargetAccess, missing};
+use crate::backup::files::versions;
+use crate::backup::options::BackupOptions;
+use crate::backup::scope::{Scope, with_partitions};
+use crate::ddl::check_restorable;
+use crate::engine::Engine;
+use crate::engine::run::Runner;
+use crate::script::{SequencePositions, TableChoice, table_script};
+
+/// A RESTORE statement.
+pub(crate) struct RestoreRequest<'a> {
+    pub(crate) url: &'a str,
+    pub(crate) objects: &'a BackupObjects,
+    /// `None` for the latest.
+    pub(crate) moment: Option<Timestamp>,
+    pub(crate) options: &'a BackupOptions,
+}
+
+/// What a job restores, by the OIDs in the backup.
+#[derive(Serialize, Deserialize)]
+pub(super) enum RestoredObjects {
+    /// Databases with their new names, and whether they are the whole cluster.
+    Databases(Vec<(Oid, String)>, bool),
+    Tables {
+        source: Oid,
+        /// The database of this cluster that gets them.
+        target: Oid,
+        /// Each with its new schema and name, if it has one.
+        chosen: Vec<(Oid, Option<(String, String)>)>,
+    },
+}
+
+/// The work of the job. It holds secrets.
+#[derive(Serialize, Deserialize)]
+pub(super) struct RestoreWork {
+    pub(super) access: TargetAccess,
+    pub(super) series: String,
+    pub(super) manifest: String,
+    pub(super) at: Timestamp,
+    pub(super) objects: RestoredObjects,
+    pub(super) rate: Option<u64>,
+}
+
+/// A backup, with its catalog as of the moment of a restore.
+pub(super) struct OpenBackup {
+    pub(super) manifest: Manifest,
+    /// The catalog of the full backup, which describes its files.
+    pub(super) base: CatalogImage,
+    pub(super) counters: Vec<WrittenVersion>,
+    pub(super) image: CatalogImage,
+    pub(super) shared: SharedObjects,
+}
+
+/// The segments that lead from `start` to `at`, each with its end.
+pub(super) fn segments(
+    series: &Series,
+    start: Timestamp,
+    at: Timestamp,
+) -> Result<Vec<(Timestamp, &Segment)>, SqlError> {
+    let (mut needed, mut end) = (Vec::new(), start);
+    for segment in series.chain(start) {
+        if end >= at {
+            break;
+        }
+        end = segment.0;
+        needed.push(segment);
+    }
+    match end >= at {
+        true => Ok(needed),
+        false => Err(missing_changes(end, series.gap_after(end).unwrap_or(at))),
+    }
+}
+
+impl OpenBackup {
+    pub(super) async fn read(
+        target: &Target,
+        series: &Series,
+        path: &str,
+        at: Timestamp,
+    ) -> Result<Self, SqlError> {
+        let manifest = Manifest::read(target, path).await?;
+        let (base, counters) = manifest.read_catalog(target).await?;
+        let (mut image, mut applied) = (CatalogImage(base.0.clone()), manifest.at);
+        for (end, segment) in segments(series, manifest.at, at)? {
+            for (_, file) in segment.0.iter().filter(|(name, _)| name.has_catalog) {
+                for version in versions::read(target, &file.path).await? {
+                    if applied < version.commit
+                        && version.commit <= at
+                        && CatalogImage::span().contains(&version.key)
+                    {
+                        image.set(version.key, version.value);
+                    }
+                }
+            }
+            applied = end;
+        }
+        let shared = image.shared()?;
+        Ok(Self {
+            manifest,
+            base,
+            counters,
+            image,
+            shared,
+        })
+    }
+
+    pub(super) fn snapshot(&self, database: Oid) -> Result<Arc<CatalogSnapshot>, SqlError> {
+        self.image.snapshot(&self.shared, database).map(Arc::new)
+    }
+
+    fn database(&self, name: &str, at: Timestamp) -> Result<Arc<DatabaseDesc>, SqlError> {
+        let held = self
+            .shared
+            .databases
+            .0
+            .values()
+            .filter(|own| self.manifest.scope.has_database(own.oid));
+        held.clone()
+            .find(|own| own.name == name)
+            .cloned()
+            .ok_or_else(|| {
+                let names = Vec::from_iter(held.map(|own| own.name.as_str())).join(", ");
+                let message = format!("the backup has no database \"{name}\" at {}", time_text(at));
+                SqlError::new(SqlState::INVALID_CATALOG_NAME, message)
+                    .with_detail(format!("It has {names}."))
+            })
+    }
+
+    /// The objects that a statement names. `present` is the catalog of its session.
+    fn find(
+        &self,
+        objects: &BackupObjects,
+        at: Timestamp,
+        runner: &Runner,
+        present: &CatalogSnapshot,
+    ) -> Result<RestoredObjects, SqlError> {
+        let scope = &self.manifest.scope;
+        let lacks = |what| {
+            let message = format!("the backup is of {}, not of {what}", self.manifest.contents);
+            SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+                .with_hint("Name what it has with RESTORE DATABASE or RESTORE TABLE.")
+        };
+        match objects {
+            BackupObjects::Cluster if *scope != Scope::Cluster => Err(lacks("a cluster")),
+            BackupObjects::Databases(_) if scope.chosen_tables().is_some() => {
+                Err(lacks("databases"))
+            }
+            BackupObjects::Cluster => {
+                let all = self
+                    .shared
+                    .databases
+                    .0
+                    .values()
+                    .filter(|own| scope.has_database(own.oid));
+                Ok(RestoredObjects::Databases(
+                    all.map(|own| (own.oid, own.name.clone())).collect(),
+                    true,
+                ))
+            }
+            BackupObjects::Databases(named) => {
+                let mut all: Vec<(Oid, String)> = Vec::new();
+                for (old, new) in named {
+                    let (oid, name) = (self.database(old, at)?.oid, new.as_ref().unwrap_or(old));
+                    if all.iter().any(|own| own.0 == oid || own.1 == *name) {
+                        return Err(named_twice(name));
+                    }
+                    all.push((oid, name.clone()));
+                }
+                Ok(RestoredObjects::Databases(all, false))
+            }
+            BackupObjects::Tables(named) => self.find_tables(named, at, runner, present),
+        }
+    }
+
+    fn find_tables(
+        &self,
+        named: &[(Name, Option<Name>)],
+        at: Timestamp,
+        runner: &Runner,
+        present: &CatalogSnapshot,
+    ) -> Result<RestoredObjects, SqlError> {
+        let own_name = present
+            .databases
+            .0
+            .get(&present.database)
+            .map_or("", |own| &own.name);
+        let database_of = |name: &Name| match &names::parts(name)[..] {
+            [database, _, _] => database.clone(),
+            _ => own_name.to_owned(),
+        };
+        let databases = BTreeSet::from_iter(named.iter().map(|(name, _)| database_of(name)));
+        let (Some(database), 1) = (databases.first(), databases.len()) else {
+            return Err(SqlError::unsupported(
+                "restoring tables of several databases in one statement",
+            ));
+        };
+        let database = self
+            .database(database, at)
+            .map_err(|error| error.with_hint("Name the tables as database.schema.table."))?;
+        let (source, mut chosen) = (self.snapshot(database.oid)?, Vec::<(Oid, _)>::new());
+        let held = self.manifest.scope.tables(&source);
+        for (name, new) in named {
+            let absent = || {
+                let message = format!(
+                    "the backup has no table \"{}\" at {}",
+                    names::parts(name).join("."),
+                    time_text(at)
+                );
+                SqlError::new(SqlState::UNDEFINED_TABLE, message)
+            };
+            let table =
+                names::table(&source, &runner.values.search_path, name).map_err(|_| absent())?;
+            let is_held = |own: &&Arc<TableDesc>| held.iter().any(|held| held.oid == own.oid);
+            if !source.tables.contains_key(&table.oid)
+                || !with_partitions(&source, &[table.oid]).iter().all(is_held)
+            {
+                return Err(absent());
+            }
+            if chosen.iter().any(|(oid, _)| *oid == table.oid) {
+                return Err(named_twice(&table.name));
+            }
+            let new = new
+                .as_ref()
+                .map(|new| names::split(present, new))
+                .transpose()?;
+            let in_schema = |(schema, name): (Option<String>, String)| {
+                (schema.unwrap_or_else(|| table.schema_name.clone()), name)
+            };
+            chosen.push((table.oid, new.map(in_schema)));
+        }
+        Ok(RestoredObjects::Tables {
+            source: database.oid,
+            target: present.database,
+            chosen,
+        })
+    }
+}
+
+fn named_twice(name: &str) -> SqlError {
+    SqlError::new(
+        SqlState::DUPLICATE_OBJECT,
+        format!("\"{name}\" is named more than once"),
+    )
+}
+
+pub(super) fn table_choices(chosen: &[(Oid, Option<(String, String)>)]) -> Vec<TableChoice> {
+    let choices = chosen.iter().cloned();
+    choices
+        .map(|(oid, new_name)| TableChoice { oid, new_name })
+        .collect()
+}
+
+/// The series of the one cluster that the request means, the latest first.
+///
+/// A new cluster that backs up to the same place must not restore its own empty state, so a whole restore prefers
+/// another cluster's. A partial one prefers this cluster's.
+fn candidates(
+    mut all: Vec<Series>,
+    request: &RestoreRequest<'_>,
+    engine: &Engine,
+    location: &Location,
+) -> Result<Vec<Series>, SqlError> {
+    let cluster_of = |series: &Series| series.name.split('-').next().unwrap_or_default().to_owned();
+    let (own, is_whole) = (
+        Scope::Cluster.series(&engine.db),
+        matches!(request.objects, BackupObjects::Cluster),
+    );
+    all.retain(|series| {
+        series.last_moment().is_some()
+            && request
+                .options
+                .series
+                .as_ref()
+                .is_none_or(|name| *name == series.name)
+    });
+    let mut prefer = |is_preferred: &dyn Fn(&Series) -> bool| {
+        if all.iter().any(is_preferred) {
+            all.retain(is_preferred);
+        }
+    };
+    prefer(&|series| request.moment.is_none() || series.point(request.moment).is_ok());
+    prefer(&|series| (cluster_of(series) == own) != is_whole);
+    all.sort_by_key(|series| std::cmp::Reverse(series.last_moment()));
+    let described = |series: &Series| {
+        format!(
+            "{} (until {})",
+            series.name,
+            time_text(series.last_moment().unwrap_or_default())
+        )
+    };
+    match BTreeSet::from_iter(all.iter().map(cluster_of)).len() {
+        1 => Ok(all),
+        0 => {
+            let series = request
+                .options
+                .series
+                .as_ref()
+                .map(|name| format!(" of series \"{name}\""));
+            let message = format!(
+                "there is no finished backup{} in {location}",
+                series.unwrap_or_default()
+            );
+            Err(SqlError::new(SqlState::UNDEFINED_FILE, message))
+        }
+        clusters => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("{location} has backups of {clusters} clusters"),
+        )
+        .with_detail(format!(
+            "Its series are {}.",
+            Vec::from_iter(all.iter().map(described)).join(", ")
+        ))
+        .with_hint("Choose one with WITH (series = '...').")),
+    }
+}
+
+/// Starts a restore for the session of `runner`, and returns the id of its job.
+pub(crate) async fn start(
+    runner: &Runner,
+    present: &Arc<CatalogSnapshot>,
+    request: RestoreRequest<'_>,
+) -> Result<u32, SqlError> {
+    let (engine, location) = (&runner.shared.engine, Location::parse(request.url)?);
+    let target = Target::open(location.clone(), request.options.passphrase.as_deref()).await?;
+    let mut first_error = None;
+    for series in candidates(
+        Series::list(&target, "").await?,
+        &request,
+        engine,
+        &location,
+    )? {
+        let point = series.point(request.moment)?;
+        let backup = OpenBackup::read(&target, &series, point.manifest, point.at).await?;
+        let objects = match backup.find(request.objects, point.at, runner, present) {
+            Ok(objects) => objects,
+            Err(error) => {
+                first_error.get_or_insert(error);
+                continue;
+            }
+        };
+        let contents = check(runner, present, &backup, &objects).await?;
+        let found = series
+            .fulls
+            .get(&backup.manifest.at)
+            .into_iter()
+            .flat_map(|own| &own.others);
+        let found = BTreeSet::from_iter(found.map(|own| &own.path));
+        if let (RestoredObjects::Databases(_, true), Some(lost)) = (
+            &objects,
+            backup
+                .manifest
+                .rows_files()
+                .find(|own| !found.contains(&own.file.path)),
+        ) {
+            return Err(missing(&lost.file.path));
+        }
+        let description = format!(
+            "restore of {contents} from {location} as of {}",
+            time_text(point.at)
+        );
+        let work = RestoreWork {
+            access: target.access,
+            series: series.name.clone(),
+            manifest: point.manifest.to_owned(),
+            at: point.at,
+            objects,
+            rate: request.options.rate,
+        };
+        let txn = engine.db.begin(TxnOptions::default()).await?;
+        let job = engine
+            .create_job(
+                &txn,
+                (KIND, description),
+                runner.values.identity.current(),
+                &work,
+            )
+            .await?;
+        txn.commit().await?;
+        return Ok(engine.start_job(job).await);
+    }
+    Err(first_error.unwrap_or_else(|| SqlError::internal("there is no candidate")))
+}
+
+/// Fails if a name is taken. Returns the objects, for people.
+async fn check(
+    runner: &Runner,
+    present: &Arc<CatalogSnapshot>,
+    backup: &OpenBackup,
+    objects: &RestoredObjects,
+) -> Result<String, SqlError> {
+    let engine = &runner.shared.engine;
+    match objects {
+        RestoredObjects::Databases(all, is_cluster) => {
+            let txn = engine.begin_reading().await?;
+            for (_, name) in all {
+                check_restorable(engine, &txn, name).await?;
+            }
+            let names = Vec::from_iter(all.iter().map(|(_, name)| name.as_str())).join(", ");
+            Ok(if *is_cluster {
+                "the cluster".into()
+            } else {
+                format!("database {names}")
+            })
+        }
+        RestoredObjects::Tables { source, chosen, .. } => {
+            let source = backup.snapshot(*source)?;
+            table_script(
+                engine,
+                &source,
+                &SequencePositions::new(),
+                &table_choices(chosen),
+                present,
+            )
+            .await?;
+            let name = |(oid, new): &(Oid, Option<(String, String)>)| match new {
+                Some((_, name)) => Some(name.clone()),
+                None => source.tables.get(oid).map(|own| own.name.clone()),
+            };
+            Ok(format!(
+                "table {}",
+                Vec::from_iter(chosen.iter().filter_map(name)).join(", ")
+            ))
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! BACKUP, SCHEDULE BACKUP and RESTORE, which start a job and wait for it, and PAUSE, RESUME and CANCEL JOB.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use pontoon_base::error::{Severity, SqlError, SqlState};
+use pontoon_bind::tree::OutputColumn;
+use pontoon_catalog::access::rights::denied;
+use pontoon_catalog::desc::{CatalogSnapshot, RelationKind};
+use pontoon_catalog::names;
+use pontoon_catalog::relations::temporary::TEMPORARY;
+use pontoon_kv::Timestamp;
+use pontoon_parse::statement::{BackupAction, BackupObjects, BackupStatement, JobAction};
+use pontoon_plan::result::{Outcome, RowsTag};
+use pontoon_types::context::job::JobState;
+use pontoon_types::{Datum, Oid, PgType};
+
+use super::past::as_of_timestamp;
+use super::state::{Session, read_only_error};
+use super::statement::{done, text_column};
+use crate::backup::options::BackupOptions;
+use crate::backup::restore::{self, RestoreRequest};
+use crate::backup::scope::Scope;
+use crate::backup::{BackupWork, schedule, single, timestamp_named};
+use crate::engine::context::snapshot_named;
+use crate::engine::run::{ReadyRows, Runner};
+
+/// The columns of the row that a statement returns about its job.
+pub(super) fn job_columns() -> Arc<[OutputColumn]> {
+    let id = OutputColumn {
+        ty: PgType::new(Oid::INT8),
+        ..text_column("job_id")
+    };
+    Arc::from([id, text_column("state"), text_column("status")])
+}
+
+/// The scope of a backup, and its description.
+fn scope_of(
+    objects: &BackupObjects,
+    runner: &Runner,
+    catalog: &CatalogSnapshot,
+) -> Result<(Scope, String), SqlError> {
+    let (mut oids, mut shown) = (BTreeSet::new(), Vec::new());
+    match objects {
+        BackupObjects::Cluster => Ok((Scope::Cluster, "the cluster".to_owned())),
+        BackupObjects::Databases(named) => {
+            for (name, _) in named {
+                oids.insert(catalog.databases.named(name)?.oid);
+                shown.push(name.clone());
+            }
+            Ok((
+                Scope::Databases(oids),
+                format!("database {}", shown.join(", ")),
+            ))
+        }
+        BackupObjects::Tables(named) => {
+            for (name, _) in named {
+                let table = names::table(catalog, &runner.values.search_path, name)?;
+                let is_stored =
+                    catalog.tables.contains_key(&table.oid) && table.schema != TEMPORARY;
+                if table.kind != RelationKind::Table || table.is_materialized() || !is_stored {
+                    let message = format!("\"{}\" is not a permanent table", table.name);
+                    return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+                }
+                oids.insert(table.oid);
+                shown.push(table.name.clone());
+            }
+            Ok((
+                Scope::Tables(catalog.database, oids),
+                format!("table {}", shown.join(", ")),
+            ))
+        }
+    }
+}
+
+/// The moment after AT: a time as for AS OF SYSTEM TIME, an exported snapshot, or a stamp from the name of a file.
+async fn moment_of(
+    text: &str,
+    runner: &Runner,
+    catalog: &Arc<CatalogSnapshot>,
+) -> Result<Timestamp, SqlError> {
+    if let Some(exact) = timestamp_named(text).or_else(|| snapshot_named(text)) {
+        return Ok(exact);
+    }
+    let now = runner.shared.engine.db.now().await?;
+    as_of_timestamp(&Datum::text(text), now, &*runner.eval(catalog)).map_err(|error| {
+        let message = format!("\"{text}\" is not a moment in the past");
+        SqlError::new(error.state, message)
+            .with_hint("Give a time, as in '2026-01-31 12:00:00+00' or '-10 minutes'.")
+    })
+}
+
+async fn start_job(
+    statement: &BackupStatement,
+    options: &BackupOptions,
+    runner: &Runner,
+    catalog: &Arc<CatalogSnapshot>,
+) -> Result<u32, SqlError> {
+    let (engine, owner) = (&runner.shared.engine, runner.values.identity.current());
+    let BackupStatement {
+        action,
+        objects,
+        url,
+        ..
+    } = statement;
+    if let BackupAction::Restore(moment) = action {
+        let moment = match moment {
+            Some(text) => Some(moment_of(text, runner, catalog).await?),
+            None => None,
+        };
+        let request = RestoreRequest {
+            url,
+            objects,
+            moment,
+            options,
+        };
+        return Box::pin(restore::start(runner, catalog, request)).await;
+    }
+    let scope = scope_of(objects, runner, catalog)?;
+    if options.is_incremental || *action == BackupAction::Schedule {
+        single::check_recordable(&scope.0)?;
+    }
+    let work = BackupWork::new(url, scope, options).await?;
+    match action {
+        BackupAction::Schedule => schedule::start(engine, work, options, owner).await,
+        _ => single::start(engine, work, options.is_incremental, owner).await,
+    }
+}
+
+impl Session {
+    pub(super) fn run_backup_statement<'a>(
+        &'a mut self,
+        statement: &'a BackupStatement,
+    ) -> BoxFuture<'a, Result<Outcome, SqlError>> {
+        Box::pin(async move {
+            let command = statement.command();
+            self.require_nothing_to_commit(command)?;
+            if self.is_read_only() && statement.action != BackupAction::Now {
+                return Err(read_only_error(command));
+            }
+            let (runner, catalog) = self.newest_for_lookup().await?;
+            if !runner.rights(&catalog).is_superuser() {
+                return Err(denied(format!("must be superuser to run {command}")));
+            }
+            self.shared.before_unrecorded_effect()?;
+            let options = BackupOptions::of(statement, &*runner.eval(&catalog))?;
+            let starting = Box::pin(start_job(statement, &options, &runner, &catalog));
+            let (id, engine) = (
+                runner.interrupts.run(starting).await?,
+                &runner.shared.engine,
+            );
+            let (mut state, mut status) = (JobState::Running, Datum::Null);
+            if !options.is_detached && statement.action != BackupAction::Schedule {
+                let finished = runner.interrupts.run(engine.await_job(id)).await;
+                if finished.is_err()
+                    && runner.interrupts.check().is_err()
+                    && !engine.jobs.is_node_stopping()
+                {
+                    drop(engine.control_job(id, JobAction::Cancel, None).await);
+                }
+                let job = finished?;
+                for notice in job.notices {
+                    self.shared.notice(SqlError::notice(
+                        Severity::Notice,
+                        SqlState::SUCCESSFUL_COMPLETION,
+                        notice,
+                    ));
+                }
+                (state, status) = (job.state, job.outcome.map_or(Datum::Null, Datum::text));
+            }
+            let row = vec![Datum::Int8(id.into()), Datum::text(state.name()), status];
+            Ok(Outcome::Rows {
+                columns: job_columns(),
+                source: Box::new(ReadyRows(Some(vec![row]))),
+                tag: RowsTag::Fixed(command),
+            })
+        })
+    }
+
+    pub(super) fn control_job(
+        &mut self,
+        action: JobAction,
+        id: i64,
+    ) -> BoxFuture<'_, Result<Outcome, SqlError>> {
+        Box::pin(async move {
+            self.require_no_block(action.command())?;
+            if self.is_read_only() {
+                return Err(read_only_error(action.command()));
+            }
+            let (runner, catalog) = self.newest_for_lookup().await?;
+            self.shared.before_unrecorded_effect()?;
+            let role = runner.values.identity.current();
+            let may_control = |owner| catalog.rights(role).has_privileges_of(owner);
+            let controlling = runner.shared.engine.control_job(
+                id.try_into().unwrap_or(0),
+                action,
+                Some(&may_control),
+            );
+            runner.interrupts.run(controlling).await?;
+            done(action.command())
+        })
+    }
+}
