@@ -77,6 +77,18 @@ cargo_deny() {
   "$home/bin/cargo-deny" "$@"
 }
 
+# need_s3: installs SeaweedFS from conda-forge, and names it in PONTOON_WEED unless that is set.
+need_s3() {
+  [ -z "${PONTOON_WEED:-}" ] || return 0
+  local home=$cache/seaweedfs
+  if [ ! -x "$home/bin/weed" ]; then
+    say "installing SeaweedFS"
+    command -v micromamba >/dev/null || { echo "set PONTOON_WEED to SeaweedFS's weed, or install micromamba" >&2; return 1; }
+    micromamba create -q -y -p "$home" -c conda-forge seaweedfs=4.18 >/dev/null || return
+  fi
+  export PONTOON_WEED=$home/bin/weed
+}
+
 need_nextest() {
   cargo nextest --version >/dev/null 2>&1 && return 0
   say "installing cargo-nextest"

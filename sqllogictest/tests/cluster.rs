@@ -310,7 +310,7 @@ fn killed_quiescent_leader_is_replaced_and_health_reports_quorum_loss() {
     }
     assert_eq!(
         health(&cluster, "?scope=all"),
-        "scope must be node, read or write\n"
+        "scope must be node, read, write or backup\n"
     );
     cluster.nodes[leader].start_again().unwrap();
     let since = Instant::now();
