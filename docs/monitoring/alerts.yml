@@ -55,3 +55,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The 99th percentile of commit latency on {{ $labels.instance }} is over a second. Check the disks and the network."
+      - alert: PontoonBackupsFailing
+        expr: max by (job) (pontoon_backup_schedules_failing) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Scheduled backups fail or are behind. /health?scope=backup names the cause."
+      - alert: PontoonBackupOld
+        expr: min by (job) (pontoon_backup_age_seconds) > 26 * 3600
+        labels: { severity: critical }
+        annotations:
+          summary: "The last good backup is {{ $value | humanizeDuration }} old."
