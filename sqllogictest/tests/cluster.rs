@@ -36,6 +36,8 @@ mod notifications;
 mod operational_faults;
 #[path = "cluster/ranges.rs"]
 mod ranges;
+#[path = "cluster/replica_counts.rs"]
+mod replica_counts;
 #[path = "cluster/restart.rs"]
 mod restart;
 #[path = "cluster/rights.rs"]

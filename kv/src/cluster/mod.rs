@@ -45,7 +45,7 @@ pub use message::{
 pub use peers::{PeerError, Peers, Recipient};
 pub use row::{NodeRow, NodeState, NodeStatus, RangeLocation, Report, Roles, Usage, View};
 pub(crate) use row::{decode_row, encode_row};
-pub use rule::{Constraint, ParseConstraintError, RETENTION_MIN_MS, Rule, Rules};
+pub use rule::{Constraint, DEFAULT_REPLICAS, ParseConstraintError, RETENTION_MIN_MS, Rule, Rules};
 pub use version::{ClusterVersion, Feature};
 pub use view_cache::ViewCache;
 pub(crate) use watch::NOTIFICATION_RETENTION_MS;

@@ -5,7 +5,11 @@
 //! changes the table. The coordinator (the leader of the system range) reads the rules whenever it plans
 //! replica moves. A rule applies to ranges that lie within its span, so ranges are split at the bounds of
 //! [`Rules`] and never merged across them.
+//!
+//! Defaults are rules too. The cluster's has the id [`Rule::OF_CLUSTER`], and a database's is repeated for each
+//! of its tables ([`Rule::inherited`]).
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
@@ -84,13 +88,34 @@ pub struct Rule {
     /// the serialized fields.
     #[serde(skip)]
     pub retention_ms: Option<u64>,
+    /// The rule holds only the default replica count of the table's database. [`Self::encode`] appends a mark.
+    #[serde(skip)]
+    pub is_inherited: bool,
 }
+
+/// The replication factor of a cluster that sets no default.
+pub const DEFAULT_REPLICAS: u8 = 3;
+
+/// Follows the serialized fields of an inherited rule.
+const INHERITED: u8 = 1;
 
 /// The minimum retention of a rule. A retried commit learns the outcome of its earlier attempt from the
 /// versions that the attempt wrote, so these must outlast the retries.
 pub const RETENTION_MIN_MS: u64 = 600_000;
 
 impl Rule {
+    /// In place of a table id, identifies the rule with the cluster's default replica count.
+    pub const OF_CLUSTER: u32 = 0;
+
+    /// The rule of a table that has none of its own, in a database with this default.
+    pub fn inherited(replicas: u8) -> Self {
+        Self {
+            replicas: Some(replicas),
+            is_inherited: true,
+            ..Self::default()
+        }
+    }
+
     /// Whether a node may hold a replica.
     pub fn admits(&self, node: &NodeRow) -> bool {
         let constraint = self.constraint.as_ref();
@@ -120,46 +145,72 @@ impl Rule {
     /// [`Error::Storage`] when it cannot be encoded.
     pub fn encode(&self) -> Result<Bytes, Error> {
         let row = encode_row(self)?;
-        let Some(ms) = self.retention_ms else {
-            return Ok(row);
-        };
-        Ok([&row[..], &ms.to_be_bytes()].concat().into())
+        Ok(match self.retention_ms {
+            Some(ms) => [&row[..], &ms.to_be_bytes()].concat().into(),
+            None if self.is_inherited => [&row[..], &[INHERITED]].concat().into(),
+            None => row,
+        })
     }
 
     /// Decodes the output of [`Self::encode`].
     pub(crate) fn decode(stored: &[u8]) -> Result<Self, Error> {
         let (rule, rest): (Self, _) = decode_row_prefix(stored)?;
         let retention_ms = match rest {
-            [] => None,
+            [] | [INHERITED] => None,
             rest => Some(u64::from_be_bytes(rest.try_into().map_err(|_| Malformed)?)),
         };
         Ok(Self {
             retention_ms: retention_ms.map(|ms| ms.max(RETENTION_MIN_MS)),
+            is_inherited: rest == [INHERITED],
             ..rule
         })
     }
 }
 
-/// All rules, ordered by span.
+/// All rules.
 #[derive(Clone, Debug, Default)]
-pub struct Rules(Vec<(Span, Rule)>);
+pub struct Rules {
+    /// The rules that need ranges of their own, ordered by span.
+    bounded: Vec<(Span, Rule)>,
+    /// The inherited replica counts that are not below the cluster's, ordered by span. More replicas harm no
+    /// other table of a range, so these need no split.
+    raised: Vec<(Span, u8)>,
+    /// The cluster's default replica count, if it sets one.
+    default_replicas: Option<u8>,
+    /// The highest replica count of any rule; 0 for none.
+    replicas_max: u8,
+}
 
 impl FromIterator<(u32, Rule)> for Rules {
     /// Collects rules by table id. Adjacent tables with equal rules share a span, so they need no split.
     fn from_iter<T: IntoIterator<Item = (u32, Rule)>>(rules: T) -> Self {
-        let rules = rules.into_iter();
-        let mut all: Vec<_> = rules
-            .map(|(table, rule)| (keys::table_span(table), rule))
-            .collect();
-        all.sort_by(|(one, _), (other, _)| one.start.cmp(&other.start));
-        all.dedup_by(|(span, rule), (previous_span, previous_rule)| {
+        let mut by_table = BTreeMap::from_iter(rules);
+        let replicas_max = by_table.values().filter_map(|rule| rule.replicas).max();
+        let of_cluster = by_table.remove(&Rule::OF_CLUSTER);
+        let default_replicas = of_cluster.and_then(|rule| rule.replicas);
+        let (mut bounded, mut raised) = (Vec::new(), Vec::new());
+        for (table, rule) in by_table {
+            let span = keys::table_span(table);
+            match rule.replicas.filter(|_| rule.is_inherited) {
+                Some(replicas) if replicas >= default_replicas.unwrap_or(DEFAULT_REPLICAS) => {
+                    raised.push((span, replicas));
+                }
+                _ => bounded.push((span, rule)),
+            }
+        }
+        bounded.dedup_by(|(span, rule), (previous_span, previous_rule)| {
             let same = previous_span.end == span.start && previous_rule == rule;
             if same {
                 previous_span.end = span.end.clone();
             }
             same
         });
-        Self(all)
+        Self {
+            bounded,
+            raised,
+            default_replicas,
+            replicas_max: replicas_max.unwrap_or(0),
+        }
     }
 }
 
@@ -167,7 +218,33 @@ impl Rules {
     /// The rule that covers all of `span`.
     pub fn of(&self, span: &Span) -> Option<&Rule> {
         let holds = |(rule_span, _): &&(Span, Rule)| rule_span.covers(span);
-        self.0.iter().find(holds).map(|(_, rule)| rule)
+        self.bounded.iter().find(holds).map(|(_, rule)| rule)
+    }
+
+    /// The replication factor of a range: that of its rule, or else the highest default among its tables.
+    /// `built_in` applies if the cluster sets no default.
+    ///
+    /// Invariant: a range with keys below the tables has as many replicas as any table. Logins, schema changes
+    /// and sequences need those keys. So has the last range, in which new and rewritten tables begin.
+    pub(crate) fn replicas(&self, span: &Span, built_in: usize) -> usize {
+        if span.start.as_ref() < [keys::TABLE].as_slice() {
+            return built_in.max(self.replicas_max.into());
+        }
+        if let Some(own) = self.of(span).and_then(|rule| rule.replicas) {
+            return own.into();
+        }
+        let default = self.default_replicas.map_or(built_in, usize::from);
+        if span.end == keys::END {
+            return default.max(self.replicas_max.into());
+        }
+        let first = self
+            .raised
+            .partition_point(|(table, _)| table.end <= span.start);
+        let later = self.raised.iter().skip(first);
+        later
+            .take_while(|(table, _)| table.start < span.end)
+            .map(|(_, replicas)| usize::from(*replicas))
+            .fold(default, usize::max)
     }
 
     /// The retention of a range in milliseconds: the longest among its tables, which have `default_ms`
@@ -178,7 +255,7 @@ impl Rules {
         }
         let holds_catalog = span.contains(keys::CATALOG_VERSION);
         let overlapping = self
-            .0
+            .bounded
             .iter()
             .filter(|(rule_span, _)| holds_catalog || rule_span.intersection(span).is_some());
         let retentions = overlapping.filter_map(|(_, rule)| rule.retention_ms);
@@ -188,7 +265,7 @@ impl Rules {
     /// Whether a rule that overlaps `span` sets a retention.
     pub(crate) fn sets_retention(&self, span: &Span) -> bool {
         let mut overlapping = self
-            .0
+            .bounded
             .iter()
             .filter(|(rule_span, _)| rule_span.intersection(span).is_some());
         overlapping.any(|(_, rule)| rule.retention_ms.is_some())
@@ -206,6 +283,8 @@ impl Rules {
     }
 
     fn bounds(&self) -> impl Iterator<Item = &Bytes> {
-        self.0.iter().flat_map(|(span, _)| [&span.start, &span.end])
+        self.bounded
+            .iter()
+            .flat_map(|(span, _)| [&span.start, &span.end])
     }
 }

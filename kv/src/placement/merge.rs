@@ -13,7 +13,8 @@ use crate::range::SYSTEM_RANGE;
 pub(super) type Pair<'r> = (&'r RangeReport, &'r RangeReport);
 
 /// Merge candidates, wherever their replicas are: small, lightly loaded neighbours whose bounds
-/// have been stable, and whose boundary is not pinned by SPLIT AT or by a placement rule.
+/// have been stable, whose replication factors agree, and whose boundary is not pinned by SPLIT AT or by a
+/// placement rule.
 pub(super) fn pairs<'r>(
     plan: &PlanningState<'_>,
     planner_input: &'r PlannerInput,
@@ -39,6 +40,7 @@ pub(super) fn pairs<'r>(
             left.descriptor.span.end == *key
                 && !planner_input.manual_splits.contains(key)
                 && !planner_input.rules.is_boundary(key)
+                && plan.replication_factor(left) == plan.replication_factor(right)
         })
         // The merge's outcome is recorded under the left start key, which must not be too long.
         .filter(|(left, _)| keys::is_within_limit(&left.descriptor.span.start))

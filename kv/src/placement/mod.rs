@@ -22,7 +22,7 @@
 //! how a range reacts to full disks (`full`).
 //!
 //! By design, a range never reduces its voter count because nodes have died; it waits for
-//! replacements. Only range 1 shrinks from five voters to three.
+//! replacements. Only range 1 shrinks, down to three voters.
 //!
 //! * *Repairs* are the changes that a range needs regardless of balance, such as replacing a lost replica.
 //! * `rules`: applies placement rules in the planner. `voters`: promotes learners and removes surplus voters.

@@ -7,7 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use pontoon_raft::{NodeId, ReplicaId};
 
-use crate::cluster::{ChangeKind, NodeState, NodeStatus, RangeChange, RangeReport, Rules};
+use crate::cluster::{
+    ChangeKind, DEFAULT_REPLICAS, NodeState, NodeStatus, RangeChange, RangeReport, Rules,
+};
 use crate::placement::colocate::{self, Colocation};
 use crate::placement::full::{AVOIDED_FOR, FULL_FOR};
 use crate::placement::merge::{self, Pair};
@@ -25,9 +27,9 @@ const UNRESPONSIVE_AFTER: Duration = Duration::from_millis(1_500);
 /// Cluster-wide placement settings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PlacementConfig {
-    /// The default replication factor.
+    /// The replication factor, unless the cluster sets a default.
     pub replicas: usize,
-    /// The replication factor of range 1, the system range.
+    /// The replication factor of range 1, the system range, unless a table has a higher one.
     pub system_replicas: usize,
     /// A node's replicas are replaced after this long without a heartbeat.
     pub dead_after: Duration,
@@ -42,7 +44,7 @@ pub struct PlacementConfig {
 impl Default for PlacementConfig {
     fn default() -> Self {
         Self {
-            replicas: 3,
+            replicas: DEFAULT_REPLICAS.into(),
             system_replicas: 5,
             dead_after: Duration::from_secs(60),
             // A sixteenth of the default split size, so a merged range is not split again soon.

@@ -25,8 +25,7 @@ fn constrained_rule(replicas: Option<u8>, locality: &str) -> Rule {
     Rule {
         replicas,
         constraint: constraint(locality),
-        leaders: None,
-        retention_ms: None,
+        ..Rule::default()
     }
 }
 
@@ -186,7 +185,7 @@ fn tables_have_their_own_numbers_of_replicas() {
     assert_eq!(model.nodes(OTHER).0.len(), 5);
     let three = model.planner_input.ranges.iter();
     let three = three.filter(|range| range.membership.voters().len() == 3);
-    assert_eq!(three.count(), 3, "before, between and behind them");
+    assert_eq!(three.count(), 1, "only the range between them");
     // A single replica follows its constraint.
     let rule = constrained_rule(Some(1), "region=eu,zone=b");
     model.set_rules([(TABLE, rule.clone()), (OTHER, rule_with(3))]);
@@ -242,7 +241,7 @@ fn leaders_follow_the_leader_preference() {
             replicas: Some(1 + u8::from(zone != "c") * 2),
             constraint: constraint(&format!("region={region}")),
             leaders: constraint(&format!("region={region},zone={zone}")),
-            retention_ms: None,
+            ..Rule::default()
         };
         model.set_rules([(TABLE, rule.clone())]);
         model.settle();
@@ -281,7 +280,7 @@ fn rebalancing_converges_without_violating_rules() {
                 replicas: [None, Some(1), Some(3), Some(5)][n as usize % 4],
                 constraint: (n % 3 > 0).then(|| constraint(&format!("region={region}")).unwrap()),
                 leaders: (n % 5 > 0).then(|| constraint(&format!("zone={zone}")).unwrap()),
-                retention_ms: None,
+                ..Rule::default()
             };
             (1_000 + n * 2, rule)
         })
@@ -366,4 +365,74 @@ fn an_operator_cannot_merge_ranges_of_different_retention() {
         &merge,
     );
     assert!(why.unwrap().contains("differ in retention"));
+}
+
+/// The number of voters of each range, in key order.
+fn voter_counts(model: &Model) -> Vec<usize> {
+    let mut ranges = Vec::from_iter(&model.planner_input.ranges);
+    ranges.sort_by_key(|range| &range.descriptor.span.start);
+    Vec::from_iter(ranges.iter().map(|range| range.membership.voters().len()))
+}
+
+fn counted(replicas: u8) -> Rule {
+    Rule {
+        replicas: Some(replicas),
+        ..Rule::default()
+    }
+}
+
+#[test]
+fn the_catalog_and_the_system_range_have_as_many_replicas_as_any_table() {
+    let mut model = Model::with_localities(&[("eu", "a"); 7]);
+    assert_eq!(voter_counts(&model), [5, 3]);
+    // The ranges: system, catalog, first table, the keys between, second table, later keys.
+    for (replicas, counts) in [
+        (5, [5, 5, 5, 3, 1, 5]),
+        (7, [7, 7, 7, 3, 1, 7]),
+        (1, [5, 3, 1, 3, 1, 3]),
+    ] {
+        model.set_rules([(TABLE, counted(replicas)), (OTHER, counted(1))]);
+        model.settle();
+        assert_eq!(voter_counts(&model), counts);
+    }
+}
+
+#[test]
+fn the_default_of_the_cluster_applies_to_tables_without_a_count() {
+    let mut model = Model::with_localities(SIX_NODES);
+    model.set_rules([(Rule::OF_CLUSTER, counted(5))]);
+    model.settle();
+    assert_eq!(voter_counts(&model), [5, 5]);
+    for (replicas, counts) in [(5, [5, 5, 3, 5, 3, 5]), (1, [5, 3, 3, 1, 3, 3])] {
+        let default = (Rule::OF_CLUSTER, counted(replicas));
+        model.set_rules([default, (TABLE, counted(3)), (OTHER, counted(3))]);
+        model.settle();
+        assert_eq!(voter_counts(&model), counts);
+    }
+}
+
+#[test]
+fn the_default_of_a_database_splits_ranges_only_if_it_is_lower() {
+    let (higher, lower) = (Rule::inherited(5), Rule::inherited(1));
+    assert_eq!(Rule::decode(&higher.encode().unwrap()).unwrap(), higher);
+    let mut model = Model::with_localities(SIX_NODES);
+    model.set_rules([(OTHER, higher.clone())]);
+    model.settle();
+    assert_eq!(voter_counts(&model), [5, 5]);
+    let between = (150, higher.clone());
+    model.set_rules([(TABLE, lower.clone()), between, (OTHER, lower)]);
+    model.settle();
+    assert_eq!(voter_counts(&model), [5, 5, 1, 5, 1, 5]);
+    model.set_rules([(TABLE, higher)]);
+    model.settle();
+    assert_eq!(voter_counts(&model), [5, 5, 5, 3, 3, 5]);
+    // Only neighbours with equal counts merge.
+    for range in &mut model.planner_input.ranges {
+        range.bytes = 1_000;
+    }
+    let ranges = model.planner_input.ranges.iter();
+    let age = PlacementConfig::default().merge_after;
+    model.planner_input.bounds_age = ranges.map(|range| (range.descriptor.range, age)).collect();
+    model.settle();
+    assert_eq!(voter_counts(&model), [5, 5, 3, 5]);
 }

@@ -32,11 +32,11 @@ impl<'a> PlanningState<'a> {
 
     /// A range's replication factor.
     pub(super) fn replication_factor(&self, range: &RangeReport) -> usize {
-        if range.descriptor.range == SYSTEM_RANGE {
-            return self.placement_config.system_replicas;
-        }
-        let own = self.rule(range).and_then(|rule| rule.replicas);
-        own.map_or(self.placement_config.replicas, usize::from)
+        let built_in = match range.descriptor.range {
+            SYSTEM_RANGE => self.placement_config.system_replicas,
+            _ => self.placement_config.replicas,
+        };
+        self.rules.replicas(&range.descriptor.span, built_in)
     }
 
     /// Whether the range's rule, if any, allows a replica on the node.

@@ -22,6 +22,7 @@ use crate::desc::{
     CatalogSnapshot, FIRST_USER_OID, IndexDesc, RelationKind, SequenceDesc, TableDesc,
 };
 use crate::object::{LOGIN, ObjectId};
+use crate::relations::placement::default_replicas;
 use crate::relations::tuning::ColumnTuning;
 use crate::store::rows::RowKind;
 
@@ -171,6 +172,12 @@ fn change_mode(old: &Securable, new: &Securable) -> LockMode {
         (Securable::Sequence(old), Securable::Sequence(new)) => sequence_mode(old, new),
         // A new constraint must reach every column of the domain.
         (Securable::Type(old), Securable::Type(new)) if old.as_domain() != new.as_domain() => {
+            AccessExclusive
+        }
+        // A new default must reach every table of the database.
+        (Securable::Database(old), Securable::Database(new))
+            if default_replicas(&old.settings) != default_replicas(&new.settings) =>
+        {
             AccessExclusive
         }
         // Relations repeat the name of their schema.

@@ -23,11 +23,12 @@ use pontoon_catalog::locks::LockSet;
 use pontoon_catalog::names;
 use pontoon_catalog::object::{LOGIN, ObjectId};
 use pontoon_catalog::relations::index::BoundCache;
-use pontoon_catalog::relations::placement::rule_of;
+use pontoon_catalog::relations::placement::{default_replicas, stored_rule};
 use pontoon_catalog::relations::temporary::{self, TEMPORARY};
 use pontoon_catalog::store::descriptor::Descriptor;
 use pontoon_catalog::store::rows::{self, DroppedName, RowKind};
 use pontoon_catalog::store::uncommitted::{UncommittedChanges, unique_version};
+use pontoon_kv::cluster::Rule;
 use pontoon_kv::{FIRST_PRIVATE_TABLE_ID, Feature, Key, Txn, Value, keys};
 use pontoon_parse::statement::Name;
 use pontoon_parse::{TEMPORARY_SCHEMA_NAME, is_temporary};
@@ -379,7 +380,12 @@ impl CatalogChange {
         old: Option<&TableDesc>,
         new: Option<&TableDesc>,
     ) -> Result<(), SqlError> {
-        let placement_of = |table: &TableDesc| rule_of(table).map(|rule| (table.storage, rule));
+        let database = self.snapshot.databases.0.get(&self.snapshot.database);
+        // Earlier releases stored any variable with a dot in its name.
+        let database = database.filter(|_| self.txn.supports(Feature::ServerCode));
+        let of_database = database.and_then(|database| default_replicas(&database.settings));
+        let placement_of =
+            |table: &TableDesc| stored_rule(table, of_database).map(|rule| (table.storage, rule));
         let (old, new) = (old.and_then(placement_of), new.and_then(placement_of));
         if old == new {
             return Ok(());
@@ -391,13 +397,18 @@ impl CatalogChange {
             return Err(SqlError::unsupported("placement of a temporary table"));
         }
         if let Some((storage, _)) = old {
-            self.write_row(keys::placement_rule_key(storage).into(), None)?;
+            self.write_rule(storage, None)?;
         }
         if let Some((storage, rule)) = new {
-            let key = keys::placement_rule_key(storage);
-            self.write_row(key.into(), Some(rule.encode()?))?;
+            self.write_rule(storage, Some(rule))?;
         }
         Ok(())
+    }
+
+    /// Writes or deletes the placement rule under a storage id.
+    pub(crate) fn write_rule(&mut self, storage: u32, rule: Option<Rule>) -> Result<(), SqlError> {
+        let row = rule.map(|rule| rule.encode()).transpose()?;
+        self.write_row(keys::placement_rule_key(storage).into(), row)
     }
 
     /// Removes a table from the children of `parent`, unless that is dropped.

@@ -19,8 +19,9 @@ use pontoon_catalog::access::role::RoleDesc;
 use pontoon_catalog::access::verifier::Verifier;
 use pontoon_catalog::database::DatabaseDesc;
 use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_catalog::relations::placement::default_replicas;
 use pontoon_catalog::settings::values::{SessionRoles, Settings};
-use pontoon_catalog::settings::variables::check_settable;
+use pontoon_catalog::settings::variables::{DEFAULT_REPLICAS, check_settable};
 use pontoon_catalog::store::cache::SharedObjects;
 use pontoon_exec::peers::BackendsRequest;
 use pontoon_types::acl::POSTGRES_ROLE;
@@ -240,10 +241,15 @@ impl Engine {
             .iter()
             .chain(&database.settings)
             .chain(of_role.into_iter().flatten().flatten());
-        let all = stored.clone().chain(&start.settings);
+        let assigned = stored.clone().filter(|(name, _)| name != DEFAULT_REPLICAS);
+        let all = assigned.chain(&start.settings);
         let mut settings = Settings::new(&Vec::from_iter(
             all.filter(|(name, _)| !is_role_variable(name)).cloned(),
         ))?;
+        let of_cluster = || default_replicas(&catalog.roles.login.settings);
+        if let Some(replicas) = default_replicas(&database.settings).or_else(of_cluster) {
+            settings.show_replicas(replicas);
+        }
         let (session, is_superuser) = ((role.oid, role.name.clone()), role.is_superuser);
         settings.assume(
             &SessionRoles {

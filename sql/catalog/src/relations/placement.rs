@@ -1,10 +1,13 @@
 //! Derives the placement rule of a table from its storage parameters (`WITH (...)`): the number and location
-//! of its replicas, and how long its old row versions are kept.
+//! of its replicas, and how long its old row versions are kept. The number has defaults, in the settings of the
+//! database and of the cluster.
 
+use pontoon_kv::FIRST_PRIVATE_TABLE_ID;
 use pontoon_kv::cluster::Rule;
 use pontoon_types::datetime::parse_interval;
 
-use crate::desc::TableDesc;
+use crate::desc::{RelationKind, TableDesc};
+use crate::settings::variables::{DEFAULT_REPLICAS, parse_replicas};
 
 /// Storage parameter: the number of replicas of each range.
 pub const REPLICAS: &str = "replicas";
@@ -35,6 +38,34 @@ pub fn rule_of(table: &TableDesc) -> Option<Rule> {
         constraint: table.option(PLACEMENT).and_then(|text| text.parse().ok()),
         leaders: table.option(LEADERS).and_then(|text| text.parse().ok()),
         retention_ms: table.option(RETENTION).and_then(retention_ms),
+        is_inherited: false,
     };
     (rule != Rule::default()).then_some(rule)
+}
+
+/// The default replica count among the stored settings of a database or of the cluster.
+pub fn default_replicas(settings: &[(String, String)]) -> Option<u8> {
+    let (_, value) = settings.iter().find(|(name, _)| name == DEFAULT_REPLICAS)?;
+    parse_replicas(value).ok()
+}
+
+/// The rule that the store keeps for a table: [`rule_of`], completed by the default of its database.
+pub fn stored_rule(table: &TableDesc, of_database: Option<u8>) -> Option<Rule> {
+    let has_ranges = table.kind == RelationKind::Table && table.storage < FIRST_PRIVATE_TABLE_ID;
+    let of_database = of_database.filter(|_| has_ranges);
+    match rule_of(table) {
+        Some(own) => Some(Rule {
+            replicas: own.replicas.or(of_database),
+            ..own
+        }),
+        None => of_database.map(Rule::inherited),
+    }
+}
+
+/// The rule that the store keeps for the default replica count of the cluster.
+pub fn cluster_rule(replicas: u8) -> Rule {
+    Rule {
+        replicas: Some(replicas),
+        ..Rule::default()
+    }
 }

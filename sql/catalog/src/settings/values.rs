@@ -424,6 +424,10 @@ impl Settings {
             Changeable::Restart => {
                 return Err(cannot_be("changed without restarting the server"));
             }
+            Changeable::Reload if variable.name == variables::DEFAULT_REPLICAS => {
+                let hint = "Use ALTER SYSTEM or ALTER DATABASE.";
+                return Err(cannot_be("changed now").with_hint(hint));
+            }
             Changeable::Reload => return Err(cannot_be("changed now")),
         }
         let canonical = match value {
@@ -453,6 +457,14 @@ impl Settings {
             self.report(variable.name);
         }
         Ok(())
+    }
+
+    /// Sets the default replica count that the session shows.
+    pub fn show_replicas(&mut self, replicas: u8) {
+        if let Some(variable) = variables::find(variables::DEFAULT_REPLICAS) {
+            Arc::make_mut(&mut self.current).put(variable, replicas.to_string());
+            Arc::make_mut(&mut self.session).put(variable, replicas.to_string());
+        }
     }
 
     /// Sets a custom variable: an undefined name that contains a dot. Accepts any text.

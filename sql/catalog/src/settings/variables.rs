@@ -133,6 +133,16 @@ pub fn find(name: &str) -> Option<&'static Variable> {
         })
 }
 
+/// The variable with the default replica count. Only ALTER SYSTEM and ALTER DATABASE set it.
+pub const DEFAULT_REPLICAS: &str = "pontoon.replicas";
+
+/// Parses a value of [`DEFAULT_REPLICAS`].
+pub fn parse_replicas(value: &str) -> Result<u8, SqlError> {
+    let variable = find(DEFAULT_REPLICAS).ok_or_else(|| unrecognized(DEFAULT_REPLICAS))?;
+    let replicas = canonicalize(variable, value)?.parse();
+    replicas.map_err(|_| invalid(variable, value))
+}
+
 /// `42704`: no such variable.
 pub fn unrecognized(name: &str) -> SqlError {
     SqlError::new(

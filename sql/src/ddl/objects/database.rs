@@ -13,6 +13,7 @@ use pontoon_catalog::desc::{
     CatalogSnapshot, PG_TOAST, PONTOON_INTERNAL, PUBLIC, RelationKind, SchemaDesc, SequenceDesc,
     TableDesc,
 };
+use pontoon_catalog::relations::placement::default_replicas;
 use pontoon_catalog::settings::values::Settings;
 use pontoon_catalog::settings::variables::{self, join_set_values};
 use pontoon_catalog::store::cache::initial_schemas;
@@ -257,25 +258,27 @@ impl Ddl {
                 return self.change_owner(database, role).map(|()| "ALTER DATABASE");
             }
             DatabaseCommand::Set(variable, values) => {
-                self.with_setting(existing?, Some((variable, values.as_deref())))?
+                let variable = Some((variable.as_str(), values.as_deref()));
+                self.with_setting(existing?, variable).await?
             }
-            DatabaseCommand::ResetAll => self.with_setting(existing?, None)?,
+            DatabaseCommand::ResetAll => self.with_setting(existing?, None).await?,
         };
         self.change.put_database(changed)?;
         Ok("ALTER DATABASE")
     }
 
-    fn with_setting(
-        &self,
+    async fn with_setting(
+        &mut self,
         mut database: DatabaseDesc,
         variable: Option<(&str, Option<&[SetValue]>)>,
     ) -> Result<DatabaseDesc, SqlError> {
-        set_variable(
-            &mut database.settings,
-            variable,
-            self.rights().is_superuser(),
-        )
-        .map(|()| database)
+        let old = default_replicas(&database.settings);
+        self.set_variable_or_replicas(&mut database.settings, variable)?;
+        let new = default_replicas(&database.settings);
+        if old != new {
+            self.spread_default_replicas(database.oid, new).await?;
+        }
+        Ok(database)
     }
 
     fn with_options(
@@ -352,7 +355,7 @@ impl Ddl {
         Ok(())
     }
 
-    async fn objects_of(&self, database: Oid) -> Result<Arc<CatalogSnapshot>, SqlError> {
+    pub(super) async fn objects_of(&self, database: Oid) -> Result<Arc<CatalogSnapshot>, SqlError> {
         let cache = self.engine().catalogs.of(database);
         cache.load(&self.runner.txn).await
     }

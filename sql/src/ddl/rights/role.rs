@@ -6,6 +6,7 @@ use pontoon_catalog::access::rights::denied;
 use pontoon_catalog::access::role::{DATABASE_OWNER, LoginDesc, Membership, RoleDesc};
 use pontoon_catalog::access::verifier::Verifier;
 use pontoon_catalog::desc::FIRST_USER_OID;
+use pontoon_catalog::relations::placement::default_replicas;
 use pontoon_catalog::settings::modes::is_mode_variable;
 use pontoon_parse::ddl::access::{
     AccessChange, GrantMode, RoleChange, RoleFlag, RoleName, RoleOption,
@@ -515,7 +516,12 @@ impl Ddl {
             _ => self.require_server_code()?,
         }
         let mut login = self.catalog().roles.login.clone();
-        set_variable(&mut login.settings, variable, true)?;
+        let old = default_replicas(&login.settings);
+        self.set_variable_or_replicas(&mut login.settings, variable)?;
+        let new = default_replicas(&login.settings);
+        if old != new {
+            self.put_cluster_replicas(new)?;
+        }
         self.change.put_login(login)
     }
 }
