@@ -70,11 +70,21 @@ impl Diagnosis {
         self.silent_since.is_empty() && self.full.is_empty()
     }
 
-    /// Whether the range that issues timestamps or that of the catalog is unavailable: statements need both.
+    /// Whether the range that issues timestamps is unavailable: every statement needs one.
     pub(crate) fn blocks_all_statements(&self) -> bool {
-        let needed = [keys::system_span().start, keys::catalog_prefix().into()];
-        let mut spans = self.unavailable.iter().map(|(_, span)| span);
-        spans.any(|span| needed.iter().any(|key| span.contains(key)))
+        self.is_unavailable(keys::SYSTEM_MIN)
+    }
+
+    fn is_unavailable(&self, key: &[u8]) -> bool {
+        self.unavailable.iter().any(|(_, span)| span.contains(key))
+    }
+
+    /// Stops reporting the nodes that `view`, which may be newer than the diagnosis, lists as removed.
+    pub(crate) fn omit_removed(&mut self, view: &View) {
+        let rows = view.nodes.iter().map(|status| &status.row);
+        for row in rows.filter(|row| row.state == NodeState::Gone) {
+            self.silent_since.remove(&row.node_store.node);
+        }
     }
 
     /// The state of the cluster in one sentence, without a full stop.
@@ -124,16 +134,29 @@ impl Diagnosis {
             _ if self.blocks_all_statements() => {
                 format!("{unavailable} no majority, so no table can be read or written")
             }
-            _ if self.tables.is_empty() => format!("{unavailable} no majority"),
-            _ => {
-                let shown = self.tables.iter().take(TABLES_SHOWN).cloned();
-                let more = self.tables.len().checked_sub(TABLES_SHOWN);
-                let more = more.filter(|more| *more > 0);
-                let tables = shown.chain(more.map(|more| format!("{more} more tables")));
-                let tables = listed(tables.collect());
-                format!("{unavailable} no majority, so rows of {tables} are unavailable")
-            }
+            _ => match self.losses() {
+                losses if losses.is_empty() => format!("{unavailable} no majority"),
+                losses => format!("{unavailable} no majority, so {}", losses.join(", and ")),
+            },
         }
+    }
+
+    /// What the unavailable ranges prevent, a clause each.
+    fn losses(&self) -> Vec<String> {
+        let mut losses = Vec::new();
+        if self.is_unavailable(keys::CATALOG_VERSION) {
+            // Sessions go on with the catalog that their node has cached.
+            losses.push("schema changes fail and logins may fail".to_owned());
+        }
+        if !self.tables.is_empty() {
+            let shown = self.tables.iter().take(TABLES_SHOWN).cloned();
+            let more = self.tables.len().checked_sub(TABLES_SHOWN);
+            let more = more.filter(|more| *more > 0);
+            let tables = shown.chain(more.map(|more| format!("{more} more tables")));
+            let tables = listed(tables.collect());
+            losses.push(format!("rows of {tables} are unavailable"));
+        }
+        losses
     }
 
     /// What the operator can do, in whole sentences; `None` when all is well.
@@ -308,6 +331,26 @@ pub(crate) mod tests {
             sentence(&[3], false),
             "the disk of n3 is full, and writes continue on the other nodes"
         );
+    }
+
+    #[test]
+    fn the_loss_of_the_catalog_does_not_stop_all_tables() {
+        let mut diagnosis = Diagnosis {
+            silent_since: [(NodeId(2), 0), (NodeId(3), 0)].into(),
+            unavailable: vec![(2, keys::user_span())],
+            tables: vec!["notes".to_owned()],
+            ..Diagnosis::default()
+        };
+        assert!(!diagnosis.blocks_all_statements());
+        assert_eq!(
+            diagnosis.consequence(),
+            "1 range has no majority, so schema changes fail and logins may fail, and rows of \
+             notes are unavailable"
+        );
+        let mut view = view((1, 1), &[true; 3]);
+        view.nodes[1].row.state = NodeState::Gone;
+        diagnosis.omit_removed(&view);
+        assert_eq!(diagnosis.silent_nodes(), "n3");
     }
 
     #[test]

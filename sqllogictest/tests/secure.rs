@@ -7,7 +7,9 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use pontoon_sqllogictest::server::{PontoonNode, pontoon_binary};
+use pontoon_sqllogictest::server::{
+    PontoonNode, pontoon_binary, postgres_program, skips_without_postgres,
+};
 use pontoon_sqllogictest::wire::{Client, WireError};
 
 /// Longer than anything should take on a busy machine.
@@ -198,4 +200,82 @@ fn refused_joins_and_commands_report_the_cause() {
     let other = theirs.data_dir().to_str().unwrap();
     let (ok, out) = run(&["node", "ls", "--data-dir", other, "--host", &host]);
     assert!(!ok && out.contains("another cluster"), "{out}");
+}
+
+/// Sends SIGHUP, and waits for a line of the log.
+fn hang_up(node: &PontoonNode, logged: &str) {
+    let mut kill = Command::new("kill");
+    let sent = kill.args(["-HUP", &node.pid().to_string()]).status();
+    assert!(sent.unwrap().success());
+    let since = Instant::now();
+    while !node.whole_log().contains(logged) {
+        assert!(since.elapsed() < WAIT_MAX, "{}", node.log_tail());
+        thread::sleep(Duration::from_millis(20));
+    }
+}
+
+#[test]
+fn one_authority_verifies_all_nodes_and_sighup_reloads_the_certificate() {
+    if skips_without_postgres() {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name);
+    let one = PontoonNode::start_secure(&path("n1"), &["--tls-name", "one.example"]).unwrap();
+    let (host, token) = (one.rpc_address(), token(&one));
+    let flags = ["--join", &host, "--join-token", &token];
+    let flags = [&flags[..], &["--tls-name", "two.example"]].concat();
+    let two = PontoonNode::start_secure(&path("n2"), &flags).unwrap();
+    let verifies = |node: &PontoonNode, name: &str| {
+        let options = format!(
+            "host={name} hostaddr=127.0.0.1 port={} user=postgres sslmode=verify-full sslrootcert={}",
+            node.address().port,
+            path("n1/certs/ca.crt").display()
+        );
+        let mut psql = Command::new(postgres_program("psql"));
+        let exit = psql.args(["-Xw", "-c", "SELECT 1", &options]).output();
+        exit.unwrap().status.success()
+    };
+    assert!(verifies(&one, "one.example") && verifies(&two, "two.example"));
+    assert!(verifies(&two, "127.0.0.1") && !verifies(&two, "one.example"));
+
+    let replace = |file: &str| {
+        let [from, to] = ["n1", "n2"].map(|node| path(node).join("certs").join(file));
+        std::fs::copy(from, to).unwrap();
+    };
+    replace("sql.crt");
+    hang_up(&two, "SIGHUP: the earlier TLS files stay in use");
+    assert!(verifies(&two, "two.example"));
+    replace("sql.key");
+    hang_up(&two, "SIGHUP: reloaded");
+    assert!(verifies(&two, "one.example"));
+}
+
+#[test]
+fn commands_ask_the_node_of_their_directory_and_know_all_databases() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = PontoonNode::start_secure(&folder.path().join("n1"), &[]).unwrap();
+    let mut address = node.address();
+    let mut admin = Client::connect(&address).unwrap();
+    admin.query("CREATE DATABASE shop").unwrap();
+    "shop".clone_into(&mut address.database);
+    let mut shop = Client::connect(&address).unwrap();
+    shop.query("CREATE TABLE orders (id int PRIMARY KEY)")
+        .unwrap();
+    let recorded = std::fs::read_to_string(node.data_dir().join("ADDRESS")).unwrap();
+    assert_eq!(recorded.trim(), node.rpc_address());
+    let range = |arguments: &str| {
+        let data_dir = ["range", "--data-dir", node.data_dir().to_str().unwrap()];
+        run(&Vec::from_iter(
+            data_dir.into_iter().chain(arguments.split(' ')),
+        ))
+    };
+    let (ok, out) = range("split --database shop --table orders --at 7");
+    assert!(ok, "{out}");
+    for arguments in ["ls", "ls --table orders", "ls --database shop"] {
+        let (ok, out) = range(arguments);
+        assert!(ok && out.contains("shop.public.orders (7)"), "{out}");
+    }
+    let (ok, out) = range("ls --database postgres --table orders");
+    assert!(!ok && out.contains("there is no table"), "{out}");
 }

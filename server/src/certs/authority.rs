@@ -142,10 +142,34 @@ impl Authority {
         ];
         params.use_authority_key_identifier_extension = true;
         (params.not_before, params.not_after) = validity_period(until);
+        self.sign(&params, key).map_err(failed)
+    }
+
+    /// Issues the certificate that a node shows to SQL clients. It cannot authenticate a caller, so it gives no
+    /// access to other nodes.
+    pub(super) fn issue_for_sql(
+        &self,
+        names: Vec<String>,
+        key: &KeyPair,
+    ) -> Result<CertificateDer<'static>, String> {
+        let failed = |e| format!("cannot sign a certificate: {e}");
+        let mut params = CertificateParams::new(names).map_err(failed)?;
+        params.distinguished_name = distinguished_name("Pontoon SQL server");
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        params.use_authority_key_identifier_extension = true;
+        (params.not_before, params.not_after) = validity_period(from_now(AUTHORITY_LIFETIME));
+        self.sign(&params, key).map_err(failed)
+    }
+
+    fn sign(
+        &self,
+        params: &CertificateParams,
+        key: &impl PublicKeyData,
+    ) -> Result<CertificateDer<'static>, rcgen::Error> {
         let issuer_params = ca_params(self.cluster);
         let issuer = Issuer::from_params(&issuer_params, &self.key);
-        let certificate = params.signed_by(key, &issuer).map_err(failed)?;
-        Ok(certificate.der().clone())
+        Ok(params.signed_by(key, &issuer)?.der().clone())
     }
 }
 
@@ -172,23 +196,21 @@ fn from_now(time: Duration) -> SystemTime {
     now.checked_add(time).unwrap_or(now)
 }
 
-/// Generates a key and a certificate for these host names and addresses, which no authority signs.
+/// Creates a certificate for these host names and addresses, which no authority signs.
 pub(super) fn self_signed(
     names: Vec<String>,
-) -> Result<(CertificateDer<'static>, KeyPair), String> {
+    key: &KeyPair,
+) -> Result<CertificateDer<'static>, String> {
     let failed = |e| format!("cannot create a certificate: {e}");
-    let (key, mut params) = (
-        KeyPair::generate().map_err(failed)?,
-        CertificateParams::new(names).map_err(failed)?,
-    );
+    let mut params = CertificateParams::new(names).map_err(failed)?;
     // A file of trusted certificates can hold several only if their subjects differ.
     params.distinguished_name.push(
         DnType::CommonName,
         format!("Pontoon {:016x}", rand::random::<u64>()),
     );
     (params.not_before, params.not_after) = validity_period(from_now(AUTHORITY_LIFETIME));
-    let certificate = params.self_signed(&key).map_err(failed)?;
-    Ok((certificate.der().clone(), key))
+    let certificate = params.self_signed(key).map_err(failed)?;
+    Ok(certificate.der().clone())
 }
 
 fn validity_period(until: SystemTime) -> (OffsetDateTime, OffsetDateTime) {

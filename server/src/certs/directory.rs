@@ -5,7 +5,7 @@
 //! node.key   private key, for the owner of the directory only (0600)
 //! node.crt   certificate of the node; written last, so if it exists the other two do
 //! sql.key    private key for SQL clients, if the user gave none (0600)
-//! sql.crt    its self-signed certificate; written after it
+//! sql.crt    its certificate, and then the authority's unless it is self-signed; written after the key
 //! ```
 //!
 //! All files are PEM and are replaced atomically, even across a power failure. The key is generated once, so
@@ -13,7 +13,6 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::net::IpAddr;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
@@ -21,7 +20,6 @@ use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
-use super::authority::self_signed;
 use super::keyring::LoadedCertificate;
 
 const AUTHORITY: &str = "ca.crt";
@@ -86,7 +84,16 @@ impl CertDir {
 
     /// Loads the node's private key; if there is none, generates one and writes it to the directory.
     pub(crate) fn load_or_generate_key(&self) -> Result<KeyPair, String> {
-        let path = self.0.join(KEY);
+        self.key(KEY)
+    }
+
+    /// [`Self::load_or_generate_key`] for the certificate for SQL clients.
+    pub(super) fn sql_key(&self) -> Result<KeyPair, String> {
+        self.key(SQL_KEY)
+    }
+
+    fn key(&self, name: &str) -> Result<KeyPair, String> {
+        let path = self.0.join(name);
         if path.exists() {
             let key =
                 PrivatePkcs8KeyDer::from_pem_file(&path).map_err(|e| unreadable(&path, &e))?;
@@ -94,35 +101,28 @@ impl CertDir {
             return key.map_err(|e| unreadable(&path, &e));
         }
         let key = KeyPair::generate().map_err(|e| format!("cannot generate a key: {e}"))?;
-        self.write(KEY, "PRIVATE KEY", key.serialized_der(), SECRET_MODE)?;
+        self.write(name, "PRIVATE KEY", &[key.serialized_der()], SECRET_MODE)?;
         Ok(key)
     }
 
-    /// The files of the certificate and the key for SQL clients. A new certificate names this machine and the
-    /// address on which the node listens.
-    pub(crate) fn load_or_generate_for_clients(
-        &self,
-        address: IpAddr,
-    ) -> Result<(PathBuf, PathBuf), String> {
-        let files = (self.0.join(SQL_CERTIFICATE), self.0.join(SQL_KEY));
-        if !files.0.exists() {
-            let machine = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-            let address = Some(address)
-                .filter(|address| !address.is_unspecified())
-                .map(|address| address.to_string());
-            let names = [machine.trim(), "localhost", "127.0.0.1"]
-                .map(str::to_owned)
-                .into_iter()
-                .chain(address);
-            let (certificate, key) = self_signed(
-                names
-                    .filter(|name| !name.is_empty() && name.is_ascii())
-                    .collect(),
-            )?;
-            self.write(SQL_KEY, "PRIVATE KEY", key.serialized_der(), SECRET_MODE)?;
-            self.write(SQL_CERTIFICATE, "CERTIFICATE", &certificate, PUBLIC_MODE)?;
+    /// The files of the certificate and the key for SQL clients, which may not exist yet.
+    pub(crate) fn sql_files(&self) -> (PathBuf, PathBuf) {
+        (self.0.join(SQL_CERTIFICATE), self.0.join(SQL_KEY))
+    }
+
+    /// The certificate chain for SQL clients; empty if there is none.
+    pub(super) fn sql_chain(&self) -> Result<Vec<CertificateDer<'static>>, String> {
+        let path = self.0.join(SQL_CERTIFICATE);
+        if !path.exists() {
+            return Ok(Vec::new());
         }
-        Ok(files)
+        let chain = CertificateDer::pem_file_iter(&path).and_then(Iterator::collect);
+        chain.map_err(|e| unreadable(&path, &e))
+    }
+
+    /// Saves the certificate chain for SQL clients, which must be issued for [`Self::sql_key`].
+    pub(super) fn save_sql_chain(&self, chain: &[&[u8]]) -> Result<(), String> {
+        self.write(SQL_CERTIFICATE, "CERTIFICATE", chain, PUBLIC_MODE)
     }
 
     /// Saves the CA's certificate and the node's, which must be issued for the key in `node.key`.
@@ -131,13 +131,14 @@ impl CertDir {
         certificate: &CertificateDer<'_>,
         authority: &CertificateDer<'_>,
     ) -> Result<(), String> {
-        self.write(AUTHORITY, "CERTIFICATE", authority, PUBLIC_MODE)?;
-        self.write(CERTIFICATE, "CERTIFICATE", certificate, PUBLIC_MODE)
+        self.write(AUTHORITY, "CERTIFICATE", &[authority], PUBLIC_MODE)?;
+        self.write(CERTIFICATE, "CERTIFICATE", &[certificate], PUBLIC_MODE)
     }
 
-    fn write(&self, name: &str, pem_label: &str, der: &[u8], mode: u32) -> Result<(), String> {
+    fn write(&self, name: &str, pem_label: &str, ders: &[&[u8]], mode: u32) -> Result<(), String> {
         let path = self.0.join(name);
-        let text = pem::encode(&pem::Pem::new(pem_label, der));
+        let encode = |der: &&[u8]| pem::encode(&pem::Pem::new(pem_label, *der));
+        let text: String = ders.iter().map(encode).collect();
         let write_atomically = || -> io::Result<()> {
             fs::DirBuilder::new()
                 .recursive(true)

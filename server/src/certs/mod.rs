@@ -17,6 +17,7 @@
 //!
 //! * `Keyring`: holds the node's current certificate.
 //! * `Pin`: a TLS client configuration that trusts one CA, identified by its fingerprint.
+//! * `sql`: the certificate for SQL clients.
 //! * `explain`: describes a failed TLS handshake for operators.
 
 mod authority;
@@ -27,6 +28,7 @@ mod name;
 mod pin;
 mod renew;
 mod request;
+mod sql;
 mod token;
 
 #[cfg(test)]
@@ -40,4 +42,5 @@ pub(crate) use name::NodeName;
 pub(crate) use pin::Pin;
 pub(crate) use renew::{ensure_certificate, renew_periodically};
 pub(crate) use request::SigningRequest;
+pub(crate) use sql::{SqlNames, ensure_self_signed, ensure_signed};
 pub(crate) use token::JoinToken;

@@ -68,14 +68,10 @@ pub(crate) struct DemoArguments {
 /// The connection to a cluster.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ContactArguments {
-    /// Any node of the cluster, by its --listen-rpc.
-    #[arg(
-        long,
-        value_name = "HOST:PORT",
-        default_value = "127.0.0.1:26257",
-        global = true
-    )]
-    pub(crate) host: String,
+    /// Any node of the cluster, by its --listen-rpc [default: the node that runs on --data-dir, or else
+    /// 127.0.0.1:26257].
+    #[arg(long, value_name = "HOST:PORT", global = true)]
+    pub(crate) host: Option<String>,
     /// Data directory of a node on this machine, whose certificate authenticates the command.
     #[arg(long, value_name = "DIR", global = true, conflicts_with = "insecure")]
     pub(crate) data_dir: Option<PathBuf>,
@@ -232,13 +228,16 @@ pub(crate) struct NodeArguments {
     /// PONTOON_PASSWORD does the same.
     #[arg(long, value_name = "FILE")]
     pub(crate) password_file: Option<PathBuf>,
-    /// TLS certificate chain for SQL clients (PEM) [default: a self-signed one, if other machines can
-    /// connect].
+    /// TLS certificate chain for SQL clients (PEM) [default: one that the cluster signs, if other machines
+    /// can connect].
     #[arg(long, value_name = "FILE", requires = "tls_key")]
     pub(crate) tls_cert: Option<PathBuf>,
     /// Key of the TLS certificate (PEM).
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     pub(crate) tls_key: Option<PathBuf>,
+    /// Further host names or addresses for the node's own TLS certificate, such as that of a load balancer.
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    pub(crate) tls_name: Vec<String>,
     /// Certificates of the authorities that sign those of SQL clients (PEM).
     #[arg(long, value_name = "FILE")]
     pub(crate) tls_client_ca: Option<PathBuf>,

@@ -94,6 +94,7 @@ impl NodeConfig {
                 args.password_file.clone().or(file.password_file).as_deref(),
             )?,
             tls,
+            tls_names: or_file(&args.tls_name, file.tls_name),
             tls_client_ca: args.tls_client_ca.clone().or(file.tls_client_ca),
             sessions_wanted: args
                 .max_connections

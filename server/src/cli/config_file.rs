@@ -33,6 +33,8 @@ pub(super) struct File {
     pub(super) tls_client_ca: Option<PathBuf>,
     pub(super) tls_cert: Option<PathBuf>,
     pub(super) tls_key: Option<PathBuf>,
+    #[serde(deserialize_with = "list")]
+    pub(super) tls_name: Option<Vec<String>>,
     pub(super) max_connections: Option<usize>,
     #[serde(deserialize_with = "size")]
     pub(super) disk_reserve_bytes: Option<u64>,

@@ -5,6 +5,7 @@
 //! own view of the cluster's health, available without a quorum.
 
 use std::io::Write;
+use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,9 +17,11 @@ use tokio::time::{sleep, timeout};
 use super::args::ContactArguments;
 use crate::certs::{CertDir, Credentials, Keyring, LoadedCertificate};
 use crate::diagnosis::Diagnosis;
-use crate::node::Failure;
+use crate::node::{Failure, recorded_address};
 use crate::rpc::{Identity, Network, Operation, OperationResult, wrong_address};
 
+/// The default of `--listen-rpc`.
+const DEFAULT_HOST: &str = "127.0.0.1:26257";
 /// Timeout of an ordinary request.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(15);
 /// Timeout of a diagnosis request, which the node serves from memory.
@@ -42,6 +45,25 @@ where
     let done = runtime.block_on(command);
     runtime.shutdown_timeout(Duration::from_millis(100));
     done
+}
+
+/// The RPC address of the node to ask.
+pub(super) fn host(contact: &ContactArguments) -> String {
+    if let Some(host) = &contact.host {
+        return host.clone();
+    }
+    let Some(own) = contact.data_dir.as_deref().and_then(recorded_address) else {
+        return DEFAULT_HOST.to_owned();
+    };
+    if own.to_string() == DEFAULT_HOST || TcpStream::connect_timeout(&own, POLL_INTERVAL).is_ok() {
+        return own.to_string();
+    }
+    // Ignore a closed standard error.
+    let _ = writeln!(
+        std::io::stderr(),
+        "the node of --data-dir is not running at {own}; asking {DEFAULT_HOST}"
+    );
+    DEFAULT_HOST.to_owned()
 }
 
 /// Loads the client certificate; `None` with `--insecure`.
@@ -91,7 +113,7 @@ impl Contact {
             identity.set(loaded_cert.name.cluster, loaded_cert.name.node);
         }
         Ok(Self {
-            host: contact.host.clone(),
+            host: host(contact),
             network: Network::new(Arc::new(ViewCache::default()), Arc::new(identity)),
             loaded_cert,
         })

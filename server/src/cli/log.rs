@@ -66,6 +66,8 @@ pub(super) fn start(format: LogFormat, is_quiet: bool) {
     let filter = EnvFilter::try_from_env("PONTOON_LOG").unwrap_or_else(|_| EnvFilter::new(default));
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
+        // Reporting a failed write would panic once the terminal is closed.
+        .log_internal_errors(false)
         .with_writer(std::io::stderr);
     match format {
         LogFormat::Text => {

@@ -78,7 +78,8 @@ impl Contact {
         };
         let version = self.cluster_version(&overview).await;
         let mut view = overview.view;
-        if let Some(diagnosis) = self.diagnosis().await {
+        if let Some(mut diagnosis) = self.diagnosis().await {
+            diagnosis.omit_removed(&view);
             print_flushed(&format!("{}\n", diagnosis.lines()));
             // A new coordinator initially assumes that all nodes are alive.
             for status in &mut view.nodes {
@@ -126,11 +127,14 @@ impl Contact {
         self.ask(Call::SetNodeState { node, state }).await?;
         // A drain is state of the drained node, not cluster metadata, so that node needs the call too.
         let mut statuses = self.fetch_overview().await?.view.nodes.into_iter();
-        let drained = statuses
-            .find(|other| other.row.node_store.node == node && other.alive && other.stopping);
-        if let Some(status) = drained {
-            self.ask_at(&status.row.rpc, Call::SetNodeState { node, state })
-                .await?;
+        let alive = statuses.find(|other| other.row.node_store.node == node && other.alive);
+        if let Some(status) = alive {
+            // The overview shows a drain only after the node's next heartbeat, so the call is made in any case.
+            let call = Call::SetNodeState { node, state };
+            let undrained = self.ask_at(&status.row.rpc, call).await;
+            if status.stopping {
+                undrained?;
+            }
         }
         print_flushed(&format!("{node} accepts replicas again\n"));
         Ok(())

@@ -10,6 +10,9 @@ pub(crate) struct RangeCommand {
     /// The connection to the cluster.
     #[command(flatten)]
     pub(crate) contact: ContactArguments,
+    /// The database of --table or --index [default: any for ls, postgres for split and unsplit].
+    #[arg(long, value_name = "NAME", global = true)]
+    pub(crate) database: Option<String>,
     /// The command.
     #[command(subcommand)]
     pub(crate) what: RangeAction,

@@ -33,24 +33,35 @@ pub(super) fn run(command: &RangeCommand) -> Result<(), Failure> {
 
 async fn execute(command: &RangeCommand) -> Result<(), Failure> {
     let contact = Contact::new(&command.contact)?;
+    let database = command.database.as_deref();
     match &command.what {
-        RangeAction::Ls { table } => contact.list_ranges(table.as_deref()).await,
+        RangeAction::Ls { table } => contact.list_ranges(database, table.as_deref()).await,
+        RangeAction::Status { .. }
+        | RangeAction::Merge { .. }
+        | RangeAction::Move { .. }
+        | RangeAction::Lead { .. }
+            if database.is_some() =>
+        {
+            let message =
+                "the number of a range is the same in all databases: leave out --database";
+            Err(Failure::Message(message.to_owned()))
+        }
         RangeAction::Status { range } => contact.show_range(*range).await,
         RangeAction::Split { of, at } => {
             contact
-                .split_or_unsplit(statement(of, "SPLIT AT", at))
+                .split_or_unsplit(statement(database, of, "SPLIT AT", at))
                 .await?;
             print_flushed(&format!("ranges now begin at: {}\n", at.join("; ")));
             Ok(())
         }
         RangeAction::Unsplit { of, all: true, .. } => {
             contact
-                .split_or_unsplit(statement(of, "UNSPLIT ALL", &[]))
+                .split_or_unsplit(statement(database, of, "UNSPLIT ALL", &[]))
                 .await
         }
         RangeAction::Unsplit { of, at, .. } => {
             contact
-                .split_or_unsplit(statement(of, "UNSPLIT AT", at))
+                .split_or_unsplit(statement(database, of, "UNSPLIT AT", at))
                 .await
         }
         RangeAction::Merge { range } => contact.merge(*range).await,
@@ -73,10 +84,18 @@ async fn execute(command: &RangeCommand) -> Result<(), Failure> {
 }
 
 /// Builds `ALTER TABLE` or `ALTER INDEX` with the clause `what`; each of `at` is one row of its `VALUES`.
-fn statement(of: &Splittable, what: &str, at: &[String]) -> String {
+fn statement(database: Option<&str>, of: &Splittable, what: &str, at: &[String]) -> String {
     let (kind, name) = match (&of.table, &of.index) {
         (Some(table), _) => ("TABLE", table.as_str()),
         (None, index) => ("INDEX", index.as_deref().unwrap_or_default()),
+    };
+    let name = match database.map(|database| database.replace('"', "\"\"")) {
+        // Every second piece lies outside quotes.
+        Some(database) if name.split('"').step_by(2).any(|piece| piece.contains('.')) => {
+            format!("\"{database}\".{name}")
+        }
+        Some(database) => format!("\"{database}\".public.{name}"),
+        None => name.to_owned(),
     };
     let rows = at.iter().map(|values| format!("({values})"));
     let rows: Vec<_> = rows.collect();
@@ -84,6 +103,18 @@ fn statement(of: &Splittable, what: &str, at: &[String]) -> String {
         true => format!("ALTER {kind} {name} {what}"),
         false => format!("ALTER {kind} {name} {what} VALUES {}", rows.join(", ")),
     }
+}
+
+/// Whether a name in [`NamedSpan::tables`] is of this database and this table, as far as they are given.
+fn is_selected(name: &str, database: Option<&str>, table: Option<&str>) -> bool {
+    let (own_database, qualified) = match name.split_once('.') {
+        Some((database, rest)) if rest.contains('.') => (database, rest),
+        _ => ("postgres", name),
+    };
+    let [own, wanted] = [Some(qualified), table]
+        .map(|name| name.map(|name| name.strip_prefix("public.").unwrap_or(name)));
+    database.is_none_or(|database| database == own_database)
+        && (table.is_none() || table == Some(name) || own == wanted)
 }
 
 fn find(overview: &Overview, range: u64) -> Result<&RangeReport, Failure> {
@@ -126,14 +157,23 @@ impl Contact {
         self.fetch_overview().await
     }
 
-    async fn list_ranges(&self, table: Option<&str>) -> Result<(), Failure> {
+    async fn list_ranges(
+        &self,
+        database: Option<&str>,
+        table: Option<&str>,
+    ) -> Result<(), Failure> {
+        let selection = match (database, table) {
+            (Some(database), Some(table)) => Some(format!("{table:?} in database {database:?}")),
+            (Some(database), None) => Some(format!("in database {database:?}")),
+            (None, table) => table.map(|table| format!("{table:?}")),
+        };
         let overview = self.fetch_full_overview().await?;
         let gaps = overview.gaps();
         let spans = overview.ranges.iter();
         let spans = spans.map(|range| range.descriptor.span.clone());
         let (mut named, naming_error) = self.names(spans.chain(gaps).collect()).await;
         let leaderless = named.split_off(overview.ranges.len());
-        match (table, &naming_error) {
+        match (&selection, &naming_error) {
             (Some(_), Some(reason)) => {
                 let message = format!("could not map tables to ranges: {reason}");
                 return Err(Failure::Message(message));
@@ -144,14 +184,18 @@ impl Contact {
             (_, None) => {}
         }
         let wanted = |of: &NamedSpan| {
-            table.is_none_or(|wanted| of.tables.iter().any(|table| table == wanted))
+            selection.is_none()
+                || of
+                    .tables
+                    .iter()
+                    .any(|name| is_selected(name, database, table))
         };
         let shown = overview.ranges.iter().zip(&named);
         let shown: Vec<_> = shown.filter(|(_, named)| wanted(named)).collect();
         let leaderless: Vec<_> = leaderless.iter().filter(|named| wanted(named)).collect();
-        if let (Some(table), true) = (table, shown.is_empty() && leaderless.is_empty()) {
+        if let (Some(selection), true) = (&selection, shown.is_empty() && leaderless.is_empty()) {
             return Err(Failure::Message(format!(
-                "there is no table {table:?}; `pontoon range ls` shows the tables that ranges hold \
+                "there is no table {selection}; `pontoon range ls` shows the tables that ranges hold \
                  (schema-qualified, except in public)"
             )));
         }
@@ -264,7 +308,7 @@ mod tests {
         };
         let at = ["1, 'a'".to_owned(), "2".to_owned()];
         assert_eq!(
-            statement(&of, "SPLIT AT", &at),
+            statement(None, &of, "SPLIT AT", &at),
             "ALTER TABLE s.t SPLIT AT VALUES (1, 'a'), (2)"
         );
         let of = Splittable {
@@ -272,8 +316,29 @@ mod tests {
             index: Some("i".to_owned()),
         };
         assert_eq!(
-            statement(&of, "UNSPLIT ALL", &[]),
+            statement(None, &of, "UNSPLIT ALL", &[]),
             "ALTER INDEX i UNSPLIT ALL"
         );
+        assert_eq!(
+            statement(Some("Shop"), &of, "UNSPLIT ALL", &[]),
+            "ALTER INDEX \"Shop\".public.i UNSPLIT ALL"
+        );
+    }
+
+    #[test]
+    fn tables_are_selected_by_database_and_name() {
+        let names = ["t", "s.t", "shop.public.t", "shop.s.t"];
+        let selected = |database, table| {
+            Vec::from_iter(
+                names
+                    .into_iter()
+                    .filter(|name| is_selected(name, database, table)),
+            )
+        };
+        assert_eq!(selected(None, Some("t")), ["t", "shop.public.t"]);
+        assert_eq!(selected(None, Some("shop.s.t")), ["shop.s.t"]);
+        assert_eq!(selected(Some("postgres"), Some("public.t")), ["t"]);
+        assert_eq!(selected(Some("shop"), Some("s.t")), ["shop.s.t"]);
+        assert_eq!(selected(Some("shop"), None), ["shop.public.t", "shop.s.t"]);
     }
 }

@@ -114,7 +114,7 @@ async fn serve(
         version = crate::VERSION,
         "ready"
     );
-    node.run_until_signal(others).await
+    node.run_until_signal(others, is_demo).await
 }
 
 /// The per-user directory of the demo.

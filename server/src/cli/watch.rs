@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tonic::{Code, Status};
 
 use super::args::WatchCommand;
-use super::contact::{Contact, POLL_INTERVAL, block_on, keyring};
+use super::contact::{Contact, POLL_INTERVAL, block_on, host, keyring};
 use crate::certs::Credentials;
 use crate::node::Failure;
 use crate::rpc::watch::{Event, EventKind, Request, Response, ResponseKind, watch};
@@ -63,11 +63,11 @@ enum End {
 async fn follow(command: &WatchCommand) -> Result<(), Failure> {
     let keyring = keyring(&command.contact)?;
     let credentials = keyring.map_or(Credentials::Insecure, Credentials::Member);
-    let mut since = command.since;
+    let (host, mut since) = (host(&command.contact), command.since);
     let mut progressed_at = Instant::now();
     loop {
         let before = since;
-        let status = match follow_once(command, &credentials, &mut since).await {
+        let status = match follow_once(command, &host, &credentials, &mut since).await {
             End::StdoutClosed => return Ok(()),
             End::Broken(status) => status,
         };
@@ -75,7 +75,6 @@ async fn follow(command: &WatchCommand) -> Result<(), Failure> {
             progressed_at = Instant::now();
         }
         if status.code() != Code::Unavailable || progressed_at.elapsed() > TIMEOUT {
-            let host = &command.contact.host;
             let reason = status.message();
             return Err(Failure::Message(format!(
                 "cannot watch at {host}: {reason}\n\
@@ -87,12 +86,17 @@ async fn follow(command: &WatchCommand) -> Result<(), Failure> {
 }
 
 /// Prints one stream until it ends, advancing `since` to the revision of each response.
-async fn follow_once(command: &WatchCommand, credentials: &Credentials, since: &mut u64) -> End {
+async fn follow_once(
+    command: &WatchCommand,
+    host: &str,
+    credentials: &Credentials,
+    since: &mut u64,
+) -> End {
     let request = Request {
         topics: command.topics.clone(),
         since: *since,
     };
-    let mut pages = match watch(&command.contact.host, credentials, request).await {
+    let mut pages = match watch(host, credentials, request).await {
         Ok(pages) => pages,
         Err(status) => return End::Broken(status),
     };

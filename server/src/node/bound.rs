@@ -8,7 +8,7 @@ use pontoon_kv::cluster::{ClusterVersion, NodeRow};
 use tokio::net::TcpListener;
 
 use super::Failure;
-use super::data_dir::DataDir;
+use super::data_dir::{DataDir, record_address};
 use super::peers::Peers;
 use crate::VERSION;
 use crate::node::{NodeConfig, PeerMode};
@@ -47,16 +47,16 @@ impl BoundNode {
         if config.peers != PeerMode::Alone {
             let rpc = listen(rpc, "--listen-rpc", port_fallback && !rpc_by_user).await?;
             let local_address = *rpc_address.insert(address(&rpc)?);
+            record_address(data_dir, local_address);
+            let advertised = config.advertise_rpc.clone();
+            let advertised = advertised.unwrap_or(local_address.to_string());
             let row = NodeRow {
-                rpc: config
-                    .advertise_rpc
-                    .clone()
-                    .unwrap_or(local_address.to_string()),
                 sql: match &sql {
-                    Some(sql) => address(sql)?.to_string(),
+                    Some(sql) => as_reached(address(sql)?, &advertised),
                     None => String::new(),
                 },
-                admin: address(&admin)?.to_string(),
+                admin: as_reached(address(&admin)?, &advertised),
+                rpc: advertised,
                 locality: config.locality.clone().unwrap_or_default(),
                 roles: config.roles,
                 version: ClusterVersion::LATEST.announced_by(VERSION),
@@ -78,6 +78,14 @@ impl BoundNode {
     /// The RPC listen address, unless the node is standalone.
     pub(crate) fn rpc_address(&self) -> Option<SocketAddr> {
         self.rpc_address
+    }
+}
+
+/// A listen address for display. One that stands for all interfaces gets the host of the advertised RPC address.
+fn as_reached(listen: SocketAddr, advertised: &str) -> String {
+    match advertised.rsplit_once(':') {
+        Some((host, _)) if listen.ip().is_unspecified() => format!("{host}:{}", listen.port()),
+        _ => listen.to_string(),
     }
 }
 
@@ -123,4 +131,17 @@ async fn listen(wanted: &str, flag: &str, port_fallback: bool) -> Result<TcpList
         reason,
         advice,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_for_all_interfaces_is_shown_with_the_advertised_host() {
+        let shown = |listen: &str| as_reached(listen.parse().unwrap(), "db1:26257");
+        assert_eq!(shown("0.0.0.0:5432"), "db1:5432");
+        assert_eq!(shown("[::]:5432"), "db1:5432");
+        assert_eq!(shown("127.0.0.1:5432"), "127.0.0.1:5432");
+    }
 }

@@ -17,7 +17,7 @@ use crate::pgwire::admission::Admission;
 use crate::pgwire::cancel::{CancelRegistry, PIDS_PER_NODE};
 use crate::pgwire::listener::{self, SqlListener};
 use crate::pgwire::session_threads::SessionThreads;
-use crate::pgwire::tls::Tls;
+use crate::pgwire::tls::TlsFiles;
 
 /// The interval at which running statements are cancelled during shutdown.
 const CANCEL_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -34,7 +34,7 @@ impl Clients {
     /// Serves clients until `shutdown` is true, offering TLS if `tls` is set.
     pub(super) fn serve(
         listener: TcpListener,
-        tls: Option<Tls>,
+        tls: Option<TlsFiles>,
         config: &NodeConfig,
         engine: &Arc<Engine>,
         metrics: &Arc<Metrics>,
@@ -77,6 +77,11 @@ impl Clients {
     /// The SQL listen address.
     pub(super) fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// The listener's TLS, if it offers any.
+    pub(super) fn tls(&self) -> Option<&TlsFiles> {
+        self.sql_listener.tls.as_ref()
     }
 
     /// Ends all sessions. Shutdown must have been signalled.

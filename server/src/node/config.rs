@@ -51,6 +51,8 @@ pub(crate) struct NodeConfig {
     pub(crate) join_token: Option<JoinToken>,
     /// The certificate file and the key file for TLS with SQL clients.
     pub(crate) tls: Option<(PathBuf, PathBuf)>,
+    /// Further names for the certificate that the node creates if `tls` is not set.
+    pub(crate) tls_names: Vec<String>,
     /// The file with the authorities of the certificates of SQL clients.
     pub(crate) tls_client_ca: Option<PathBuf>,
     /// The requested limit on concurrent sessions.

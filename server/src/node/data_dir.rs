@@ -1,10 +1,12 @@
 //! The data directory of a node: made, locked and checked before anything in it is opened.
 //!
 //! `LOCK` is held by the process that uses the directory; `FORMAT` names the format of everything
-//! else in it. A directory that is not empty and has no `FORMAT` is not ours and is left alone.
+//! else in it. A directory that is not empty and has no `FORMAT` is not ours and is left alone. `ADDRESS`
+//! tells the commands on this machine where the node listens.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Write};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use super::Failure;
@@ -86,6 +88,26 @@ impl DataDir {
         }
         Ok(Self { _lock: lock })
     }
+}
+
+/// Records the RPC address of the directory's node, as this machine reaches it.
+pub(super) fn record_address(path: &Path, mut address: SocketAddr) {
+    if address.ip().is_unspecified() {
+        address.set_ip(match address {
+            SocketAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
+            SocketAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
+        });
+    }
+    // A node must start on a full disk.
+    if let Err(error) = fs::write(path.join("ADDRESS"), format!("{address}\n")) {
+        tracing::warn!("could not record the node's address, so commands need --host: {error}");
+    }
+}
+
+/// The RPC address that the directory's node had at its last start.
+pub(crate) fn recorded_address(path: &Path) -> Option<SocketAddr> {
+    let text = fs::read_to_string(path.join("ADDRESS")).ok()?;
+    text.trim().parse().ok()
 }
 
 /// Creates the directory, accessible only to its owner. An existing one keeps its permissions.

@@ -2,6 +2,7 @@
 //!
 //! * `BoundNode`: a starting node, with its data directory locked and its ports bound.
 //! * `clients`: the SQL front end. `peers`: the connections to other nodes.
+//! * `client_tls`: chooses the certificate for SQL clients.
 //! * `first_password`: gives the first superuser a password.
 //! * `joining`: sends a new node's request to join a cluster.
 //! * `memory`: the default memory limit, and the release of caches when the node is idle.
@@ -10,6 +11,7 @@
 //! * `PeerMode`: how the node communicates with other nodes.
 
 mod bound;
+mod client_tls;
 mod clients;
 mod config;
 mod data_dir;
@@ -23,6 +25,7 @@ mod start;
 
 pub(crate) use bound::BoundNode;
 pub(crate) use config::{DefaultIsolation, LogFormat, NodeConfig, PeerMode, SessionLimit};
+pub(crate) use data_dir::recorded_address;
 pub(crate) use failure::Failure;
 pub(crate) use first_password::Password;
 pub(crate) use limits::{FileShares, share_open_files};

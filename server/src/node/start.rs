@@ -15,10 +15,11 @@ use pontoon_kv::storage::FjallConfig;
 use pontoon_kv::{Db, DbConfig, NodeId};
 use pontoon_sql::engine::{Engine, EngineConfig};
 use pontoon_sql::{SqlError, SqlState};
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
 use super::bound::{BoundNode, address};
+use super::client_tls::{ClientTls, needs_passwords};
 use super::clients::Clients;
 use super::data_dir::DataDir;
 use super::first_password::Password;
@@ -27,12 +28,11 @@ use super::{Failure, first_password, memory};
 use crate::admin::pages::{self, PageSources};
 use crate::admin::{self, HttpLimits, StartupPhase};
 use crate::allocator;
-use crate::certs::CertDir;
 use crate::health::{EngineSlot, Monitor};
 use crate::metrics::Metrics;
 use crate::node::{NodeConfig, SessionLimit};
 use crate::pgwire::starting::refuse_all;
-use crate::pgwire::tls::Tls;
+use crate::pgwire::tls::TlsFiles;
 
 /// How long shutdown waits for the sessions, and then for the store.
 const SHUTDOWN_TIME_MAX: Duration = Duration::from_secs(10);
@@ -52,6 +52,8 @@ pub(crate) struct Node {
     shutdown: watch::Sender<bool>,
     /// Stops the RPC server, which outlives the sessions and the store.
     shutdown_peers: watch::Sender<bool>,
+    /// Receives SIGHUP from the start on: by default it would end the process.
+    hangup: Signal,
     _data_dir: DataDir,
 }
 
@@ -73,7 +75,8 @@ impl Node {
         let (config, data_dir) = (&config, data_dir.as_path());
         let admin_address = address(&admin)?;
         let sql_address = sql.as_ref().map(address).transpose()?;
-        let tls = client_tls(config, data_dir, sql_address).map_err(Failure::Message)?;
+        let hangup = listen_for(SignalKind::hangup())?;
+        let tls = ClientTls::prepare(config, data_dir, sql_address).map_err(Failure::Message)?;
         if let Some(sql_address) = sql_address {
             warn_of_settings(config, sql_address);
         }
@@ -95,25 +98,16 @@ impl Node {
             None => opening.await?,
             Some(sql) => {
                 let detail = || phases.borrow().detail();
+                let tls = tls.at_start.as_ref().map(TlsFiles::current);
                 tokio::select! {
                     opened = opening => opened?,
                     never = refuse_all(sql, tls.as_ref().map(|tls| &tls.acceptor), config.insecure, detail) => match never {},
                 }
             }
         };
-        if let Some(password) = &config.first_password {
-            let set = first_password::set_once(&engine, password).await;
-            set.map_err(|e| Failure::Message(format!("cannot set the first password: {e}")))?;
-        }
-        if let Some(level) = config.default_isolation {
-            let set = engine.set_default_isolation(level.name()).await;
-            set.map_err(|e| Failure::Message(format!("cannot set the default isolation: {e}")))?;
-        }
-        if let Some(Password(url)) = &config.backup_to {
-            let passphrase = config.backup_passphrase.clone().map(|Password(text)| text);
-            let kept = engine.keep_backup_schedule(url, passphrase);
-            kept.map_err(|e| Failure::Message(format!("--backup-to: {e}")))?;
-        }
+        store_options(&engine, config).await?;
+        let tls = tls.finish(config, monitor.db()).await;
+        let tls = tls.map_err(Failure::Certificates)?;
         let metrics = Arc::new(Metrics::new());
         let serve = |sql| Clients::serve(sql, tls, config, &engine, &metrics, shutdown_rx.clone());
         let clients = sql.map(serve).transpose()?;
@@ -134,6 +128,7 @@ impl Node {
             rpc_address,
             shutdown,
             shutdown_peers,
+            hangup,
             _data_dir: dir_lock,
         })
     }
@@ -165,21 +160,34 @@ impl Node {
 
     /// Serves until SIGTERM or SIGINT, then shuts down together with `others`, the other nodes in this
     /// process. Without others, removal from the cluster also ends it. A further signal abandons the
-    /// shutdown.
-    pub(crate) async fn run_until_signal(self, others: Vec<Self>) -> Result<(), Failure> {
-        let no_signals = |e| Failure::Message(format!("cannot wait for signals: {e}"));
-        let mut terminate = signal(SignalKind::terminate()).map_err(no_signals)?;
-        let mut interrupt = signal(SignalKind::interrupt()).map_err(no_signals)?;
+    /// shutdown. SIGHUP reloads the TLS files or, with `ends_with_terminal`, acts as SIGTERM.
+    pub(crate) async fn run_until_signal(
+        mut self,
+        others: Vec<Self>,
+        ends_with_terminal: bool,
+    ) -> Result<(), Failure> {
+        let mut terminate = listen_for(SignalKind::terminate())?;
+        let mut interrupt = listen_for(SignalKind::interrupt())?;
         if self.needs_password {
             tokio::spawn(first_password::ask(Arc::clone(&self.engine)));
         }
-        tokio::select! {
-            _ = terminate.recv() => tracing::info!(signal = "SIGTERM", "shutting down"),
-            _ = interrupt.recv() => tracing::info!(signal = "SIGINT", "shutting down"),
-            () = self.monitor.removed(), if others.is_empty() => tracing::info!(
-                "shutting down: {} was removed from the cluster, and its data directory can be removed",
-                self.id()
-            ),
+        loop {
+            tokio::select! {
+                _ = terminate.recv() => tracing::info!(signal = "SIGTERM", "shutting down"),
+                _ = interrupt.recv() => tracing::info!(signal = "SIGINT", "shutting down"),
+                Some(()) = self.hangup.recv() => {
+                    if !ends_with_terminal {
+                        self.reload();
+                        continue;
+                    }
+                    tracing::info!(signal = "SIGHUP", "shutting down");
+                }
+                () = self.monitor.removed(), if others.is_empty() => tracing::info!(
+                    "shutting down: {} was removed from the cluster, and its data directory can be removed",
+                    self.id()
+                ),
+            }
+            break;
         }
         let stopped = async {
             // When all nodes stop together, none can take over leadership.
@@ -191,6 +199,22 @@ impl Node {
             done = stopped => done.map(|_| ()),
             _ = terminate.recv() => Ok(()),
             _ = interrupt.recv() => Ok(()),
+        }
+    }
+
+    /// Reads the TLS files of the SQL listener again.
+    fn reload(&self) {
+        let tls = self.clients.as_ref().and_then(Clients::tls);
+        match tls.map(TlsFiles::reload) {
+            Some(Ok(())) => {
+                tracing::info!("SIGHUP: reloaded the TLS files; other options need a restart");
+            }
+            Some(Err(error)) => {
+                tracing::warn!("SIGHUP: the earlier TLS files stay in use: {error}")
+            }
+            None => {
+                tracing::info!("SIGHUP: there are no TLS files to reload; options need a restart")
+            }
         }
     }
 
@@ -219,6 +243,28 @@ impl Node {
         tracing::info!("stopped");
         Ok(())
     }
+}
+
+/// Stores the options that hold for the whole cluster.
+async fn store_options(engine: &Arc<Engine>, config: &NodeConfig) -> Result<(), Failure> {
+    if let Some(password) = &config.first_password {
+        let set = first_password::set_once(engine, password).await;
+        set.map_err(|e| Failure::Message(format!("cannot set the first password: {e}")))?;
+    }
+    if let Some(level) = config.default_isolation {
+        let set = engine.set_default_isolation(level.name()).await;
+        set.map_err(|e| Failure::Message(format!("cannot set the default isolation: {e}")))?;
+    }
+    if let Some(Password(url)) = &config.backup_to {
+        let passphrase = config.backup_passphrase.clone().map(|Password(text)| text);
+        let kept = engine.keep_backup_schedule(url, passphrase);
+        kept.map_err(|e| Failure::Message(format!("--backup-to: {e}")))?;
+    }
+    Ok(())
+}
+
+fn listen_for(kind: SignalKind) -> Result<Signal, Failure> {
+    signal(kind).map_err(|e| Failure::Message(format!("cannot wait for signals: {e}")))
 }
 
 /// Opens the store and, once there is a quorum, the SQL layer. `shutdown` stops the node's background tasks,
@@ -330,28 +376,6 @@ async fn close_store(db: &Db) {
         }
         Err(_) => tracing::error!("the store did not close in time; nothing is lost"),
     }
-}
-
-/// Whether clients on other machines reach the address, and by default need TLS and a password there.
-fn needs_passwords(config: &NodeConfig, sql: SocketAddr) -> bool {
-    !config.insecure && !sql.ip().is_loopback()
-}
-
-/// TLS for SQL clients with the user's certificate or else, if clients need TLS, with a self-signed one.
-fn client_tls(
-    config: &NodeConfig,
-    data_dir: &Path,
-    sql: Option<SocketAddr>,
-) -> Result<Option<Tls>, String> {
-    let client_ca = config.tls_client_ca.as_deref();
-    let files = match (&config.tls, sql) {
-        (Some(files), _) => files.clone(),
-        (None, Some(sql)) if needs_passwords(config, sql) || client_ca.is_some() => {
-            CertDir::of_data_dir(data_dir).load_or_generate_for_clients(sql.ip())?
-        }
-        (None, _) => return Ok(None),
-    };
-    Tls::read(&files, client_ca).map(Some)
 }
 
 /// Warns about settings that may refuse or admit clients unexpectedly.

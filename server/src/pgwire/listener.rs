@@ -13,7 +13,7 @@ use super::admission::Admission;
 use super::cancel::CancelRegistry;
 use super::socket::Socket;
 use super::startup;
-use super::tls::Tls;
+use super::tls::TlsFiles;
 use crate::metrics::Metrics;
 use crate::pgwire::session_threads::SessionThreads;
 
@@ -37,7 +37,7 @@ pub(crate) struct SqlListener {
     /// The clients that need no proof.
     pub(crate) login_flags: LoginFlags,
     /// TLS, if configured.
-    pub(crate) tls: Option<Tls>,
+    pub(crate) tls: Option<TlsFiles>,
     /// True when the node shuts down.
     pub(crate) shutdown: watch::Receiver<bool>,
 }

@@ -61,6 +61,7 @@ pub(crate) async fn serve(mut socket: Socket, slot: StartupSlot, sql_listener: &
         }
         Some(ConnectionOpening::Tls { is_direct }) => {
             let Some(tls) = &sql_listener.tls else { return };
+            let tls = tls.current();
             scheduling::move_to_pool().await;
             let secured = async {
                 let mut socket = tls.acceptor.accept(socket).await.ok()?;

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use parking_lot::RwLock;
 use pontoon_sql::types::context::backend::{ClientCertificate, Encryption};
 use ring::digest;
 use tokio_rustls::TlsAcceptor;
@@ -24,6 +25,40 @@ pub(crate) struct Tls {
     pub(crate) acceptor: TlsAcceptor,
     binding: Option<Arc<[u8]>>,
     checks_clients: bool,
+}
+
+/// The files of the SQL listener's [`Tls`], and their contents as last read.
+pub(crate) struct TlsFiles {
+    certificate_and_key: (PathBuf, PathBuf),
+    client_ca: Option<PathBuf>,
+    current: RwLock<Arc<Tls>>,
+}
+
+impl TlsFiles {
+    /// Reads the files. The error says which one is wrong.
+    pub(crate) fn read(
+        certificate_and_key: (PathBuf, PathBuf),
+        client_ca: Option<PathBuf>,
+    ) -> Result<Self, String> {
+        let tls = Tls::read(&certificate_and_key, client_ca.as_deref())?;
+        Ok(Self {
+            certificate_and_key,
+            client_ca,
+            current: RwLock::new(Arc::new(tls)),
+        })
+    }
+
+    /// Reads the files again, for new connections. After an error the earlier contents stay in use.
+    pub(crate) fn reload(&self) -> Result<(), String> {
+        let tls = Tls::read(&self.certificate_and_key, self.client_ca.as_deref())?;
+        *self.current.write() = Arc::new(tls);
+        Ok(())
+    }
+
+    /// The configuration for a new connection.
+    pub(crate) fn current(&self) -> Arc<Tls> {
+        Arc::clone(&self.current.read())
+    }
 }
 
 /// What authentication and monitoring need to know of an encrypted connection.
@@ -126,10 +161,7 @@ fn encryption(
 
 impl Tls {
     /// Reads the certificate chain, its key and the authorities of clients. The error says which file is wrong.
-    pub(crate) fn read(
-        (cert, key): &(PathBuf, PathBuf),
-        client_ca: Option<&Path>,
-    ) -> Result<Self, String> {
+    fn read((cert, key): &(PathBuf, PathBuf), client_ca: Option<&Path>) -> Result<Self, String> {
         let (chain, provider) = (certificates(cert)?, Arc::new(default_provider()));
         let private = PrivateKeyDer::from_pem_file(key)
             .map_err(|e| format!("cannot read the TLS key {}: {e}", key.display()))?;

@@ -7,18 +7,21 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_catalog::database::POSTGRES_DATABASE;
+use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_catalog::names;
 use pontoon_catalog::settings::values::Settings;
 use pontoon_kv::Span;
 use pontoon_parse::Statement;
 use pontoon_pg_catalog::{NamedSpan, name_spans};
 use pontoon_plan::result::SideMessage;
+use pontoon_types::Oid;
 
 use super::state::Session;
 use crate::engine::context::SharedSession;
 use crate::engine::node::Engine;
 
 /// Timeout for loading the catalog. An unhealthy cluster falls back to cached names.
-const CATALOG_TIME_MAX: Duration = Duration::from_secs(1);
+const CATALOG_TIME_MAX: Duration = Duration::from_secs(2);
 
 impl Engine {
     /// Starts to run jobs, and to continue those of sessions and nodes that are gone.
@@ -39,18 +42,30 @@ impl Engine {
     ) -> BoxFuture<'a, Result<Vec<NamedSpan>, String>> {
         Box::pin(async move {
             let session = self.operator_session().map_err(|e| notice_text(&e))?;
-            let cache = Arc::clone(&session.shared.catalog);
-            let newest = async { cache.load(&self.begin_reading().await?).await };
-            let catalog = match tokio::time::timeout(CATALOG_TIME_MAX, newest).await {
-                Ok(Ok(catalog)) => catalog,
-                _ => cache.latest(),
+            let catalogs = match tokio::time::timeout(CATALOG_TIME_MAX, self.all_catalogs()).await {
+                Ok(Ok(catalogs)) => catalogs,
+                _ => {
+                    let databases = self.catalogs.latest_shared().databases;
+                    let caches = databases.0.keys().map(|oid| self.catalogs.of(*oid));
+                    caches.map(|cache| cache.latest()).collect()
+                }
             };
             let eval = session.output_context();
-            Ok(name_spans(spans, &catalog, &*eval))
+            Ok(name_spans(spans, &catalogs, &*eval))
         })
     }
 
-    /// Runs ALTER TABLE | INDEX ... SPLIT AT or UNSPLIT; returns its notices.
+    /// The current catalog of every database.
+    pub(crate) async fn all_catalogs(&self) -> Result<Vec<Arc<CatalogSnapshot>>, SqlError> {
+        let (txn, mut catalogs) = (self.begin_reading().await?, Vec::new());
+        for database in self.catalogs.shared(&txn).await?.databases.0.keys() {
+            catalogs.push(self.catalogs.of(*database).load(&txn).await?);
+        }
+        Ok(catalogs)
+    }
+
+    /// Runs ALTER TABLE | INDEX ... SPLIT AT or UNSPLIT; returns its notices. A name of three parts selects the
+    /// database.
     ///
     /// # Errors
     /// The statement's error as text. Any other kind of statement is rejected.
@@ -74,9 +89,13 @@ impl Engine {
         let [statement] = statements.as_slice() else {
             return Err(not_a_split_statement());
         };
-        let Statement::AlterSplitPoints(_) = &statement.statement else {
+        let Statement::AlterSplitPoints(alter) = &statement.statement else {
             return Err(not_a_split_statement());
         };
+        if let [database, _, _] = names::parts(&alter.name).as_slice() {
+            let shared = self.catalogs.shared(&self.begin_reading().await?).await?;
+            session = self.operator_session_in(shared.databases.named(database)?.oid)?;
+        }
         session.run(statement, true).await?;
         session.finish().await?;
         let messages = session.take_messages().into_iter();
@@ -91,7 +110,10 @@ impl Engine {
     /// cluster.
     pub(super) fn operator_session(self: &Arc<Self>) -> Result<Session, SqlError> {
         let database = self.catalogs.latest_shared().databases.named("postgres");
-        let database = database.map_or(POSTGRES_DATABASE, |database| database.oid);
+        self.operator_session_in(database.map_or(POSTGRES_DATABASE, |database| database.oid))
+    }
+
+    fn operator_session_in(self: &Arc<Self>, database: Oid) -> Result<Session, SqlError> {
         let settings = Settings::new(&[])?;
         Ok(Session::new(SharedSession::new(
             Arc::clone(self),

@@ -16,7 +16,11 @@ use pontoon_types::{Datum, Oid, PgType, io};
 use serde::{Deserialize, Serialize};
 
 /// Tables by storage id: the number that identifies a table in its keys, which is not its OID.
-pub(crate) struct TablesByStorage<'a>(HashMap<u32, &'a Arc<TableDesc>>);
+pub(crate) struct TablesByStorage<'a> {
+    tables: HashMap<u32, &'a Arc<TableDesc>>,
+    /// The database of each table whose name must show it.
+    databases: HashMap<u32, &'a str>,
+}
 
 /// A span formatted for display.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -25,17 +29,18 @@ pub struct NamedSpan {
     pub start: String,
     /// The first key after it.
     pub end: String,
-    /// The tables with keys in the span, schema-qualified unless in `public`.
+    /// The tables with keys in the span, as `database.schema.table`. In the database `postgres` the first
+    /// part is omitted, and so is the schema `public`.
     pub tables: Vec<String>,
 }
 
-/// Formats spans with table and index names, where known.
+/// Formats spans with the names of the tables and indexes that these databases have.
 pub fn name_spans(
     spans: &[Span],
-    catalog: &CatalogSnapshot,
+    catalogs: &[Arc<CatalogSnapshot>],
     eval: &dyn EvalContext,
 ) -> Vec<NamedSpan> {
-    let storages = TablesByStorage::of(catalog);
+    let storages = TablesByStorage::of_databases(catalogs);
     let named = spans.iter().map(|span| NamedSpan {
         start: storages.format_key_named(&span.start, eval),
         end: storages.format_key_named(&span.end, eval),
@@ -56,13 +61,29 @@ impl<'a> TablesByStorage<'a> {
     pub(crate) fn of(catalog: &'a CatalogSnapshot) -> Self {
         let tables = catalog.tables.values();
         let stored = tables.filter(|table| table.kind == RelationKind::Table);
-        Self(stored.map(|table| (table.storage, table)).collect())
+        Self {
+            tables: stored.map(|table| (table.storage, table)).collect(),
+            databases: HashMap::new(),
+        }
+    }
+
+    fn of_databases(catalogs: &'a [Arc<CatalogSnapshot>]) -> Self {
+        let (mut tables, mut databases) = (HashMap::new(), HashMap::new());
+        for catalog in catalogs {
+            let own = Self::of(catalog).tables;
+            let database = catalog.databases.0.get(&catalog.database);
+            if let Some(database) = database.filter(|database| database.name != "postgres") {
+                databases.extend(own.keys().map(|storage| (*storage, database.name.as_str())));
+            }
+            tables.extend(own);
+        }
+        Self { tables, databases }
     }
 
     /// The table that a key belongs to.
     pub(crate) fn table(&self, key: &[u8]) -> Option<&'a TableDesc> {
         let (ids, _) = split_prefix(key)?;
-        let table = self.0.get(&ids.storage).copied()?;
+        let table = self.tables.get(&ids.storage).copied()?;
         Some(table.as_ref())
     }
 
@@ -82,7 +103,7 @@ impl<'a> TablesByStorage<'a> {
             return text;
         };
         let _ = write!(text, ", index {index}");
-        for value in values(self.0.get(&ids.storage).copied(), index, rest, eval) {
+        for value in values(self.tables.get(&ids.storage).copied(), index, rest, eval) {
             let _ = write!(text, ", {value}");
         }
         text
@@ -91,9 +112,9 @@ impl<'a> TablesByStorage<'a> {
     /// [`Self::format_key`] with the name of the table or index, where that is known: `inventory (17)`.
     pub(crate) fn format_key_named(&self, key: &[u8], eval: &dyn EvalContext) -> String {
         let known = split_prefix(key).and_then(|(ids, rest)| {
-            let table = self.0.get(&ids.storage).copied()?;
+            let table = self.tables.get(&ids.storage).copied()?;
             let index = ids.index.unwrap_or(PRIMARY);
-            Some((table, index, relation_name(table, index)?, rest))
+            Some((table, index, self.relation_name(table, index)?, rest))
         });
         let Some((table, index, name, rest)) = known else {
             return self.format_key(key, eval);
@@ -106,7 +127,7 @@ impl<'a> TablesByStorage<'a> {
 
     /// The names of the tables with keys in a span, in the order of their keys.
     pub(crate) fn tables_in(&self, span: &Span) -> Vec<String> {
-        let tables = self.0.values().filter(|table| {
+        let tables = self.tables.values().filter(|table| {
             let indexes = table.indexes.iter().map(|index| index.id);
             let mut indexes = indexes.chain([PRIMARY]);
             indexes.any(|index| {
@@ -119,25 +140,26 @@ impl<'a> TablesByStorage<'a> {
         tables.sort_by_key(|table| table.storage);
         let names = tables
             .into_iter()
-            .map(|table| qualified(table, &table.name));
+            .map(|table| self.qualified(table, &table.name));
         names.collect()
     }
-}
 
-/// The name of a table, or of one of its secondary indexes.
-fn relation_name(table: &TableDesc, index: u32) -> Option<String> {
-    if index == PRIMARY {
-        return Some(qualified(table, &table.name));
+    /// The name of a table, or of one of its secondary indexes.
+    fn relation_name(&self, table: &TableDesc, index: u32) -> Option<String> {
+        if index == PRIMARY {
+            return Some(self.qualified(table, &table.name));
+        }
+        let found = table.indexes.iter().find(|found| found.id == index);
+        found.map(|index| self.qualified(table, &index.name))
     }
-    let found = table.indexes.iter().find(|found| found.id == index);
-    found.map(|index| qualified(table, &index.name))
-}
 
-/// Qualifies `name` with the table's schema, unless that is public.
-fn qualified(table: &TableDesc, name: &str) -> String {
-    match table.schema {
-        PUBLIC => name.to_owned(),
-        _ => format!("{}.{name}", table.schema_name),
+    /// Qualifies `name` as [`NamedSpan::tables`] says.
+    fn qualified(&self, table: &TableDesc, name: &str) -> String {
+        match (self.databases.get(&table.storage), table.schema) {
+            (Some(database), _) => format!("{database}.{}.{name}", table.schema_name),
+            (None, PUBLIC) => name.to_owned(),
+            (None, _) => format!("{}.{name}", table.schema_name),
+        }
     }
 }
 
