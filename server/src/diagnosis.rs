@@ -182,7 +182,7 @@ impl Diagnosis {
             ),
             _ => format!(
                 "Start {nodes} again on the same data, or repair the network. A new node cannot \
-                 restore a majority."
+                 restore a majority. If their data is lost, restore a backup or run pontoon salvage."
             ),
         })
     }
@@ -222,7 +222,7 @@ impl Diagnosis {
 }
 
 /// `a`, `a and b`, `a, b and c`.
-fn listed(mut items: Vec<String>) -> String {
+pub(crate) fn listed(mut items: Vec<String>) -> String {
     let last = items.pop().unwrap_or_default();
     match items.is_empty() {
         true => last,
@@ -230,7 +230,8 @@ fn listed(mut items: Vec<String>) -> String {
     }
 }
 
-fn format_utc(unix_time: i64) -> String {
+/// A time in seconds since 1970, for display.
+pub(crate) fn format_utc(unix_time: i64) -> String {
     let at = OffsetDateTime::from_unix_timestamp(unix_time).unwrap_or(OffsetDateTime::UNIX_EPOCH);
     let (hour, minute, second) = at.to_hms();
     format!("{} {hour:02}:{minute:02}:{second:02} UTC", at.date())

@@ -32,6 +32,7 @@ pub mod session;
 // Links the bodies of the built-in functions.
 use pontoon_functions as _;
 
+pub use ddl::salvage::{Finding, SalvageChecks};
 pub use pontoon_base::error::{self, SqlError, SqlState};
 pub use pontoon_base::{memory_limit, scheduling, threads};
 pub use pontoon_bind as bind;

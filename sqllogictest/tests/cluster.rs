@@ -48,6 +48,8 @@ mod roles;
 mod row_versions;
 #[path = "cluster/runaways.rs"]
 mod runaways;
+#[path = "cluster/salvage.rs"]
+mod salvage;
 #[path = "cluster/schema_changes.rs"]
 mod schema_changes;
 #[path = "cluster/sequences.rs"]

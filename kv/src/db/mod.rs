@@ -17,6 +17,7 @@
 //! * `discard`: erases all versions of a span at once, to free disk space.
 //! * `migrate`: brings a store of an earlier data format up to date.
 //! * `ranges`: explicit splits and merges.
+//! * `salvage`: builds the store of a new cluster from the stores of surviving nodes.
 //! * `upgrade`: raises the cluster version.
 //! * `watch`: the client that follows changes of the cluster metadata.
 //! * `dispatch`: passes each request from another node to its component.
@@ -30,6 +31,7 @@ mod node;
 mod open;
 mod parts;
 mod ranges;
+pub mod salvage;
 mod upgrade;
 mod watch;
 

@@ -89,11 +89,11 @@ pub struct ClusterOptions {
 
 /// The persistent identity of a store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Identity {
+pub(super) struct Identity {
     /// Its node id and store id; zero until they are assigned.
-    node_store: NodeAndStore,
+    pub(super) node_store: NodeAndStore,
     /// The cluster id.
-    cluster: u64,
+    pub(super) cluster: u64,
     /// A random id drawn when the store is created; it identifies repeated join requests.
     store_nonce: u64,
     /// This store bootstrapped the cluster.
@@ -144,7 +144,7 @@ impl Identity {
         })
     }
 
-    fn of(engine: &dyn Engine) -> Result<Option<Self>, Error> {
+    pub(super) fn of(engine: &dyn Engine) -> Result<Option<Self>, Error> {
         let stored = engine.get(Space::Meta, meta::STORE)?;
         stored.map(Self::decode).transpose()
     }
@@ -152,7 +152,11 @@ impl Identity {
     /// Persists the identity; must precede its use in any message or bootstrap. The cluster view is
     /// written in the same batch: a node with an id soon holds replicas, and needs the view to find
     /// its peers after a restart.
-    fn persist(&self, engine: &dyn Engine, view_cache: Option<&ViewCache>) -> Result<(), Error> {
+    pub(super) fn persist(
+        &self,
+        engine: &dyn Engine,
+        view_cache: Option<&ViewCache>,
+    ) -> Result<(), Error> {
         let mut batch = WriteBatch::default();
         if let Some(view_cache) = view_cache {
             batch.put(Space::Meta, meta::VIEW_CACHE, view_cache.encode()?);
@@ -195,7 +199,7 @@ impl Identity {
     }
 
     /// The identity of a store that bootstraps a cluster.
-    fn bootstrap() -> Self {
+    pub(super) fn bootstrap() -> Self {
         Self {
             node_store: NodeAndStore {
                 node: NodeId(1),

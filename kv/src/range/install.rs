@@ -51,7 +51,7 @@ pub(super) fn stage_merged(range: u64, batch: &mut WriteBatch) {
 }
 
 /// The descriptors of the initialized replicas in the store.
-fn descriptors(snapshot: &dyn EngineSnapshot) -> Result<Vec<Descriptor>, Error> {
+pub(crate) fn descriptors(snapshot: &dyn EngineSnapshot) -> Result<Vec<Descriptor>, Error> {
     let (from, to) = meta::ranges();
     let mut rows = snapshot.scan(Space::Meta, from, to, false);
     let mut found = Vec::new();

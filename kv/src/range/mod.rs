@@ -74,8 +74,11 @@ mod watch;
 mod writes;
 
 pub use bulk::{LoadRequest, LoadRows, ResolveLoad};
+pub(crate) use bulk::{LoadedRun, LoadedRuns};
 pub(crate) use changes::ChangePage;
 pub use command::{AbortMerge, Body, COMMAND_BYTES_MAX, Command, Outcome, VALUE_BYTES_MAX};
+#[cfg(test)]
+pub(crate) use command::{Merge, Split};
 pub(crate) use descriptor::SYSTEM_RANGE;
 pub use descriptor::{Descriptor, Frozen};
 pub(crate) use erase::{erase, holds_bytes, remove_with_files};
@@ -84,7 +87,8 @@ pub use evaluate::{CommitRequest, ReadEntry};
 pub(crate) use event_counter::EventCounter;
 pub(crate) use heartbeats::HEARTBEAT_INTERVAL;
 pub(crate) use install::{
-    ALL_REPLICAS_REMOVED, awaits_local_merge, finish as finish_installing, remove_rows,
+    ALL_REPLICAS_REMOVED, awaits_local_merge, descriptors as stored_descriptors,
+    finish as finish_installing, remove_rows,
 };
 pub use intents::ForeignIntent;
 pub use load::RequestSource;
@@ -100,8 +104,8 @@ pub use replica::{Refusal, Replica};
 pub use sample::SamplePage;
 pub(crate) use snapshot::bounds as snapshot_bounds;
 pub use split_merge::{FrozenRange, MergeOutcome};
-pub(crate) use state::REPLICA_EVENTS_MAX;
 pub use state::{InitialState, RangeState, ReplicaEvent};
+pub(crate) use state::{REPLICA_EVENTS_MAX, read_applied};
 pub use two_phase::{DecidedBy, PrewriteRequest, Prewritten};
 pub use watch::Watch;
 pub(crate) use writes::reserve_generously;

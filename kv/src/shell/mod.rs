@@ -4,6 +4,7 @@
 //!
 //! * `completion`: futures that finish even if their caller is cancelled.
 //! * `Volume`: the store's file system. `flush_space`: blocks writes whose flush would not fit on it.
+//! * `copy`: copies the directory of a stopped store.
 //! * `journal`: repairs the engine's write-ahead log after a power failure.
 //! * `scratch`: temporary files for spilled data. `spool`: the files of incoming Raft snapshots.
 
@@ -14,6 +15,7 @@
 )]
 
 mod completion;
+pub(crate) mod copy;
 pub(crate) mod disk;
 pub(crate) mod flush_space;
 pub(crate) mod journal;

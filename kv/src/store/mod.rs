@@ -12,6 +12,7 @@
 //! * `FullNodes`: the nodes that report a full disk.
 //! * `local`: defines `Store`. `memory`: maintains the storage engine's memory, and frees it on an idle node.
 //! * `ReplicaOpener`: the dependencies for opening a replica. `open_error`: converts a failure to open one.
+//! * `ReplicaOrigin`: the id of a stored replica, unless it is being removed.
 
 mod change;
 mod discard;
@@ -31,5 +32,5 @@ mod vacate;
 
 pub(crate) use full_disks::FullNodes;
 pub use local::Store;
-pub(crate) use replicas::{ReplicaOpener, open_error};
+pub(crate) use replicas::{ReplicaOpener, ReplicaOrigin, open_error};
 pub use report::RangeMetrics;

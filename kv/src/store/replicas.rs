@@ -157,8 +157,48 @@ async fn destroy_log(host: &Host, range: u64) -> Result<(), Error> {
     })
 }
 
-/// Opens a replica. Returns `None` if it has a tombstone, or if this node is not a member of a
-/// split-off range because it was only a learner of the range that split.
+/// How a replica came to a store.
+pub(crate) struct ReplicaOrigin {
+    /// Its id.
+    pub(crate) replica: ReplicaId,
+    /// It was added to an existing range.
+    has_joined: bool,
+    /// The first voters of its range, if that was split off here. All replicas store the same, so any of them
+    /// can initialize the group.
+    initial_members: Option<Vec<Peer>>,
+}
+
+impl ReplicaOrigin {
+    /// Reads the origin of a range's replica on the store of `me`, its identity in the initial ranges. Returns
+    /// `None` if the replica has a tombstone, or if the node is not a member of a split-off range because it was
+    /// only a learner of the range that split.
+    pub(crate) fn read(engine: &dyn Engine, range: u64, me: Peer) -> Result<Option<Self>, Error> {
+        let stored = engine.get(Space::Meta, &meta::joined(range))?;
+        let joined = stored.map(|stored| decode_joined(&stored)).transpose()?;
+        let initial_members = engine.get(Space::Meta, &meta::initial_members(range))?;
+        let initial_members = initial_members
+            .as_ref()
+            .map(decode_initial_voters)
+            .transpose()?;
+        let replica = match (&joined, &initial_members) {
+            (Some((replica, _)), _) => *replica,
+            // Invariant: in a split-off range the id is the one in its initial members, not that of `me`.
+            (None, Some(members)) => match members.iter().find(|m| m.node_store == me.node_store) {
+                Some(own) => own.replica,
+                None => return Ok(None),
+            },
+            (None, None) => me.replica,
+        };
+        let is_closed = tombstone_of(engine, range)?.is_some_and(|closed| replica <= closed);
+        Ok((!is_closed).then_some(Self {
+            replica,
+            has_joined: joined.is_some(),
+            initial_members,
+        }))
+    }
+}
+
+/// Opens a replica. Returns `None` if [`ReplicaOrigin::read`] does.
 pub(super) async fn open(
     opener: &ReplicaOpener,
     initial_state: InitialState,
@@ -166,36 +206,17 @@ pub(super) async fn open(
     let (InitialState::Empty(descriptor) | InitialState::Awaits(descriptor)) = &initial_state;
     let range = descriptor.range;
     let engine = &opener.engine;
-    let stored = engine.get(Space::Meta, &meta::joined(range))?;
-    let joined = stored.map(|stored| decode_joined(&stored)).transpose()?;
-    let initial_members = engine.get(Space::Meta, &meta::initial_members(range))?;
-    // All replicas of a split-off range store the same initial members, so any of them can
-    // initialize the group.
-    let initial_members = initial_members
-        .as_ref()
-        .map(decode_initial_voters)
-        .transpose()?;
-    let own = |members: &Vec<Peer>| {
-        members
-            .iter()
-            .find(|m| m.node_store == opener.me.node_store)
-            .copied()
-    };
-    let replica = match (&joined, &initial_members) {
-        (Some((replica, _)), _) => *replica,
-        // Invariant: in a split-off range the id is the one in its initial members, not `opener.me`'s.
-        (None, Some(members)) => match own(members) {
-            Some(own) => own.replica,
-            None => return Ok(None),
-        },
-        (None, None) => opener.me.replica,
-    };
-    if tombstone_of(&**engine, range)?.is_some_and(|closed| replica <= closed) {
+    let Some(ReplicaOrigin {
+        replica,
+        has_joined,
+        initial_members,
+    }) = ReplicaOrigin::read(&**engine, range, opener.me)?
+    else {
         return Ok(None);
-    }
+    };
     // An interrupted removal or creation may have left the log of an older replica.
     // Invariant: that one is never reopened, since the higher id `replica` is durable, even after removal.
-    if joined.is_some()
+    if has_joined
         && let Some(owner) = opener.host.log_owner(GroupId(range))
         && owner < replica
     {
@@ -214,7 +235,7 @@ pub(super) async fn open(
         Ok(Box::new(RangeMachine::new(Arc::clone(&shared))?))
     };
     (opener.before_raft_group_alloc)();
-    let group = if joined.is_some() {
+    let group = if has_joined {
         let state = Arc::clone(&state);
         let admits = move |first: &Bytes| {
             snapshot_bounds(first).is_some_and(|descriptor| state.admits(&descriptor))
@@ -234,7 +255,7 @@ pub(super) async fn open(
         // Its leader is the coordinator, which every node contacts twice a second.
         group.stay_awake();
     }
-    let members = if joined.is_some() {
+    let members = if has_joined {
         None
     } else {
         initial_members.or_else(|| opener.bootstrap_members.clone())

@@ -8,6 +8,7 @@ use pontoon_kv::cluster::Topic;
 
 use super::files::{ExportCommand, ImportCommand};
 use super::range_args::RangeCommand;
+use super::salvage::SalvageCommand;
 use super::units::{bytes, duration};
 use super::verify::VerifyCommand;
 use crate::node::{DefaultIsolation, LogFormat};
@@ -46,6 +47,8 @@ pub(crate) enum Command {
     Backup(super::backup::BackupCommand),
     /// Restore the cluster, a database or tables from a backup, as of any moment that it covers.
     Restore(super::backup::RestoreCommand),
+    /// Found a new cluster from the data directories of the nodes that are left after a majority is lost.
+    Salvage(SalvageCommand),
     /// Run concurrent transactions and check their history against an isolation level.
     Verify(VerifyCommand),
     /// Load a file of CSV, JSON lines or Parquet into a table: all rows or none.

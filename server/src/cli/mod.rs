@@ -5,6 +5,7 @@
 //! * `contact`: the RPC client of the operator commands.
 //! * `sql_connection`: the flags of the commands that are SQL clients. `files`: `import` and `export`.
 //! * `log`: logging setup. `units`: parses sizes and durations.
+//! * `salvage`: founds a new cluster from surviving data directories, offline.
 //! * `watch`: streams changes of the cluster metadata. `verify`: checks for isolation anomalies.
 
 mod args;
@@ -19,6 +20,8 @@ mod nodes;
 mod range_args;
 mod ranges;
 mod run;
+mod salvage;
+mod salvage_report;
 mod sql_connection;
 mod units;
 mod verify;

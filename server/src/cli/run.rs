@@ -33,6 +33,7 @@ fn execute(command: Command) -> Result<(), Failure> {
         Command::Demo(args) => (&args.node, Some(args.nodes)),
         Command::Node(command) => return nodes::run(command),
         Command::Range(command) => return ranges::run(command),
+        Command::Salvage(command) => return super::salvage::run(command),
         Command::Watch(command) => return watch::run(command),
         Command::Backup(command) => return super::backup::run_backup(command),
         Command::Restore(command) => return super::backup::run_restore(command),

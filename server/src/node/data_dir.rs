@@ -16,6 +16,9 @@ const FORMAT: &str = "pontoon data format 2\n";
 /// The format before it, which the store migrates when it opens.
 const FORMAT_1: &str = "pontoon data format 1\n";
 
+/// The folder in which `pontoon salvage` works. It exists before anything else of that command's.
+pub(super) const SALVAGE_WORK: &str = "salvage.unfinished";
+
 /// A data directory, locked until this is dropped.
 pub(crate) struct DataDir {
     _lock: File,
@@ -48,6 +51,12 @@ impl DataDir {
             ),
         };
         make_private(path).map_err(io_fail)?;
+        if !path.join("FORMAT").exists() && path.join(SALVAGE_WORK).exists() {
+            return Err(fail(
+                "a salvage into it has not finished".to_owned(),
+                "Run pontoon salvage again, with the same arguments.",
+            ));
+        }
         if !path.join("FORMAT").exists() && !is_fresh(path).map_err(io_fail)? {
             return Err(fail(
                 "it holds files that are not Pontoon's".to_owned(),
@@ -90,6 +99,21 @@ impl DataDir {
     }
 }
 
+/// Checks, without changing it, that a directory is a node's and of a format that this release reads.
+pub(super) fn check_format(path: &Path) -> Result<(), String> {
+    match fs::read_to_string(path.join("FORMAT")) {
+        Ok(text) if [FORMAT, FORMAT_1].contains(&text.as_str()) => Ok(()),
+        Ok(text) => Err(format!(
+            "another version of Pontoon wrote it ({})",
+            text.trim()
+        )),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => {
+            Err("it is not the data directory of a node".to_owned())
+        }
+        Err(e) => Err(e.to_string()),
+    }
+}
+
 /// Records the RPC address of the directory's node, as this machine reaches it.
 pub(super) fn record_address(path: &Path, mut address: SocketAddr) {
     if address.ip().is_unspecified() {
@@ -111,7 +135,7 @@ pub(crate) fn recorded_address(path: &Path) -> Option<SocketAddr> {
 }
 
 /// Creates the directory, accessible only to its owner. An existing one keeps its permissions.
-fn make_private(path: &Path) -> io::Result<()> {
+pub(super) fn make_private(path: &Path) -> io::Result<()> {
     use std::os::unix::fs::DirBuilderExt;
     if path.is_dir() {
         return Ok(());
@@ -123,7 +147,7 @@ fn make_private(path: &Path) -> io::Result<()> {
 }
 
 /// Whether the directory is empty, apart from leftovers of an interrupted first start.
-fn is_fresh(path: &Path) -> io::Result<bool> {
+pub(super) fn is_fresh(path: &Path) -> io::Result<bool> {
     for entry in fs::read_dir(path)? {
         let name = entry?.file_name();
         if name != "LOCK" && name != "FORMAT.new" && name != "lost+found" {
@@ -134,7 +158,7 @@ fn is_fresh(path: &Path) -> io::Result<bool> {
 }
 
 /// Writes `FORMAT` atomically and durably.
-fn write_format(path: &Path) -> io::Result<()> {
+pub(super) fn write_format(path: &Path) -> io::Result<()> {
     let new = path.join("FORMAT.new");
     let mut file = File::create(&new)?;
     file.write_all(FORMAT.as_bytes())?;

@@ -7,6 +7,7 @@
 //! * `joining`: sends a new node's request to join a cluster.
 //! * `memory`: the default memory limit, and the release of caches when the node is idle.
 //! * `FileShares` (in `limits`): the node's file descriptor budget.
+//! * `SalvageDir`: a data directory that `pontoon salvage` is building.
 //! * `Failure`: an error that ends the process.
 //! * `PeerMode`: how the node communicates with other nodes.
 
@@ -21,6 +22,7 @@ mod joining;
 mod limits;
 mod memory;
 mod peers;
+mod salvage_dir;
 mod start;
 
 pub(crate) use bound::BoundNode;
@@ -29,4 +31,5 @@ pub(crate) use data_dir::recorded_address;
 pub(crate) use failure::Failure;
 pub(crate) use first_password::Password;
 pub(crate) use limits::{FileShares, share_open_files};
+pub(crate) use salvage_dir::SalvageDir;
 pub(crate) use start::Node;

@@ -37,6 +37,18 @@ impl OidAllocator {
     }
 }
 
+/// Makes all later blocks begin above `used`. No node may hold a block.
+pub async fn skip_past(db: &Db, used: u32) -> Result<(), SqlError> {
+    let (txn, key) = (db.begin(TxnOptions::default()).await?, rows::next_oid_key());
+    let stored = txn.get(&key).await?;
+    let next = stored.map_or(Ok(FIRST_USER_OID), |bytes| rows::decode_u32(&bytes))?;
+    if next <= used {
+        txn.put(key, used.saturating_add(1).to_be_bytes().to_vec().into())?;
+        txn.commit().await?;
+    }
+    Ok(())
+}
+
 /// Reserves the next block. OIDs also serve as table ids in keys, so they stay below
 /// `FIRST_PRIVATE_TABLE_ID`, where the ids of temporary tables start.
 fn take_block(db: &Db, floor: u32) -> BoxFuture<'_, Result<std::ops::Range<u32>, SqlError>> {

@@ -9,6 +9,7 @@
 //! * `template_name`: the name of the database that CREATE DATABASE copies.
 //! * `apply_on_commit`: empties or drops temporary tables according to their ON COMMIT clause.
 //! * `definitions`: the stored form of queries and expressions. `migration`: converts those of earlier releases.
+//! * `salvage`: checks and repairs a store that was built from surviving nodes.
 
 pub(crate) mod alteration;
 mod change;
@@ -24,6 +25,7 @@ mod objects;
 pub(crate) mod publish;
 mod rights;
 mod routines;
+pub(crate) mod salvage;
 mod tables;
 mod types;
 

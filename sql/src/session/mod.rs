@@ -2,7 +2,7 @@
 //! prepared statements and portals. [`pontoon_plan::result`] defines the types they exchange.
 //!
 //! * `activity`: reports statements to `pg_stat_activity`, `pg_stat_statements` and the log.
-//! * `operator`: serves the command `pontoon range`, which has no SQL connection.
+//! * `operator`: serves the command `pontoon range`, which has no SQL connection. `salvage`: `pontoon salvage`.
 //! * `ranges`: statements that split and merge the key ranges of the store.
 //! * `past`: reads at a past timestamp. `prefetch`: reads rows ahead for pipelined statements.
 //! * `replay`: runs a transaction's statements again after a conflict.
@@ -41,6 +41,7 @@ mod ranges;
 mod recent;
 mod redact;
 mod replay;
+mod salvage;
 mod schema_change;
 mod state;
 mod statement;

@@ -15,6 +15,7 @@ mod online;
 mod partitions;
 mod past;
 mod policies;
+mod salvage;
 mod script;
 
 use std::sync::Arc;

@@ -24,4 +24,4 @@ mod runs;
 
 pub use entries::{LoadRows, ResolveLoad};
 pub use evaluate::LoadRequest;
-pub(super) use runs::{LoadedRun, LoadedRuns};
+pub(crate) use runs::{LoadedRun, LoadedRuns};

@@ -13,11 +13,12 @@
 //! * `row_id`: generates the keys of rows without a primary key. `lock_wait`: the policy from `lock_timeout`.
 //! * `values_at`: picks values from a row by position. `values_text`: formats values for an error detail.
 //! * `backfill`: entries of an index that is built while others write. `table_lock`: waits for schema changes.
-//! * `delete_storage`: deletes all rows and index entries of a table.
+//! * `delete_storage`: deletes all rows and index entries of a table. `comparison`: checks an index.
 
 mod backfill;
 mod batches;
 mod change;
+mod comparison;
 mod constraint;
 mod entries;
 pub(crate) mod insert;
@@ -35,6 +36,7 @@ pub(crate) mod update;
 pub use backfill::backfill_rows;
 pub use change::{RowChange, apply, lock, lock_wait, rows_per_batch};
 pub(crate) use change::{duplicate_key_error, index_values_text, values_at, values_text};
+pub use comparison::index_matches_rows;
 pub(crate) use constraint::check_change;
 pub use constraint::{ByPosition, bind_checks, check_row};
 pub(crate) use entries::indexed_row;
