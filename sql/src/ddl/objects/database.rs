@@ -190,7 +190,7 @@ impl CatalogChange {
         to: Oid,
         counterpart: &dyn Fn(Oid) -> Oid,
     ) -> Result<Self, SqlError> {
-        let empty = CatalogSnapshot::empty(to, Arc::clone(&from.databases));
+        let empty = CatalogSnapshot::empty(to, Arc::clone(&self.catalog().databases));
         let mut copy = self.of_database(&Arc::new(empty));
         if !from.schemas.contains_key(&PUBLIC) {
             copy.remove_schema(PUBLIC)?;

@@ -10,9 +10,11 @@ use pontoon_catalog::access::role::{LoginDesc, RoleDesc, Roles};
 use pontoon_catalog::access::securable::Securable;
 use pontoon_catalog::database::{DatabaseDesc, POSTGRES_DATABASE};
 use pontoon_catalog::desc::{CatalogSnapshot, FIRST_USER_OID};
+use pontoon_catalog::relations::placement::{cluster_rule, default_replicas};
 use pontoon_catalog::store::cache::initial_schemas;
 use pontoon_catalog::store::rows;
 use pontoon_kv::Txn;
+use pontoon_kv::cluster::Rule;
 use pontoon_types::Oid;
 
 use crate::ddl::change::CatalogChange;
@@ -142,6 +144,10 @@ pub(crate) async fn restore_databases(
     } else {
         &present.roles.login
     };
+    let replicas = default_replicas(&login.settings);
+    if replicas != default_replicas(&present.roles.login.settings) {
+        change.write_rule(Rule::OF_CLUSTER, replicas.map(cluster_rule))?;
+    }
     change.put_login(LoginDesc {
         oid_floor,
         ..login.clone()
@@ -184,6 +190,13 @@ impl CatalogChange {
                 }
             }
         }
+        let mut database = Securable::Database(Arc::new(DatabaseDesc {
+            oid,
+            ..database.clone()
+        }));
+        database.map_roles(counterpart);
+        // Before the tables, whose placement rules follow its default.
+        self.put_securable(database)?;
         let mut copy = self.of_new_database(objects, oid, counterpart)?;
         let tables = objects.tables.values().cloned().map(Securable::Relation);
         for mut object in tables.chain(objects.sequences.values().cloned().map(Securable::Sequence))
@@ -191,11 +204,6 @@ impl CatalogChange {
             object.map_roles(counterpart);
             copy.put_securable(object)?;
         }
-        let mut database = Securable::Database(Arc::new(DatabaseDesc {
-            oid,
-            ..database.clone()
-        }));
-        database.map_roles(counterpart);
-        self.put_securable(database)
+        Ok(())
     }
 }
