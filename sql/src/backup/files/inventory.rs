@@ -179,7 +179,7 @@ impl Series {
 
 pub(crate) fn missing_changes(from: Timestamp, to: Timestamp) -> SqlError {
     let (from, to) = (time_text(from), time_text(to));
-    let message = format!("the files with the changes from {from} to {to} are missing");
+    let message = format!("the backups have no files with the changes from {from} to {to}");
     SqlError::new(SqlState::UNDEFINED_FILE, message)
 }
 

@@ -19,10 +19,10 @@ async fn node() -> (Arc<Engine>, Client) {
 impl Client {
     /// The first row of a statement that must succeed.
     async fn first_row(&mut self, sql: &str) -> String {
-        let answer = self.sql(sql).await;
-        let mut lines = answer.lines().filter(|line| !line.starts_with("NOTICE"));
-        assert!(!answer.contains("ERROR"), "{sql}: {answer}");
-        lines.next().unwrap_or_default().to_owned()
+        let lines = self.try_sql(sql, "").await;
+        let lines = lines.unwrap_or_else(|error| panic!("{sql}: {}", error_line(&error)));
+        self.0.take_messages();
+        lines.into_iter().next().unwrap_or_default()
     }
 
     async fn await_row(&mut self, sql: &str, expected: &str) {
@@ -74,13 +74,15 @@ async fn every_moment_of_a_chain_is_restored_exactly() {
     let mut moments = Vec::new();
     for step in 0..40 {
         app.first_row(&random_change(&mut random, step)).await;
-        if step % 15 == 3 {
-            app.first_row(&format!("BACKUP TO '{url}'")).await;
-        } else if step > 3 && step % 4 == 3 {
+        // A full backup holds one moment, so the changes before it need an incremental one.
+        if step > 3 && (step % 4 == 3 || step % 15 == 3) {
             let outcome = app
                 .first_row(&format!("BACKUP TO '{url}' WITH (incremental)"))
                 .await;
             assert!(outcome.contains("changes in"), "{outcome}");
+        }
+        if step % 15 == 3 {
+            app.first_row(&format!("BACKUP TO '{url}'")).await;
         }
         if step > 3 && step % 3 == 0 {
             moments.push((
@@ -205,15 +207,13 @@ async fn a_paused_job_continues_and_a_cancelled_one_leaves_nothing() {
         .first_row(&format!("BACKUP TO '{url}' WITH (detached, rate = '1')"))
         .await;
     let backup = backup.split('|').next().unwrap();
-    let refused = c
-        .sql(&format!(
-            "SET ROLE other; SELECT count(*) FROM pontoon_internal.jobs; CANCEL JOB {backup}"
-        ))
+    c.first_row("GRANT pg_read_all_data TO other; SET ROLE other")
         .await;
-    assert!(
-        refused.contains("SET\n0\n") && refused.contains("42501 must be owner of job"),
-        "{refused}"
-    );
+    let shown = "SELECT count(*) FROM pontoon_internal.jobs";
+    assert_eq!(c.first_row(shown).await, "0");
+    let refusal = format!("42501 must be owner of job {backup}");
+    c.check(&format!("CANCEL JOB {backup}"), &refusal).await;
+    c.first_row("RESET ROLE").await;
     // At this rate each claim writes one file.
     while c.first_row(&state(backup)).await != "succeeded" {
         c.sql(&format!("PAUSE JOB {backup}")).await;
