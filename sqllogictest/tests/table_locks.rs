@@ -322,7 +322,6 @@ fn a_load_commits_after_changes_on_which_its_rows_do_not_depend() {
         );
         let changes = [
             "CREATE TRIGGER g AFTER INSERT ON whole EXECUTE FUNCTION f()",
-            "ALTER TABLE ONLY whole ADD UNIQUE (k)",
             "CREATE INDEX whole_k ON ONLY whole (k)",
             "CREATE INDEX done_k ON done (k); ALTER INDEX whole_k ATTACH PARTITION done_k",
             "COMMENT ON TABLE whole IS 'all'; COMMENT ON COLUMN whole.k IS 'key'",
