@@ -6,7 +6,7 @@ use clap::ValueEnum;
 
 use super::error::FileError;
 
-/// The delimiters that an import recognises by itself.
+/// The delimiters that an import detects.
 pub(super) const DELIMITERS: [char; 4] = [',', ';', '\t', '|'];
 
 /// A file format.

@@ -2,7 +2,7 @@
 //!
 //! It exists beside the real drivers because tests need what drivers hide: raw frames, the
 //! transaction status byte, COPY in the simple protocol, a deadline on every read. It knows text
-//! format only. By itself it has no encryption, and no authentication but "trust" and a clear-text password;
+//! format only. It has no built-in encryption, and no authentication but "trust" and a clear-text password;
 //! `Client::start` takes both from its caller, as a `Transport` and a function.
 //!
 //! `Address` holds the connection parameters; `Outcome` is the answer to one statement.
