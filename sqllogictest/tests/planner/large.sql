@@ -100,3 +100,10 @@ SELECT i, (SELECT count(*) FROM generate_series(1, 30000) j WHERE j < i) FROM ge
 SELECT weight, sum((SELECT sum(price) FROM fact WHERE fact.k = dim.k AND fact.f > dim.weight)),
     sum((SELECT count(*) FROM fact WHERE fact.n = dim.n AND fact.id % 50 = dim.weight)), max((SELECT max(id) FROM fact WHERE fact.t = dim.t))
   FROM dim WHERE far < 120::int8 << 30 GROUP BY 1
+
+SELECT count(*), sum(n) FROM (SELECT id FROM fact WHERE id + 0 <= 500) f, LATERAL generate_series(f.id, f.id + 499) n
+
+SELECT count(*), sum(n) FROM (SELECT generate_series(id, id + 499) AS n FROM fact WHERE id + 0 <= 500) f
+
+SELECT a + b FROM (SELECT weight AS a FROM dim WHERE far <= 1500::int8 << 30) d, generate_series(1, 400) b
+  WHERE (SELECT a + b OFFSET 0) < 0 LIMIT 1000

@@ -32,6 +32,9 @@ impl HashedRows {
     }
 }
 
+/// The left rows of a join, and the number of output rows after which it takes no more of them.
+pub(super) type LeftRows<'a> = (&'a mut std::vec::IntoIter<Values>, usize);
+
 /// Row pairs between two yield and interrupt checks.
 const PAUSE_PAIRS: usize = 1_024;
 
@@ -70,7 +73,12 @@ impl Executor {
         };
         self.reserve_rows(left_rows.len(), left.columns.len())?;
         if *lateral {
-            return Box::pin(self.lateral_join(plan, left_rows, outer)).await;
+            return Box::pin(self.lateral_join(
+                plan,
+                (&mut left_rows.into_iter(), usize::MAX),
+                outer,
+            ))
+            .await;
         }
         let keeps_right = matches!(kind, JoinType::Right | JoinType::Full);
         if right_rows.is_none() && !keeps_right && unkeyed_catalog_scan(right).is_some() {
@@ -86,14 +94,20 @@ impl Executor {
         };
         self.reserve_rows(right_rows.len(), right.columns.len())?;
         let hashed = self.hash_rows(keys, right_rows, &right.columns, outer)?;
-        self.join_rows(plan, left_rows, &hashed, outer).await
+        self.join_rows(
+            plan,
+            (&mut left_rows.into_iter(), usize::MAX),
+            &hashed,
+            outer,
+        )
+        .await
     }
 
     /// Joins the rows of the two inputs of `plan`.
     pub(super) async fn join_rows(
         &self,
         plan: &Plan,
-        left_rows: Vec<Values>,
+        (left_rows, enough): LeftRows<'_>,
         hashed: &HashedRows,
         outer: Option<&Env<'_>>,
     ) -> Result<Vec<Values>, SqlError> {
@@ -114,7 +128,9 @@ impl Executor {
         let mut right_matched = vec![false; if keeps_right { hashed.rows.len() } else { 0 }];
         // Counts pairs as well as rows, because one row may be compared with a million others.
         let mut steps = 0_usize;
-        for row in left_rows {
+        while out.len() < enough
+            && let Some(row) = left_rows.next()
+        {
             if steps.is_multiple_of(PAUSE_PAIRS) {
                 self.pause().await?;
             }
@@ -165,7 +181,7 @@ impl Executor {
     pub(super) async fn lateral_join(
         &self,
         plan: &Plan,
-        left_rows: Vec<Values>,
+        (left_rows, enough): LeftRows<'_>,
         outer: Option<&Env<'_>>,
     ) -> Result<Vec<Values>, SqlError> {
         let Op::Join {
@@ -181,8 +197,11 @@ impl Executor {
         let [left_slots, right_slots] = [left, right].map(|side| Slots::new(&side.columns));
         let wanted = (kind.rows_per_match().is_some() && residual.is_empty()).then_some(1);
         let (mut out, width) = (Vec::new(), right.columns.len());
-        let (mut left_rows, mut ahead) = (left_rows.into_iter(), ReadAhead::default());
+        let mut ahead = ReadAhead::default();
         for n in 0_usize.. {
+            if out.len() >= enough {
+                break;
+            }
             if n.is_multiple_of(READ_AHEAD_RUNS)
                 && let Some(rows) = left_rows.as_slice().chunks(READ_AHEAD_RUNS).next()
             {

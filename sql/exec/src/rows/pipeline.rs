@@ -10,7 +10,7 @@ use pontoon_base::error::SqlError;
 use pontoon_base::memory_limit;
 use pontoon_bind::tree::{Expr, SortKey};
 use pontoon_plan::eval::Row;
-use pontoon_plan::node::{JoinKey, Op, Plan, TableScan};
+use pontoon_plan::node::{Op, Plan, TableScan};
 use pontoon_plan::result::{RowBatch, RowSource};
 
 use super::Values;
@@ -31,6 +31,8 @@ use crate::vector;
 
 /// The most rows that an operator passes on at a time.
 const STEP_ROWS_MAX: usize = 1_024;
+/// A join takes no further left row once it has this many rows ready.
+const JOINED_ROWS_MAX: usize = 8_192;
 
 /// Where an operator gets its next rows.
 enum Source<'a> {
@@ -73,6 +75,8 @@ pub struct Pipeline<'a> {
     /// The keys of the rows that DISTINCT has returned, or that of the last row of WITH TIES.
     keys: HashSet<Vec<u8>>,
     right_side: Option<HashedRows>,
+    /// The left rows that a join has yet to match.
+    unjoined: std::vec::IntoIter<Values>,
     /// The rows that it has taken from its inputs, and returned.
     taken: usize,
     returned: usize,
@@ -97,6 +101,7 @@ impl<'a> Pipeline<'a> {
             offset: 0,
             keys: HashSet::new(),
             right_side: None,
+            unjoined: Vec::new().into_iter(),
             taken: 0,
             returned: 0,
             is_exact: false,
@@ -187,6 +192,9 @@ impl<'a> Pipeline<'a> {
     /// The output for the next part of the source, which may be empty; `None` at the end.
     async fn advance(&mut self, wanted: usize) -> Result<Option<Vec<Values>>, SqlError> {
         let (executor, plan, outer) = (self.executor, self.plan, self.outer);
+        if self.unjoined.len() > 0 {
+            return Box::pin(self.joined()).await.map(Some);
+        }
         let (mut rows, step) = (Vec::new(), self.step(wanted));
         match &mut self.source {
             Source::Unopened => rows = Box::pin(self.open()).await?,
@@ -393,10 +401,10 @@ impl<'a> Pipeline<'a> {
             Op::Filter { input, conditions } => {
                 executor.filter(rows, input, conditions, outer, None).await
             }
-            Op::Join { lateral: true, .. } => {
-                Box::pin(executor.lateral_join(plan, rows, outer)).await
+            Op::Join { .. } => {
+                self.unjoined = rows.into_iter();
+                Box::pin(self.joined()).await
             }
-            Op::Join { right, keys, .. } => Box::pin(self.joined(rows, right, keys)).await,
             Op::CteRef { positions, .. } => {
                 Ok(rows.iter().map(|row| columns_at(row, positions)).collect())
             }
@@ -434,14 +442,19 @@ impl<'a> Pipeline<'a> {
         Ok(out)
     }
 
-    /// The output of a join for some left rows.
-    async fn joined(
-        &mut self,
-        rows: Vec<Values>,
-        right: &Plan,
-        keys: &[JoinKey],
-    ) -> Result<Vec<Values>, SqlError> {
+    /// The output of a join for some of its `unjoined` rows.
+    async fn joined(&mut self) -> Result<Vec<Values>, SqlError> {
         let (executor, outer) = (self.executor, self.outer);
+        let rows = (&mut self.unjoined, JOINED_ROWS_MAX);
+        let Op::Join {
+            lateral: false,
+            right,
+            keys,
+            ..
+        } = &self.plan.op
+        else {
+            return executor.lateral_join(self.plan, rows, outer).await;
+        };
         let side = match self.right_side.take() {
             Some(side) => side,
             None => executor.hash_rows(

@@ -25,6 +25,9 @@ use crate::rows::{Executor, Grouper, Values};
 use crate::vector::batch_size::{BATCH_ROWS, next_batch_length};
 use crate::vector::rows_of;
 
+/// The input rows of the first run of an operator that may return many rows for each.
+const FIRST_STEP_ROWS: usize = 16;
+
 /// The id of the next synthetic CTE. The top bit sets these ids apart from those of the query's own CTEs.
 static NEXT_INPUT: AtomicU32 = AtomicU32::new(0x8000_0000);
 
@@ -78,6 +81,7 @@ pub(crate) fn bridge(
         by_batch || partitions == 1,
         "an operator needs all its rows"
     );
+    let multiplies = matches!(plan.op, Op::Join { .. } | Op::ProjectSet { .. });
     let (ctes, plan, executor) = (Arc::new(ctes), Arc::new(plan), Arc::clone(executor));
     Arc::new(CustomExec::new(
         "RowEngineExec",
@@ -98,6 +102,12 @@ pub(crate) fn bridge(
                     .collect::<DfResult<_>>()?,
                 by_batch,
                 started: false,
+                unread: Vec::new().into_iter(),
+                step: if multiplies {
+                    FIRST_STEP_ROWS
+                } else {
+                    usize::MAX
+                },
                 out: Vec::new().into_iter(),
                 schema: Arc::clone(&schema),
             };
@@ -120,6 +130,9 @@ struct Running {
     by_batch: bool,
     /// Without `by_batch`: the operator's single run has begun.
     started: bool,
+    /// With `by_batch`: the rest of the last input batch, and how many of these rows the next run takes.
+    unread: std::vec::IntoIter<Values>,
+    step: usize,
     /// Result rows not yet emitted.
     out: std::vec::IntoIter<Values>,
     schema: SchemaRef,
@@ -139,24 +152,42 @@ impl Running {
         }
     }
 
-    /// Computes more rows; false at the end.
-    async fn more(&mut self) -> Result<bool, SqlError> {
-        if self.by_batch {
-            let (Some(stream), Some((cte, columns))) =
-                (self.streams.first_mut(), self.input_ctes.first())
-            else {
-                return Ok(false);
-            };
+    /// Runs the operator for the next input rows: as many as give about one batch. False at the end.
+    async fn run_step(&mut self) -> Result<bool, SqlError> {
+        let (Some(stream), Some((cte, columns))) =
+            (self.streams.first_mut(), self.input_ctes.first())
+        else {
+            return Ok(false);
+        };
+        if self.unread.len() == 0 {
             let Some(batch) = stream.next().await else {
                 return Ok(false);
             };
             let batch = batch.map_err(from_datafusion)?;
             let mut rows = Vec::with_capacity(batch.num_rows());
             rows_of(batch.columns(), batch.num_rows(), columns, &mut rows)?;
-            self.executor.set_cte(*cte, rows);
-        } else if std::mem::replace(&mut self.started, true) {
+            self.unread = rows.into_iter();
+        }
+        let rows = Vec::from_iter(self.unread.by_ref().take(self.step));
+        let taken = rows.len();
+        self.executor.set_cte(*cte, rows);
+        self.out = self.executor.run(&self.plan, None, None).await?.into_iter();
+        let fitting = (taken * BATCH_ROWS).checked_div(self.out.len());
+        self.step = fitting
+            .unwrap_or(usize::MAX)
+            .clamp(1, self.step.saturating_mul(8));
+        Ok(true)
+    }
+
+    /// Computes more rows; false at the end.
+    async fn more(&mut self) -> Result<bool, SqlError> {
+        if self.by_batch {
+            return self.run_step().await;
+        }
+        if std::mem::replace(&mut self.started, true) {
             return Ok(false);
-        } else if let (Op::Aggregate { .. }, [stream], [(_, columns)]) = (
+        }
+        if let (Op::Aggregate { .. }, [stream], [(_, columns)]) = (
             &self.plan.op,
             self.streams.as_mut_slice(),
             self.input_ctes.as_slice(),
@@ -175,18 +206,18 @@ impl Running {
                 .finish(&self.plan, &self.executor.cx.eval)?
                 .into_iter();
             return Ok(true);
-        } else {
-            for (stream, (cte, columns)) in self.streams.iter_mut().zip(self.input_ctes.iter()) {
-                let mut rows = Vec::new();
-                while let Some(batch) = stream.next().await {
-                    let batch = batch.map_err(from_datafusion)?;
-                    self.executor
-                        .reserve_rows(batch.num_rows(), columns.len())?;
-                    rows_of(batch.columns(), batch.num_rows(), columns, &mut rows)?;
-                }
-                self.executor.set_cte(*cte, rows);
-            }
         }
+        for (stream, (cte, columns)) in self.streams.iter_mut().zip(self.input_ctes.iter()) {
+            let mut rows = Vec::new();
+            while let Some(batch) = stream.next().await {
+                let batch = batch.map_err(from_datafusion)?;
+                self.executor
+                    .reserve_rows(batch.num_rows(), columns.len())?;
+                rows_of(batch.columns(), batch.num_rows(), columns, &mut rows)?;
+            }
+            self.executor.set_cte(*cte, rows);
+        }
+
         self.out = self.executor.run(&self.plan, None, None).await?.into_iter();
         Ok(true)
     }
