@@ -429,3 +429,26 @@ fn json_keeps_digits_strings_and_structure() {
         &["--no-header does not apply"],
     );
 }
+
+#[test]
+fn nested_int96_times_keep_their_years() {
+    use parquet::data_type::{Int96, Int96Type};
+    use parquet::file::writer::SerializedFileWriter;
+
+    let schema = "message m { required group s { required int96 at; } }";
+    let schema = parquet::schema::parser::parse_message_type(schema).unwrap();
+    let mut writer =
+        SerializedFileWriter::new(Vec::new(), schema.into(), std::sync::Arc::default()).unwrap();
+    let mut group = writer.next_row_group().unwrap();
+    let mut column = group.next_column().unwrap().unwrap();
+    // The Julian day of 9999-12-31.
+    let last_day = [Int96::from(vec![0, 0, 5_373_484])];
+    column
+        .typed::<Int96Type>()
+        .write_batch(&last_day, None, None)
+        .unwrap();
+    column.close().unwrap();
+    group.close().unwrap();
+    let rows = created(writer.into_inner().unwrap(), "");
+    assert!(rows.contains("9999-12-31 00:00:00"), "{rows}");
+}

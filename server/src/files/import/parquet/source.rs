@@ -113,9 +113,17 @@ impl<'a> ParquetSource<'a> {
             .fields()
             .iter()
             .zip(&self.annotations);
-        let fields = fields.map(|(field, own)| match *own == annotation {
-            true => Arc::new(ArrowField::clone(field).with_data_type(read_as.clone())),
-            false => Arc::clone(field),
+        let mut leaves = self.metadata.parquet_schema().columns().iter();
+        let fields = fields.map(|(field, own)| {
+            map_leaves(field, &mut |leaf| {
+                let is_int96 = leaves
+                    .next()
+                    .is_some_and(|own| own.physical_type() == PhysicalType::INT96);
+                match *own == annotation && (is_int96 || annotation != Annotation::Int96) {
+                    true => read_as.clone(),
+                    false => leaf.clone(),
+                }
+            })
         });
         let options =
             ArrowReaderOptions::new().with_schema(Arc::new(Schema::new(Vec::from_iter(fields))));
@@ -248,7 +256,7 @@ fn annotation(
     at: usize,
     field: &ArrowField,
 ) -> Result<Annotation, FileError> {
-    let schema = metadata.parquet_schema();
+    let (schema, mut nested) = (metadata.parquet_schema(), Annotation::None);
     let leaves = schema.columns().iter().enumerate();
     for (_, leaf) in leaves.filter(|(leaf, _)| schema.get_column_root_idx(*leaf) == at) {
         let is_interval = leaf.converted_type() == ConvertedType::INTERVAL;
@@ -260,7 +268,12 @@ fn annotation(
                      Write them to the file as text."
                 )));
             }
-            _ if field.data_type().is_nested() => continue,
+            _ if field.data_type().is_nested() => {
+                if leaf.physical_type() == PhysicalType::INT96 {
+                    nested = Annotation::Int96;
+                }
+                continue;
+            }
             _ if is_interval => Annotation::Interval,
             _ if leaf.physical_type() == PhysicalType::INT96 => Annotation::Int96,
             Some(LogicalType::Uuid) => Annotation::Uuid,
@@ -268,7 +281,23 @@ fn annotation(
             _ => Annotation::None,
         });
     }
-    Ok(Annotation::None)
+    Ok(nested)
+}
+
+/// A field with other types at its leaves, which are visited in the order of the file's columns.
+fn map_leaves(field: &ArrowField, map: &mut dyn FnMut(&DataType) -> DataType) -> Arc<ArrowField> {
+    use DataType as T;
+    let mapped = match field.data_type() {
+        T::List(element) => T::List(map_leaves(element, map)),
+        T::LargeList(element) => T::LargeList(map_leaves(element, map)),
+        T::ListView(element) => T::ListView(map_leaves(element, map)),
+        T::LargeListView(element) => T::LargeListView(map_leaves(element, map)),
+        T::FixedSizeList(element, length) => T::FixedSizeList(map_leaves(element, map), *length),
+        T::Map(entries, is_sorted) => T::Map(map_leaves(entries, map), *is_sorted),
+        T::Struct(fields) => T::Struct(fields.iter().map(|own| map_leaves(own, map)).collect()),
+        leaf => map(leaf),
+    };
+    Arc::new(field.clone().with_data_type(mapped))
 }
 
 /// The SQL type that holds every value of an Arrow type.
