@@ -29,6 +29,7 @@ pub(crate) struct ExportCommand {
 pub(super) fn import(command: &ImportCommand) -> Result<(), Failure> {
     conclude(files::import(
         &mut command.connection.connect()?,
+        &|| command.connection.connect().ok(),
         &command.options,
     ))
 }

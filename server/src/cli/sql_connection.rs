@@ -19,7 +19,8 @@ pub(crate) struct SqlConnection {
     /// from the URL, PGPASSWORD or ~/.pgpass.
     #[arg(long, value_name = "URL", value_parser = secret)]
     url: Option<Password>,
-    /// Any node of the cluster, by its --listen-sql [default: PGHOST and PGPORT, or 127.0.0.1:5432].
+    /// Any node of the cluster, by its --listen-sql; of several, separated by commas, the first that answers
+    /// [default: PGHOST and PGPORT, or 127.0.0.1:5432].
     #[arg(long, value_name = "HOST:PORT")]
     host: Option<String>,
     /// The role [default: PGUSER, or postgres].
@@ -59,8 +60,15 @@ impl SqlConnection {
     /// Opens a session. [`Client::query`] returns rows as text, waits for any time, and prints the server's
     /// notices on standard error as they arrive; [`Client::on_notice`] redirects them.
     pub(crate) fn connect(&self) -> Result<Client, Failure> {
+        let hosts = self.host.as_deref().unwrap_or_default();
+        let (others, last) = hosts.rsplit_once(',').unwrap_or(("", hosts));
+        let mut others = others.split(',').filter(|host| !host.is_empty());
+        let connected = others.find_map(|host| self.connect_to(host).ok());
+        connected.map_or_else(|| self.connect_to(last), Ok)
+    }
+
+    fn connect_to(&self, host: &str) -> Result<Client, Failure> {
         let mut parameters = ConnectionParameters::default();
-        let host = self.host.as_deref().unwrap_or_default();
         if host.contains(['@', '/']) {
             let message = "--host takes HOST:PORT; give a URL with --url";
             return Err(Failure::Message(message.to_owned()));

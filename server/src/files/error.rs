@@ -1,4 +1,4 @@
-//! [`FileError`]: why an import or export failed, worded for the user. No variant is retried.
+//! [`FileError`]: why an import or export failed, worded for the user.
 
 use std::fmt;
 use std::io;

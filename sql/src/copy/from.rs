@@ -25,6 +25,7 @@ use super::convert::{RowConverter, shown};
 use super::options::{CopyFormat, CopyOptions};
 use super::reader::{Batch, Reader};
 use crate::ddl::column_default;
+use crate::engine::jobs::ImportJob;
 use crate::engine::node::virtual_table;
 use crate::engine::run::Runner;
 
@@ -50,6 +51,7 @@ struct CopyIn {
     writer: Option<Box<RowWriter>>,
     /// It calls functions that may run for long.
     is_long: bool,
+    job: Option<Arc<ImportJob>>,
 }
 
 impl CopyIn {
@@ -172,6 +174,9 @@ impl CopyIn {
                 rows: self.count + ready as u64 + held,
                 excluded,
             }));
+        if let Some(job) = &self.job {
+            self.interrupts.run(Box::pin(job.poll(self.count))).await?;
+        }
         Ok(())
     }
 
@@ -211,6 +216,10 @@ impl CopySink for CopyIn {
             interrupts
                 .run(exec::integrity::run_actions_and_checks(&self.context))
                 .await?;
+            if let Some(job) = &self.job {
+                let ending = job.succeed_in(&self.context.txn, self.count);
+                interrupts.run(Box::pin(ending)).await?;
+            }
             Ok(format!("COPY {}", self.count))
         })
     }
@@ -312,7 +321,7 @@ pub(crate) fn copy_in(
     catalog: &Arc<CatalogSnapshot>,
     name: &Name,
     columns: &[sqlparser::ast::Ident],
-    options: CopyOptions,
+    (options, job): (CopyOptions, Option<Arc<ImportJob>>),
     filter: Option<&sqlparser::ast::Expr>,
 ) -> Result<Outcome, SqlError> {
     let table = copied_table(catalog, runner, name, "to")?;
@@ -402,5 +411,6 @@ pub(crate) fn copy_in(
         bytes: 0,
         writer,
         is_long,
+        job,
     })))
 }

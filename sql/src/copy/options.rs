@@ -55,6 +55,10 @@ pub(crate) struct CopyOptions {
     pub(crate) force_null: Columns,
     /// `None` for UTF-8.
     pub(crate) encoding: Option<Encoding>,
+    /// JOB: the description of the job that the COPY is.
+    pub(crate) job: Option<String>,
+    /// JOB_ROWS: the number of rows to expect, or 0.
+    pub(crate) job_rows: u64,
 }
 
 fn not_supported(message: impl Into<std::borrow::Cow<'static, str>>) -> SqlError {
@@ -127,6 +131,8 @@ struct GivenOptions {
     force_null: Columns,
     /// The option ENCODING, if it is given; the inner `None` is UTF-8.
     encoding: Option<Option<Encoding>>,
+    job: Option<String>,
+    job_rows: u64,
 }
 
 impl GivenOptions {
@@ -173,6 +179,12 @@ impl GivenOptions {
                     let invalid =
                         || format!("argument to option \"{name}\" must be a valid encoding name");
                     options.encoding = Some(Encoding::named(&word, invalid)?);
+                }
+                "job" if is_copy_from => options.job = Some(text(name, value)?),
+                "job_rows" if is_copy_from => {
+                    let count = text(name, value)?.parse();
+                    options.job_rows =
+                        count.map_err(|_| invalid("job_rows requires a number of rows"))?;
                 }
                 other => {
                     return Err(SqlError::new(
@@ -297,6 +309,8 @@ impl CopyOptions {
             force_quote: given.force_quote,
             force_not_null: given.force_not_null,
             force_null: given.force_null,
+            job: given.job,
+            job_rows: given.job_rows,
             encoding: match (format, client) {
                 (CopyFormat::Binary, Some(_)) => {
                     return Err(SqlError::unsupported(

@@ -14,8 +14,9 @@ use pontoon_plan::result::CommandTag;
 use pontoon_types::Oid;
 
 use super::alteration::alter_passes::ColumnChanges;
+use super::alteration::online::RewriteMode;
 use super::change::CatalogChange;
-use super::indexes::index_build::IndexBuild;
+use super::indexes::index_build::NewIndexBuild;
 use crate::engine::node::Engine;
 use crate::engine::run::Runner;
 
@@ -27,7 +28,7 @@ pub(crate) struct DdlResult {
     pub(crate) catalog: Option<Arc<CatalogSnapshot>>,
     pub(crate) notices: Vec<SqlError>,
     /// The job to run after the commit.
-    pub(crate) index_build: Option<IndexBuild>,
+    pub(crate) index_build: Option<NewIndexBuild>,
     /// The tables whose AFTER TRUNCATE triggers are still to fire.
     pub(crate) truncated: Vec<Arc<TableDesc>>,
     /// The table of CREATE TABLE AS, if its query may write and so has not run yet.
@@ -42,10 +43,11 @@ pub(crate) struct Ddl {
     pub(crate) notices: Vec<SqlError>,
     /// The statement is the whole transaction, which commits as soon as it returns.
     pub(super) is_whole_txn: bool,
-    pub(super) index_build: Option<IndexBuild>,
+    pub(super) index_build: Option<NewIndexBuild>,
     pub(super) unfilled: Option<Oid>,
     /// Set while ALTER TABLE changes columns.
     pub(super) column_changes: Option<ColumnChanges>,
+    pub(super) rewrite_mode: RewriteMode,
 }
 
 /// Runs a schema change.
@@ -58,79 +60,93 @@ pub(crate) async fn execute(
     catalog: Arc<CatalogSnapshot>,
     is_whole_txn: bool,
 ) -> Result<DdlResult, SqlError> {
-    let change = CatalogChange::begin(&runner.txn, &catalog);
-    let mut ddl = Ddl {
-        runner,
-        change,
-        notices: Vec::new(),
-        is_whole_txn,
-        index_build: None,
-        unfilled: None,
-        column_changes: None,
-    };
-    ddl.authorize(statement)?;
-    ddl.lock_named(statement).boxed().await?;
-    let own_name = |()| CommandTag::from(statement.name());
-    let mut truncated = Vec::new();
-    let tag: CommandTag = match statement {
-        SchemaChange::CreateTable(s) => ddl.create_table(s).await?.into(),
-        SchemaChange::CreateTableAs(s) => ddl.create_table_as(s).await?,
-        SchemaChange::Drop(s) => ddl.drop(s).await?.into(),
-        SchemaChange::AlterTable(s) => ddl.alter_table(s).await?.into(),
-        SchemaChange::CreateIndex(s) => ddl.create_index(s).await?.into(),
-        SchemaChange::Reindex(s) => ddl.reindex(s).await.map(own_name)?,
-        SchemaChange::CreateSequence(s) => ddl.create_sequence(s).await?.into(),
-        SchemaChange::AlterSequence(s) => ddl.alter_sequence(s).await?.into(),
-        SchemaChange::CreateView(s) => ddl.create_view(s).await?.into(),
-        SchemaChange::CreateEnum(name, labels) => ddl.create_enum(name, labels).await?.into(),
-        SchemaChange::CreateComposite(name, defs) => {
-            ddl.create_composite(name, defs).await.map(own_name)?
+    let mut ddl = Ddl::new(runner, &catalog);
+    ddl.is_whole_txn = is_whole_txn;
+    ddl.run(statement).await
+}
+
+impl Ddl {
+    pub(super) fn new(runner: Runner, catalog: &Arc<CatalogSnapshot>) -> Self {
+        Self {
+            change: CatalogChange::begin(&runner.txn, catalog),
+            runner,
+            notices: Vec::new(),
+            is_whole_txn: false,
+            index_build: None,
+            unfilled: None,
+            column_changes: None,
+            rewrite_mode: RewriteMode::Inline,
         }
-        SchemaChange::CreateDomain(name, def) => ddl.create_domain(name, def).await?.into(),
-        SchemaChange::AlterDomain(name, action) => ddl.alter_domain(name, action).await?.into(),
-        SchemaChange::AlterType(name, action) => ddl.alter_type(name, action).await?.into(),
-        SchemaChange::CreateExtension(s) => ddl.create_extension(s).await.map(own_name)?,
-        SchemaChange::AlterExtension(name, action) => {
-            ddl.alter_extension(name, action).map(own_name)?
-        }
-        SchemaChange::CreateCollation(s) => ddl.create_collation(s).await.map(own_name)?,
-        SchemaChange::AlterCollation(name, action) => {
-            ddl.alter_collation(name, action.as_ref()).map(own_name)?
-        }
-        SchemaChange::CreateSchema(s) => ddl.create_schema(s).await?.into(),
-        SchemaChange::RenameSchema { name, to } => ddl.rename_schema(name, to)?.into(),
-        SchemaChange::SchemaOwner(name, role) => ddl
-            .change_owner(Securable::Schema(ddl.schema(&name.value)?), role)
-            .map(own_name)?,
-        SchemaChange::Database(name, command) => {
-            ddl.execute_database_command(name, command).await?.into()
-        }
-        SchemaChange::Cluster(table, index) => {
-            ddl.cluster(table.as_ref(), index.as_ref()).map(own_name)?
-        }
-        SchemaChange::Refresh(s) => ddl.refresh(s).await?.into(),
-        SchemaChange::Truncate(s) => {
-            truncated = ddl.truncate(s).await?;
-            "TRUNCATE TABLE".into()
-        }
-        SchemaChange::Undrop(name) => ddl.undrop(name).await?.into(),
-        SchemaChange::Comment(s) => ddl.comment(s)?.into(),
-        SchemaChange::Access(s) => Box::pin(ddl.change_access(s)).await.map(own_name)?,
-        SchemaChange::Function(s) => Box::pin(ddl.change_function(s)).await.map(own_name)?,
-        SchemaChange::Trigger(s) => Box::pin(ddl.change_trigger(s)).await.map(own_name)?,
-        SchemaChange::Policy(s) => Box::pin(ddl.change_policy(s)).await.map(own_name)?,
-    };
-    ddl.follow_row_types().await?;
-    ddl.store_definitions().await?;
-    let queueing = ddl.queueing(statement);
-    Ok(DdlResult {
-        tag,
-        truncated,
-        unfilled: ddl.unfilled,
-        catalog: ddl.change.finish(&ddl.runner, queueing).boxed().await?,
-        notices: ddl.notices,
-        index_build: ddl.index_build,
-    })
+    }
+
+    /// See [`execute`].
+    pub(super) async fn run(mut self, statement: &SchemaChange) -> Result<DdlResult, SqlError> {
+        self.authorize(statement)?;
+        self.lock_named(statement).boxed().await?;
+        let own_name = |()| CommandTag::from(statement.name());
+        let mut truncated = Vec::new();
+        let tag: CommandTag = match statement {
+            SchemaChange::CreateTable(s) => self.create_table(s).await?.into(),
+            SchemaChange::CreateTableAs(s) => self.create_table_as(s).await?,
+            SchemaChange::Drop(s) => self.drop(s).await?.into(),
+            SchemaChange::AlterTable(s) => self.alter_table(s).await?.into(),
+            SchemaChange::CreateIndex(s) => self.create_index(s).await?.into(),
+            SchemaChange::Reindex(s) => self.reindex(s).await.map(own_name)?,
+            SchemaChange::CreateSequence(s) => self.create_sequence(s).await?.into(),
+            SchemaChange::AlterSequence(s) => self.alter_sequence(s).await?.into(),
+            SchemaChange::CreateView(s) => self.create_view(s).await?.into(),
+            SchemaChange::CreateEnum(name, labels) => self.create_enum(name, labels).await?.into(),
+            SchemaChange::CreateComposite(name, defs) => {
+                self.create_composite(name, defs).await.map(own_name)?
+            }
+            SchemaChange::CreateDomain(name, def) => self.create_domain(name, def).await?.into(),
+            SchemaChange::AlterDomain(name, action) => {
+                self.alter_domain(name, action).await?.into()
+            }
+            SchemaChange::AlterType(name, action) => self.alter_type(name, action).await?.into(),
+            SchemaChange::CreateExtension(s) => self.create_extension(s).await.map(own_name)?,
+            SchemaChange::AlterExtension(name, action) => {
+                self.alter_extension(name, action).map(own_name)?
+            }
+            SchemaChange::CreateCollation(s) => self.create_collation(s).await.map(own_name)?,
+            SchemaChange::AlterCollation(name, action) => {
+                self.alter_collation(name, action.as_ref()).map(own_name)?
+            }
+            SchemaChange::CreateSchema(s) => self.create_schema(s).await?.into(),
+            SchemaChange::RenameSchema { name, to } => self.rename_schema(name, to)?.into(),
+            SchemaChange::SchemaOwner(name, role) => self
+                .change_owner(Securable::Schema(self.schema(&name.value)?), role)
+                .map(own_name)?,
+            SchemaChange::Database(name, command) => {
+                self.execute_database_command(name, command).await?.into()
+            }
+            SchemaChange::Cluster(table, index) => {
+                self.cluster(table.as_ref(), index.as_ref()).map(own_name)?
+            }
+            SchemaChange::Refresh(s) => self.refresh(s).await?.into(),
+            SchemaChange::Truncate(s) => {
+                truncated = self.truncate(s).await?;
+                "TRUNCATE TABLE".into()
+            }
+            SchemaChange::Undrop(name) => self.undrop(name).await?.into(),
+            SchemaChange::Comment(s) => self.comment(s)?.into(),
+            SchemaChange::Access(s) => Box::pin(self.change_access(s)).await.map(own_name)?,
+            SchemaChange::Function(s) => Box::pin(self.change_function(s)).await.map(own_name)?,
+            SchemaChange::Trigger(s) => Box::pin(self.change_trigger(s)).await.map(own_name)?,
+            SchemaChange::Policy(s) => Box::pin(self.change_policy(s)).await.map(own_name)?,
+        };
+        self.follow_row_types().await?;
+        self.store_definitions().await?;
+        let queueing = self.queueing(statement);
+        Ok(DdlResult {
+            tag,
+            truncated,
+            unfilled: self.unfilled,
+            catalog: self.change.finish(&self.runner, queueing).boxed().await?,
+            notices: self.notices,
+            index_build: self.index_build,
+        })
+    }
 }
 
 pontoon_catalog::user_types_by_scope!(Ddl);

@@ -30,9 +30,10 @@ mod tables;
 mod types;
 
 pub(crate) use execute::execute;
+pub(crate) use indexes::index_build::{IndexBuilder, NewIndexBuild, adopt_earlier_builds};
 pub(crate) use objects::database::template_name;
 pub(crate) use objects::restored::{RestoredDatabase, check_restorable, restore_databases};
-pub(crate) use publish::publish;
+pub(crate) use publish::{commit_catalog, publish};
 pub(crate) use rights::authorize::authorize_database_command;
 pub(crate) use tables::expression::column_default;
 pub(crate) use tables::rows_to_store;

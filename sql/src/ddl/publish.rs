@@ -66,20 +66,25 @@ pub(crate) async fn publish(
     Ok(turn)
 }
 
+/// Commits the transaction of a job's `runner`, with the changes that it has made in `catalog`.
+pub(crate) async fn commit_catalog(
+    runner: &Runner,
+    catalog: Option<&CatalogSnapshot>,
+) -> Result<(), SqlError> {
+    let Some(own) = catalog.and_then(|catalog| catalog.uncommitted.as_ref()) else {
+        return Ok(runner.txn.commit().await.map(drop)?);
+    };
+    let turn = publish(own, &runner.shared, &runner.txn).await?;
+    runner.txn.commit().await?;
+    drop(turn);
+    runner.shared.announce_schema_change().await;
+    Ok(())
+}
+
 impl CatalogChange {
-    /// Finishes the change of a background job, and commits the transaction of `runner`.
+    /// Finishes the change of a job, and commits the transaction of `runner`.
     pub(crate) async fn commit(self, runner: &Runner, queueing: Queueing) -> Result<(), SqlError> {
         let catalog = self.finish(runner, queueing).await?;
-        let Some(own) = catalog
-            .as_ref()
-            .and_then(|catalog| catalog.uncommitted.as_ref())
-        else {
-            return Ok(runner.txn.commit().await.map(drop)?);
-        };
-        let turn = publish(own, &runner.shared, &runner.txn).await?;
-        runner.txn.commit().await?;
-        drop(turn);
-        runner.shared.announce_schema_change().await;
-        Ok(())
+        commit_catalog(runner, catalog.as_deref()).await
     }
 }

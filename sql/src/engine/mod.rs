@@ -39,7 +39,7 @@ pub(crate) mod lock_log;
 pub(crate) mod node;
 mod notifier;
 pub(crate) mod registry;
-mod removal;
+pub(crate) mod removal;
 pub(crate) mod run;
 mod sequence_calls;
 pub(crate) mod sequences;

@@ -80,15 +80,19 @@ pub struct Engine {
     /// Unset on a node that accepts no clients.
     pub(super) listener: OnceLock<ListenerSettings>,
     threads: Arc<LongThreads>,
-    /// Wakes the job that removes the data of dropped objects.
+    /// Wakes the task that removes the data of dropped objects.
     removal: Arc<Notify>,
 }
 
-async fn sweep_column_cache(engine: std::sync::Weak<Engine>) {
-    while let Some(()) = engine
-        .upgrade()
-        .map(|engine| engine.node_resources.column_cache().sweep())
-    {
+/// Expires the column cache's entries and the marks of contended tables.
+async fn sweep(engine: std::sync::Weak<Engine>) {
+    while let Some(engine) = engine.upgrade() {
+        engine.node_resources.column_cache().sweep();
+        // The node of a schema change may have died before it announced its job.
+        if engine.node_resources.contended_tables.expire() {
+            engine.jobs.wake();
+        }
+        drop(engine);
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     }
 }
@@ -129,7 +133,7 @@ impl Engine {
             )
             .await?;
             tokio::spawn(super::analyze::run(Arc::downgrade(&engine)));
-            tokio::spawn(sweep_column_cache(Arc::downgrade(&engine)));
+            tokio::spawn(sweep(Arc::downgrade(&engine)));
             let wake = Arc::clone(&engine.removal);
             tokio::spawn(super::removal::run(Arc::downgrade(&engine), wake));
             engine.removal.notify_one();
@@ -172,7 +176,7 @@ impl Engine {
         Ok(self.db.begin(options).await?)
     }
 
-    /// Wakes the job that removes dropped storage; called after every commit that changed the catalog.
+    /// Wakes the task that removes dropped storage; called after every commit that changed the catalog.
     pub(crate) fn wake_dropped_storage_removal(&self) {
         self.removal.notify_one();
     }
@@ -180,7 +184,7 @@ impl Engine {
 
 impl Drop for Engine {
     fn drop(&mut self) {
-        // Wakes the removal job so that it exits.
+        // Wakes the removal task so that it exits.
         self.removal.notify_one();
     }
 }

@@ -1,9 +1,10 @@
-//! The background job that removes the data of dropped tables, indexes and sequences.
+//! Removes the data of dropped tables, indexes and sequences. A task on each node deletes small storage itself, and
+//! starts a [job](super::jobs) for the rest of a large one.
 //!
 //! Rows are deleted through MVCC, so old versions remain for UNDROP and historical reads. A node that is low
 //! on disk space discards them instead, with all versions ([`pontoon_kv::Db::discard`]).
 //!
-//! A drop leaves a *mark* in the catalog: a row that names the *storage* (key prefix) to remove. The job
+//! A drop leaves a *mark* in the catalog: a row that names the *storage* (key prefix) to remove. The task
 //! replaces the mark of a table or index with a *history mark*, which records whether the old versions are
 //! kept or discarded. It also expires history marks, and the records by which UNDROP finds a table's name.
 
@@ -11,6 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_catalog::statistics::stored;
 use pontoon_catalog::store::rows;
@@ -18,19 +20,23 @@ use pontoon_kv::{Key, ScanOptions, Span, Timestamp, Txn, TxnOptions, Value, keys
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
+use crate::engine::jobs::{Job, JobKind};
 use crate::engine::node::Engine;
 
+const KIND: &str = "removal";
+/// The transactions after which a job removes the rest of a storage.
+const BATCHES_WITHOUT_JOB: u32 = 10;
 /// How long the record of a dropped table is kept.
 const UNDROP_RECORD_TTL_MS: u64 = 90 * 86_400_000;
 /// Maximum rows deleted per transaction.
 const REMOVAL_ROWS: u64 = 2_000;
-/// Maximum row bytes deleted per transaction. An MVCC delete takes space instead of freeing it, and the job
+/// Maximum row bytes deleted per transaction. An MVCC delete takes space instead of freeing it, and the removal
 /// checks free disk space only between transactions.
 const REMOVAL_BYTES: usize = 4 << 20;
 /// Minimum interval between scans for expired records of dropped tables. A scan reads one row per record, and
 /// a test suite drops thousands of tables.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(3_600);
-/// Interval at which the job checks free disk space and retries failed work.
+/// Interval at which the task checks free disk space and retries failed work.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Minimum size of storage to discard. Discarding splits the ranges at both ends of the storage, and less
 /// data does not justify two extra ranges.
@@ -58,7 +64,7 @@ pub(crate) async fn run(engine: Weak<Engine>, wake: Arc<Notify>) {
                 .and(engine.forget_history().await);
         }
         match done {
-            // Another node's job did the same work.
+            // Another node has done the same work.
             Err(error) if error.state == SqlState::SERIALIZATION_FAILURE => {}
             // Cluster unavailability is logged elsewhere, with its cause.
             Err(error) if error.state == SqlState::CANNOT_CONNECT_NOW => {}
@@ -67,6 +73,60 @@ pub(crate) async fn run(engine: Weak<Engine>, wake: Arc<Notify>) {
         }
         drop(engine);
         has_work |= timeout(POLL_INTERVAL, wake.notified()).await.is_ok();
+    }
+}
+
+/// Deletes the rest of one storage. Its work is the storage id and the index id of a mark.
+pub(crate) struct Removal;
+
+impl JobKind for Removal {
+    fn name(&self) -> &'static str {
+        KIND
+    }
+
+    fn run<'a>(&'a self, job: &'a Job) -> BoxFuture<'a, Result<(), SqlError>> {
+        Box::pin(async move {
+            let (engine, work) = (&job.engine, job.work::<(u32, Option<u32>)>()?);
+            loop {
+                let marks = engine.removal_marks().await?;
+                let Some(mark) = marks.iter().find(|own| (own.storage, own.index) == work) else {
+                    return job.succeed("removed".to_owned()).await;
+                };
+                if Self::remove(job, mark).await? {
+                    engine.replace_mark(mark, rows::HISTORY_KEPT).await?;
+                } else {
+                    job.report(|progress| progress.status = "a disk is nearly full".to_owned());
+                    tokio::time::sleep(POLL_INTERVAL).await;
+                }
+            }
+        })
+    }
+
+    /// The task of a node starts it again.
+    fn revert<'a>(&'a self, job: &'a Job) -> BoxFuture<'a, Result<(), SqlError>> {
+        job.engine.wake_dropped_storage_removal();
+        Box::pin(async { Ok(()) })
+    }
+
+    fn is_cancellable(&self) -> bool {
+        false
+    }
+}
+
+impl Removal {
+    /// Deletes all keys, unless they should be discarded instead. Returns whether it has.
+    async fn remove(job: &Job, mark: &RemovalMarker) -> Result<bool, SqlError> {
+        while !job.engine.awaits_discard(mark).await? {
+            let count = remove_some(&job.begin().await?, mark).await?;
+            if count == 0 {
+                return Ok(true);
+            }
+            job.report(|progress| {
+                progress.done += count;
+                progress.status = format!("{} keys deleted", progress.done);
+            });
+        }
+        Ok(false)
     }
 }
 
@@ -108,13 +168,41 @@ impl RemovalMarker {
     }
 }
 
+/// Deletes one batch of keys from dropped storage, and commits `txn`. Returns their number.
+async fn remove_some(txn: &Txn, mark: &RemovalMarker) -> Result<u64, SqlError> {
+    // Without the mark, another node may be discarding these keys, and discarding requires that no later
+    // transaction accesses them.
+    if txn.get(&mark.key).await?.is_none() {
+        return Ok(0);
+    }
+    let options = ScanOptions {
+        limit: Some(REMOVAL_ROWS),
+        ..ScanOptions::default()
+    };
+    let (mut scan, mut count, mut bytes) = (txn.scan(mark.span(), options), 0, 0);
+    while bytes < REMOVAL_BYTES
+        && let Some(batch) = scan.next_batch().await?
+    {
+        for (key, value) in batch.iter() {
+            if bytes < REMOVAL_BYTES {
+                txn.delete(key.to_vec().into())?;
+                count += 1;
+            }
+            bytes += key.len() + value.len();
+        }
+    }
+    if count > 0 {
+        txn.commit().await?;
+    }
+    Ok(count)
+}
+
 impl Engine {
     /// Deletes the keys of all storage marked as dropped, in bounded transactions. Returns whether it
     /// finished: it stops at storage that this or another node should discard instead.
     async fn remove_dropped(&self) -> Result<bool, SqlError> {
-        let marks =
-            RemovalMarker::all(&self.begin_reading().await?, rows::removal_marker_span()).await?;
-        for mark in marks {
+        let mut jobs = None;
+        for mark in self.removal_marks().await? {
             if *mark.value == [rows::DROPPED_SEQUENCE] {
                 self.sequences.forget(mark.storage);
                 let txn = self.db.begin(TxnOptions::default()).await?;
@@ -123,48 +211,51 @@ impl Engine {
                 txn.commit().await?;
                 continue;
             }
-            loop {
-                if self.is_worth_discarding(&mark).await? || self.is_another_disk_full() {
-                    return Ok(false);
-                }
-                if !self.remove_some(&mark).await? {
-                    break;
-                }
+            if jobs.is_none() {
+                jobs = Some(Self::unfinished_jobs(&self.begin_reading().await?, KIND).await?);
             }
-            self.replace_mark(&mark, rows::HISTORY_KEPT).await?;
+            let work = Some((mark.storage, mark.index));
+            let mut others = jobs.iter().flatten();
+            if !others.any(|(_, other)| serde_json::from_str(other).ok() == work)
+                && !self.remove_or_start_job(&mark).await?
+            {
+                return Ok(false);
+            }
         }
         Ok(true)
     }
 
-    /// Deletes one batch of rows from dropped storage; returns whether more may remain.
-    async fn remove_some(&self, mark: &RemovalMarker) -> Result<bool, SqlError> {
-        let txn = self.db.begin(TxnOptions::default()).await?;
-        // Without the mark, another node may be discarding these keys, and discarding requires that no later
-        // transaction accesses them.
-        if txn.get(&mark.key).await?.is_none() {
-            return Ok(false);
-        }
-        let options = ScanOptions {
-            limit: Some(REMOVAL_ROWS),
-            ..ScanOptions::default()
-        };
-        let mut scan = txn.scan(mark.span(), options);
-        let mut bytes = 0;
-        while bytes < REMOVAL_BYTES
-            && let Some(batch) = scan.next_batch().await?
-        {
-            for (key, value) in batch.iter() {
-                if bytes < REMOVAL_BYTES {
-                    txn.delete(key.to_vec().into())?;
-                }
-                bytes += key.len() + value.len();
+    async fn removal_marks(&self) -> Result<Vec<RemovalMarker>, SqlError> {
+        RemovalMarker::all(&self.begin_reading().await?, rows::removal_marker_span()).await
+    }
+
+    /// Returns false if the storage should be discarded instead.
+    async fn remove_or_start_job(&self, mark: &RemovalMarker) -> Result<bool, SqlError> {
+        let mut batches = 0;
+        while batches < BATCHES_WITHOUT_JOB || !self.runs_jobs() {
+            if self.awaits_discard(mark).await? {
+                return Ok(false);
             }
+            if remove_some(&self.db.begin(TxnOptions::default()).await?, mark).await? == 0 {
+                return self
+                    .replace_mark(mark, rows::HISTORY_KEPT)
+                    .await
+                    .map(|()| true);
+            }
+            batches += 1;
         }
-        if !txn.has_writes() {
-            return Ok(false);
-        }
-        txn.commit().await?;
-        Ok(true)
+        let description = match mark.index {
+            Some(index) => format!("removal of index {index} of storage {}", mark.storage),
+            None => format!("removal of storage {}", mark.storage),
+        };
+        let work = (mark.storage, mark.index);
+        self.start_job_once((KIND, description), &work)
+            .await
+            .map(|_| true)
+    }
+
+    async fn awaits_discard(&self, mark: &RemovalMarker) -> Result<bool, SqlError> {
+        Ok(self.is_worth_discarding(mark).await? || self.is_another_disk_full())
     }
 
     /// Replaces `mark` with a history mark, unless another node has changed it.

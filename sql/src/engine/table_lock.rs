@@ -32,9 +32,9 @@ use super::run::Runner;
 /// Interval at which the marks are renewed.
 const RENEW_INTERVAL: Duration = Duration::from_secs(CONTENDED_FOR.as_secs() / 4);
 /// How long [`Queueing::Yielding`] stays in the lock's queue.
-const QUEUED_MS: u64 = 250;
+pub(crate) const QUEUED_MS: u64 = 250;
 /// How long it then lets writers pass.
-const YIELD_FOR: Duration = Duration::from_secs(1);
+pub(crate) const YIELD_FOR: Duration = Duration::from_secs(1);
 
 /// The most statements that wait for the lock of a sequence. Each blocks a thread, and the holder needs one too.
 const SEQUENCE_WAITERS_MAX: usize = 400;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::routines::user_function::FunctionCalls;
+use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_catalog::names;
 use pontoon_parse::Statement;
 use pontoon_parse::statement::{Copy, CopySubject, Name};
@@ -11,7 +12,36 @@ use pontoon_plan::result::Outcome;
 
 use crate::copy::{CopyOptions, CopyOut, copied_table, copy_columns, copy_in};
 use crate::engine::dependencies::Dependencies;
+use crate::engine::jobs::ImportJob;
+use crate::engine::run::Runner;
 use crate::session::{Session, StatementToRun, read_only_error};
+
+/// What the description of a job keeps of the option JOB.
+const JOB_SOURCE_CHARS_MAX: usize = 200;
+
+/// The job of a COPY FROM that asks for one.
+async fn begin_job(
+    runner: &Runner,
+    catalog: &CatalogSnapshot,
+    name: &Name,
+    options: &CopyOptions,
+) -> Result<Option<Arc<ImportJob>>, SqlError> {
+    let Some(source) = &options.job else {
+        return Ok(None);
+    };
+    let (database, table) = (
+        catalog.database_name(),
+        copied_table(catalog, runner, name, "to")?,
+    );
+    let source = String::from_iter(source.chars().take(JOB_SOURCE_CHARS_MAX));
+    let description = format!(
+        "import of {source} into {database}.{}.{}",
+        table.schema_name, table.name
+    );
+    let owner = runner.values.identity.current();
+    let beginning = ImportJob::begin(&runner.shared.engine, description, owner, options.job_rows);
+    runner.interrupts.run(Box::pin(beginning)).await
+}
 
 impl Session {
     /// COPY. `is_whole_txn`: it is the only statement of an implicit transaction.
@@ -120,8 +150,17 @@ impl Session {
         ));
         let nesting = self.nesting_within(Some((&used, &catalog)));
         let caller = self.begin_calls(&mut runner, nesting, FunctionCalls::Volatile)?;
-        let outcome = copy_in(&runner, &catalog, name, columns, options, filter)?;
+        let job = Box::pin(begin_job(&runner, &catalog, name, &options)).await?;
+        let outcome = copy_in(
+            &runner,
+            &catalog,
+            name,
+            columns,
+            (options, job.clone()),
+            filter,
+        )?;
         let tx = self.transaction();
+        tx.imports.extend(job);
         tx.statements += 1;
         tx.copy_effects.clone_from(&caller.effects);
         Ok(outcome)

@@ -1,4 +1,4 @@
-//! BACKUP, SCHEDULE BACKUP and RESTORE, which start a job and wait for it, and PAUSE, RESUME and CANCEL JOB.
+//! The statements that start a job and wait for it, such as BACKUP and RESTORE, and PAUSE, RESUME and CANCEL JOB.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,9 +11,12 @@ use pontoon_catalog::desc::{CatalogSnapshot, RelationKind};
 use pontoon_catalog::names;
 use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_kv::Timestamp;
-use pontoon_parse::statement::{BackupAction, BackupObjects, BackupStatement, JobAction};
+use pontoon_parse::statement::{
+    BackupAction, BackupObjects, BackupStatement, JobAction, SchemaChange,
+};
 use pontoon_plan::result::{Outcome, RowsTag};
-use pontoon_types::context::job::JobState;
+use pontoon_types::context::backend::Progress;
+use pontoon_types::context::job::{JobProgress, JobRecord, JobState};
 use pontoon_types::{Datum, Oid, PgType};
 
 use super::past::as_of_timestamp;
@@ -23,6 +26,8 @@ use crate::backup::options::BackupOptions;
 use crate::backup::restore::{self, RestoreRequest};
 use crate::backup::scope::Scope;
 use crate::backup::{BackupWork, schedule, single, timestamp_named};
+use crate::ddl::alteration::online;
+use crate::ddl::{self, NewIndexBuild};
 use crate::engine::context::snapshot_named;
 use crate::engine::run::{ReadyRows, Runner};
 
@@ -129,6 +134,71 @@ async fn start_job(
 }
 
 impl Session {
+    /// Waits for the job of the running statement, and passes its notices on.
+    pub(super) async fn await_job(
+        &mut self,
+        id: u32,
+        observe: &(dyn Fn(&JobProgress) + Sync),
+    ) -> Result<JobRecord, SqlError> {
+        let (engine, interrupts) = (Arc::clone(&self.shared.engine), self.interrupts());
+        let job = engine
+            .await_job_of_statement(id, &interrupts, observe)
+            .await?;
+        for notice in &job.notices {
+            let state = SqlState::SUCCESSFUL_COMPLETION;
+            self.shared
+                .notice(SqlError::notice(Severity::Notice, state, notice.clone()));
+        }
+        Ok(job)
+    }
+
+    /// Has a job run a statement that is the whole transaction, if it changes types in a large table. Returns whether
+    /// it has run.
+    pub(super) async fn rewrite_online(
+        &mut self,
+        statement: &SchemaChange,
+    ) -> Result<bool, SqlError> {
+        let (shared, text) = (Arc::clone(&self.shared), Arc::clone(&self.text));
+        let interrupts = self.interrupts();
+        // A job does not see the temporary table that hides a permanent one.
+        let names_permanent_table = async {
+            let (runner, catalog) = self.newest_for_lookup().await?;
+            Ok(!ddl::changes_only_temporary(
+                statement,
+                &catalog,
+                &runner.values.search_path,
+            ))
+        };
+        let starting = online::start(
+            &shared,
+            (statement, &text),
+            &interrupts,
+            names_permanent_table,
+        );
+        let Some(id) = interrupts.run(Box::pin(starting)).await? else {
+            return Ok(false);
+        };
+        self.await_job(id, &|_| ()).await.map(|_| true)
+    }
+
+    /// Runs the job that a committed CREATE INDEX CONCURRENTLY has written, and waits for it.
+    pub(super) async fn build_index(&mut self, build: NewIndexBuild) -> Result<(), SqlError> {
+        let (shared, NewIndexBuild { job, table, index }) = (Arc::clone(&self.shared), build);
+        let show = |progress: &JobProgress| {
+            shared.activity.lock().progress = Some(Progress::Index {
+                table,
+                index,
+                rows: progress.done,
+                is_concurrent: true,
+            });
+        };
+        let built = self
+            .await_job(shared.engine.start_job(job).await, &show)
+            .await;
+        shared.activity.lock().progress = None;
+        built.map(drop)
+    }
+
     pub(super) fn run_backup_statement<'a>(
         &'a mut self,
         statement: &'a BackupStatement,
@@ -146,27 +216,10 @@ impl Session {
             self.shared.before_unrecorded_effect()?;
             let options = BackupOptions::of(statement, &*runner.eval(&catalog))?;
             let starting = Box::pin(start_job(statement, &options, &runner, &catalog));
-            let (id, engine) = (
-                runner.interrupts.run(starting).await?,
-                &runner.shared.engine,
-            );
+            let id = runner.interrupts.run(starting).await?;
             let (mut state, mut status) = (JobState::Running, Datum::Null);
             if !options.is_detached && statement.action != BackupAction::Schedule {
-                let finished = runner.interrupts.run(engine.await_job(id)).await;
-                if finished.is_err()
-                    && runner.interrupts.check().is_err()
-                    && !engine.jobs.is_node_stopping()
-                {
-                    drop(engine.control_job(id, JobAction::Cancel, None).await);
-                }
-                let job = finished?;
-                for notice in job.notices {
-                    self.shared.notice(SqlError::notice(
-                        Severity::Notice,
-                        SqlState::SUCCESSFUL_COMPLETION,
-                        notice,
-                    ));
-                }
+                let job = self.await_job(id, &|_| ()).await?;
                 (state, status) = (job.state, job.outcome.map_or(Datum::Null, Datum::text));
             }
             let row = vec![Datum::Int8(id.into()), Datum::text(state.name()), status];

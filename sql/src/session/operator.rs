@@ -18,18 +18,30 @@ use pontoon_types::Oid;
 
 use super::state::Session;
 use crate::engine::context::SharedSession;
+use crate::engine::jobs::{AbandonedImport, JobKind};
 use crate::engine::node::Engine;
 
 /// Timeout for loading the catalog. An unhealthy cluster falls back to cached names.
 const CATALOG_TIME_MAX: Duration = Duration::from_secs(2);
 
+/// Every kind of job.
+pub(super) fn job_kinds() -> Vec<Arc<dyn JobKind>> {
+    let mut kinds = crate::backup::job_kinds();
+    kinds.extend::<[Arc<dyn JobKind>; 5]>([
+        Arc::new(crate::ddl::IndexBuilder),
+        Arc::new(crate::ddl::alteration::online::Rewrite),
+        Arc::new(crate::engine::removal::Removal),
+        Arc::new(crate::engine::analyze::Sampling),
+        Arc::new(AbandonedImport),
+    ]);
+    kinds
+}
+
 impl Engine {
     /// Starts to run jobs, and to continue those of sessions and nodes that are gone.
     pub fn start_jobs(self: &Arc<Self>) {
-        self.spawn_index_builder(|| Arc::<super::calls::Caller>::default());
-        self.run_jobs(crate::backup::job_kinds(), || {
-            Arc::<super::calls::Caller>::default()
-        });
+        self.run_jobs(job_kinds(), || Arc::<super::calls::Caller>::default());
+        tokio::spawn(crate::ddl::adopt_earlier_builds(Arc::downgrade(self)));
     }
 
     /// Formats key spans for display, using the latest catalog available within a short timeout.

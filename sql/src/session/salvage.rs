@@ -30,6 +30,8 @@ impl Engine {
         catalog_may_lag: bool,
     ) -> BoxFuture<'_, Result<SalvageChecks, SqlError>> {
         Box::pin(async move {
+            self.fail_salvaged_jobs(&super::operator::job_kinds())
+                .await?;
             let catalogs = self.all_catalogs().await?;
             check(self, &catalogs, catalog_may_lag, || {
                 Arc::<Caller>::default()

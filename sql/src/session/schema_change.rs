@@ -162,9 +162,7 @@ impl Session {
             self.shared.notice(notice);
         }
         if let Some(build) = done.index_build {
-            let built = Box::pin(build.run(&runner)).await;
-            self.shared.engine.wake_dropped_storage_removal();
-            built?;
+            self.build_index(build).boxed().await?;
         }
         Ok(done.tag)
     }

@@ -158,6 +158,12 @@ impl Session {
         {
             return Box::pin(self.create_table_as_execute(create, execute, is_whole_txn)).await;
         }
+        if is_whole_txn
+            && matches!(statement, SchemaChange::AlterTable(_))
+            && self.rewrite_online(statement).boxed().await?
+        {
+            return done("ALTER TABLE");
+        }
         self.run_ddl(statement, is_whole_txn).await
     }
 

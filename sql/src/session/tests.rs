@@ -9,6 +9,7 @@ mod extensions;
 mod functions;
 mod indexes;
 mod inverted;
+mod jobs;
 mod limits;
 mod memory;
 mod online;
@@ -32,9 +33,10 @@ use crate::engine::run::rows_of;
 use crate::engine::{Engine, EngineConfig, SessionStart};
 
 async fn engine() -> Arc<Engine> {
-    Engine::open(Db::in_memory(), EngineConfig::default())
-        .await
-        .unwrap()
+    let engine = Engine::open(Db::in_memory(), EngineConfig::default());
+    let engine = engine.await.unwrap();
+    engine.start_jobs();
+    engine
 }
 
 fn connect(engine: &Arc<Engine>) -> Client {
@@ -71,6 +73,24 @@ fn error_line(error: &SqlError) -> String {
 }
 
 impl Client {
+    /// The first row of a statement that must succeed.
+    async fn first_row(&mut self, sql: &str) -> String {
+        let lines = self.try_sql(sql, "").await;
+        let lines = lines.unwrap_or_else(|error| panic!("{sql}: {}", error_line(&error)));
+        self.0.take_messages();
+        lines.into_iter().next().unwrap_or_default()
+    }
+
+    async fn await_row(&mut self, sql: &str, expected: &str) {
+        for _ in 0..12_000 {
+            if self.first_row(sql).await == expected {
+                return;
+            }
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        }
+        panic!("{sql}: {}", self.sql("TABLE pontoon_internal.jobs").await);
+    }
+
     async fn drain(&mut self, outcome: Outcome, copy_data: &str) -> Result<Vec<String>, SqlError> {
         let mut out = Vec::new();
         match outcome {

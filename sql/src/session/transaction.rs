@@ -27,6 +27,7 @@ use crate::engine::cancel::await_commit;
 use crate::engine::catalog_view::is_ahead;
 use crate::engine::context::now_micros;
 use crate::engine::dependencies::is_harmless_change;
+use crate::engine::jobs::ImportJob;
 use crate::session::replay::ReplayLog;
 
 /// A named savepoint, with the transaction state that ROLLBACK TO restores.
@@ -87,6 +88,8 @@ pub(crate) struct Transaction {
     pub(super) cursor_effects: Option<Arc<Mutex<CallEffects>>>,
     /// Shared with the functions of COPY FROM, which run while the data arrives.
     pub(super) copy_effects: Option<Arc<Mutex<CallEffects>>>,
+    /// The claims of the jobs that succeed with its commit.
+    pub(super) imports: Vec<Arc<ImportJob>>,
     /// Number of savepoints ever set in it, including released ones.
     pub(super) savepoints_set: u64,
     savepoints: Vec<SavepointEntry>,
@@ -206,6 +209,7 @@ impl Session {
                 replay_log: (!values.read_only).then(ReplayLog::default),
                 cursor_effects: None,
                 copy_effects: None,
+                imports: Vec::new(),
                 savepoints_set: 0,
                 is_continued: false,
                 savepoints: Vec::new(),

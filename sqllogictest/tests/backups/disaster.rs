@@ -31,7 +31,7 @@ const STATE: &str = "SELECT (SELECT md5(string_agg(a::text, '' ORDER BY aid)) FR
 const IS_BALANCED: &str = "SELECT sum(delta) = ALL (SELECT sum(balance) FROM accounts UNION ALL SELECT sum(balance) FROM tellers
     UNION ALL SELECT sum(balance) FROM branches) FROM history";
 
-fn start_cluster(root: &Path, count: usize, flags: &[&str]) -> Vec<PontoonNode> {
+pub(crate) fn start_cluster(root: &Path, count: usize, flags: &[&str]) -> Vec<PontoonNode> {
     std::fs::create_dir_all(root).unwrap();
     let mut nodes = vec![PontoonNode::start_with(&root.join("0"), flags).unwrap()];
     let first = nodes[0].rpc_address();
@@ -50,7 +50,7 @@ fn start_cluster(root: &Path, count: usize, flags: &[&str]) -> Vec<PontoonNode> 
 }
 
 /// Runs a statement on any node that answers.
-fn on_any(addresses: &[Address], sql: &str) -> String {
+pub(crate) fn on_any(addresses: &[Address], sql: &str) -> String {
     let mut found = None;
     wait_until(sql, || {
         found = addresses
@@ -62,7 +62,7 @@ fn on_any(addresses: &[Address], sql: &str) -> String {
 }
 
 /// Kills the node that runs the job of a kind, and starts it again once another has taken the job over.
-fn kill_runner(nodes: &mut [PontoonNode], kind: &str) {
+pub(crate) fn kill_runner(nodes: &mut [PontoonNode], kind: &str) {
     let addresses = Vec::from_iter(nodes.iter().map(PontoonNode::address));
     let job = format!(
         "SELECT node_id, finished IS NULL FROM pontoon_internal.jobs WHERE kind = '{kind}'"
@@ -198,7 +198,7 @@ fn live_and_die(root: &Path, url: &str, seed: u64) -> Lifetime {
 }
 
 /// Stops the clients, also when an assertion fails.
-struct Stopper<'a>(&'a AtomicBool);
+pub(crate) struct Stopper<'a>(pub(crate) &'a AtomicBool);
 
 impl Drop for Stopper<'_> {
     fn drop(&mut self) {

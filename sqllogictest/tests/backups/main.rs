@@ -6,6 +6,7 @@ mod disaster;
 mod faults;
 mod objects;
 mod s3;
+mod takeover;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

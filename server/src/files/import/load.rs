@@ -2,11 +2,16 @@
 //!
 //! Each record is one line of COPY data. So when the server names a line, one more scan finds its record, and no
 //! table of line numbers is kept. After an error the caller drops the connection, which rolls back.
+//!
+//! The COPY is a job of the cluster. Only this process has the file, so it takes the job over itself: after a conflict
+//! or the loss of its node it connects again and repeats the transaction.
 
 use std::ops::ControlFlow;
+use std::time::{Duration, Instant};
 
 use indicatif::ProgressBar;
 use pontoon_sql::catalog::names::always_quoted;
+use pontoon_sql::types::defined::catalog_text::string_literal;
 use pontoon_verify::wire::{Client, ServerError, WireError};
 
 use super::columns;
@@ -30,12 +35,20 @@ use crate::sql_client::explain;
 
 /// COPY data is sent in pieces of about this size.
 const PIECE_BYTES: usize = 128 << 10;
+/// The most transactions of one import.
+const ATTEMPTS_MAX: u32 = 5;
+/// How long it tries to connect again.
+const RECONNECT_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Imports the file, and returns the summary for the user.
 ///
 /// # Errors
 /// Nothing is changed, unless the error is [`FileError::UnknownOutcome`]. The session is not usable afterwards.
-pub(crate) fn import(client: &mut Client, options: &ImportOptions) -> Result<String, FileError> {
+pub(crate) fn import(
+    client: &mut Client,
+    connect: &dyn Fn() -> Option<Client>,
+    options: &ImportOptions,
+) -> Result<String, FileError> {
     let report = Report {
         is_quiet: options.quiet,
     };
@@ -77,17 +90,96 @@ pub(crate) fn import(client: &mut Client, options: &ImportOptions) -> Result<Str
         report,
     );
     note_time_zone(client, &assignments, &readings, report)?;
-    let mut summary = String::new();
-    client.query("BEGIN")?;
-    if options.create {
-        summary = create_table(client, &table, &readings, &type_names)?;
+    let load = Load {
+        copy: copy_statement(client, &table, &readings, options, records)?,
+        table,
+        readings,
+        type_names: options.create.then_some(type_names),
+        report,
+    };
+    let loaded = load.repeat(client, connect, source.as_mut());
+    loaded.map_err(|error| locate(error, source.as_mut(), &load.readings))
+}
+
+/// The transaction of an import.
+struct Load {
+    table: String,
+    copy: String,
+    readings: Vec<Reading>,
+    /// The types of the columns, if it creates the table.
+    type_names: Option<Vec<Option<String>>>,
+    report: Report,
+}
+
+/// Whether the transaction has rolled back for a reason that may pass.
+fn may_pass(error: &FileError) -> bool {
+    match error {
+        FileError::Wire(WireError::Closed | WireError::Io(_)) => true,
+        FileError::Wire(error) => matches!(
+            error.code(),
+            Some("40001" | "40P01" | "57P01" | "57P03" | "08006")
+        ),
+        _ => false,
     }
-    let bar = report.bar("loading", source.amount());
-    let loaded = copy(client, &table, source.as_mut(), &readings, &bar)
-        .and_then(|rows| commit(client).map(|()| rows));
-    drop(bar);
-    let rows = loaded.map_err(|error| locate(error, source.as_mut(), &readings))?;
-    Ok(summary + &format!("imported {} into {table}\n", counted(rows, "row")))
+}
+
+impl Load {
+    /// Runs the transaction until it commits, or fails for good.
+    fn repeat(
+        &self,
+        client: &mut Client,
+        connect: &dyn Fn() -> Option<Client>,
+        source: &mut dyn Source,
+    ) -> Result<String, FileError> {
+        for _ in 1..ATTEMPTS_MAX {
+            let error = match self.run(client, source) {
+                Err(error) if may_pass(&error) => error,
+                ended => return ended,
+            };
+            let (note, began) = (format!("starting again after: {error}"), Instant::now());
+            self.report.note(&note);
+            *client = loop {
+                std::thread::sleep(Duration::from_secs(1));
+                match connect() {
+                    Some(client) => break client,
+                    None if began.elapsed() >= RECONNECT_TIME_MAX => return Err(error),
+                    None => {}
+                }
+            };
+        }
+        self.run(client, source)
+    }
+
+    fn run(&self, client: &mut Client, source: &mut dyn Source) -> Result<String, FileError> {
+        let (table, mut summary) = (&self.table, String::new());
+        client.query("BEGIN")?;
+        if let Some(type_names) = &self.type_names {
+            summary = create_table(client, table, &self.readings, type_names)?;
+        }
+        let bar = self.report.bar("loading", source.amount());
+        let rows = copy(client, &self.copy, source, &self.readings, &bar)?;
+        commit(client)?;
+        Ok(summary + &format!("imported {} into {table}\n", counted(rows, "row")))
+    }
+}
+
+/// The COPY statement. It asks for a job unless the server is PostgreSQL.
+fn copy_statement(
+    client: &mut Client,
+    table: &str,
+    readings: &[Reading],
+    options: &ImportOptions,
+    records: u64,
+) -> Result<String, FileError> {
+    let columns = Vec::from_iter(readings.iter().map(|own| always_quoted(&own.column)));
+    let statement = format!("COPY {table} ({}) FROM STDIN", columns.join(", "));
+    let has_jobs = "SELECT FROM pg_catalog.pg_namespace WHERE nspname = 'pontoon_internal'";
+    if client.query(has_jobs)?.affected() == 0 {
+        return Ok(statement);
+    }
+    let file = options.file.file_name().unwrap_or_default();
+    let file = string_literal(&file.to_string_lossy());
+    Ok(format!("{statement} (JOB {file}, JOB_ROWS {records})"))
 }
 
 /// The name of the table as SQL writes it.
@@ -169,17 +261,12 @@ pub(super) fn write_row(
 /// Sends all records, and returns the number of rows that the server has stored.
 fn copy(
     client: &mut Client,
-    table: &str,
+    statement: &str,
     source: &mut dyn Source,
     readings: &[Reading],
     bar: &ProgressBar,
 ) -> Result<u64, FileError> {
-    let columns = Vec::from_iter(
-        readings
-            .iter()
-            .map(|reading| always_quoted(&reading.column)),
-    );
-    client.begin_copy(&format!("COPY {table} ({}) FROM STDIN", columns.join(", ")))?;
+    client.begin_copy(statement)?;
     let mut piece = Vec::new();
     source.scan(bar, &mut |record| {
         write_row(&record, readings, &mut piece)?;

@@ -192,6 +192,11 @@ impl SettingValues {
         }
     }
 
+    /// The canonical values that are not the defaults.
+    pub fn changed(&self) -> &BTreeMap<String, String> {
+        &self.changed
+    }
+
     /// The value as SHOW prints it.
     pub fn show(&self, name: &str) -> Option<String> {
         match variables::find(name) {

@@ -100,6 +100,10 @@ impl JobKind for Restore {
         })
     }
 
+    fn trusts_its_notes(&self) -> bool {
+        true
+    }
+
     fn can_run_here<'a>(&'a self, work: &'a str) -> BoxFuture<'a, bool> {
         Box::pin(async move {
             match serde_json::from_str::<RestoreWork>(work) {

@@ -67,12 +67,7 @@ pub(super) async fn create_tables(
         creation.run(&script.script.after_rows).await?;
         map.drop_all(&txn)?;
         job.succeed_in(&txn, outcome, script.notices).await?;
-        let changes = creation.catalog.uncommitted.as_ref();
-        let changes = changes.ok_or_else(|| SqlError::internal("a restore has changed nothing"))?;
-        let turn = ddl::publish(changes, &shared, &txn).await?;
-        txn.commit().await?;
-        drop(turn);
-        shared.announce_schema_change().await;
+        ddl::commit_catalog(&creation.runner, Some(&creation.catalog)).await?;
         job.engine.wake_dropped_storage_removal();
         Ok(())
     };

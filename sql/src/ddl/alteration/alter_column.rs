@@ -14,6 +14,7 @@ use pontoon_types::{Oid, PgType, UserTypes, format_type};
 use sqlparser::ast::{DataType, Expr, Ident, ObjectName};
 
 use super::alter::column;
+use super::online::RewriteMode;
 use super::rewrite::ColumnSource;
 use crate::ddl::execute::Ddl;
 use crate::ddl::tables::create_table::{WantedSequence, check_column_type};
@@ -230,7 +231,9 @@ impl Ddl {
                 ty: Some(written.clone()),
                 ..SequenceOptions::default()
             };
-            self.change_sequence(sequence, &options).await?;
+            if !matches!(self.rewrite_mode, RewriteMode::Rehearsal) {
+                self.change_sequence(sequence, &options).await?;
+            }
         }
         let reorders = self.catalog().collations_conflict(old.collation, collation);
         let mut new = TableDesc::clone(table);

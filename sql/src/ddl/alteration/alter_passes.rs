@@ -14,6 +14,7 @@ use pontoon_catalog::desc::{CatalogSnapshot, Relation, TableDesc};
 use pontoon_parse::statement::{AlterAction, ConstraintKind};
 use pontoon_types::Oid;
 
+use super::online::RewriteMode;
 use super::rewrite::{ColumnSource, ColumnSources};
 use crate::ddl::execute::Ddl;
 
@@ -78,7 +79,7 @@ pub(crate) struct ColumnChanges {
     /// The catalog before the first action, which describes the stored rows.
     before: Arc<CatalogSnapshot>,
     /// The values of the new and the retyped columns of each table, in case it is rewritten.
-    sources: BTreeMap<Oid, ColumnSources>,
+    pub(super) sources: BTreeMap<Oid, ColumnSources>,
     /// The tables that need a rewrite.
     pub(crate) rewritten: BTreeSet<Oid>,
     /// The table and position of each retyped column.
@@ -125,6 +126,9 @@ impl Ddl {
             self.run_action(relation, action, only).await?;
         }
         self.rebind_retyped()?;
+        if matches!(self.rewrite_mode, RewriteMode::Rehearsal) {
+            return Ok(());
+        }
         let mut later = Vec::new();
         for action in of_pass(Pass::AddColumn) {
             // IF NOT EXISTS skips a column together with its constraints.
@@ -192,14 +196,24 @@ impl Ddl {
             stored.add_table(changes.original(*oid)?);
         }
         let stored = Arc::new(stored);
+        let (storages, plan) = match std::mem::take(&mut self.rewrite_mode) {
+            RewriteMode::Staged(storages, plan) => (storages, Some(plan)),
+            RewriteMode::Inline | RewriteMode::Rehearsal => (BTreeMap::new(), None),
+        };
         for oid in &changes.rewritten {
             let sources = changes.sources.remove(oid).unwrap_or_default();
             let new = Arc::unwrap_or_clone(self.table_now(*oid)?);
-            self.rewrite_from(&stored, new, &sources, None).await?;
+            match storages.get(oid) {
+                Some(storage) => self.adopt_storage(new, *storage, &sources).await?,
+                None => self.rewrite_from(&stored, new, &sources, None).await?,
+            }
         }
         for (oid, position) in changes.retyped {
             if changes.rewritten.contains(&oid) {
-                self.recheck_foreign_keys(oid, position).await?;
+                let is_proven = plan
+                    .as_ref()
+                    .is_some_and(|own| own.keeps_values(oid, position));
+                self.recheck_foreign_keys(oid, position, is_proven).await?;
             }
         }
         Ok(())

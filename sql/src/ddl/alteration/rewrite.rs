@@ -7,7 +7,7 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::bind_stored_expression;
 use pontoon_bind::definitions::stored::table_columns;
 use pontoon_bind::tree::{ColId, Expr};
-use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
+use pontoon_catalog::desc::{CatalogSnapshot, IndexDesc, TableDesc};
 use pontoon_catalog::names;
 use pontoon_catalog::relations::temporary::storage_id;
 use pontoon_exec::{self as exec, ExecContext};
@@ -102,8 +102,23 @@ pub(crate) fn for_copied_rows(table: &TableDesc, changed: &[usize]) -> Arc<Table
     Arc::new(table)
 }
 
+/// `table` over a copy of its rows.
+pub(super) fn with_storage(mut table: TableDesc, storage: u32) -> TableDesc {
+    table.storage = storage;
+    for column in &mut table.columns {
+        // Every new row stores all columns, so none needs the value for rows older than ADD COLUMN.
+        column.missing = None;
+    }
+    table
+}
+
+/// Whether inserts leave the constraint of an index unchecked, which a backfill checks.
+fn is_checked_by_backfill(index: &IndexDesc) -> bool {
+    index.deferral.is_deferrable() || index.is_exclusion()
+}
+
 /// Rewords the error of an insert into `table` for a row that the table already had.
-fn as_stored_row(table: &TableDesc, mut error: SqlError) -> SqlError {
+pub(super) fn as_stored_row(table: &TableDesc, mut error: SqlError) -> SqlError {
     // A domain's violation names no table.
     match (error.state, &error.table, &error.column, &error.constraint) {
         (SqlState::NOT_NULL_VIOLATION, Some(_), Some(column), _) => contains_nulls(table, column),
@@ -139,7 +154,7 @@ impl Ddl {
     pub(crate) async fn rewrite_from(
         &mut self,
         before: &Arc<CatalogSnapshot>,
-        mut new: TableDesc,
+        new: TableDesc,
         sources: &ColumnSources,
         convert: Option<&(dyn Fn(&Datum) -> Datum + Sync)>,
     ) -> Result<(), SqlError> {
@@ -153,11 +168,8 @@ impl Ddl {
             })
             .collect();
         let old_storage = new.storage;
-        new.storage = storage_id(new.schema, self.new_oid().await?);
-        for column in &mut new.columns {
-            // Every new row stores all columns, so none needs the value for rows older than ADD COLUMN.
-            column.missing = None;
-        }
+        let storage = storage_id(new.schema, self.new_oid().await?);
+        let new = with_storage(new, storage);
         let sql = format!(
             "SELECT {} FROM ONLY {}",
             exprs.join(", "),
@@ -182,14 +194,30 @@ impl Ddl {
             let inserted = exec::insert_in_batches(&new, rows, &context).await;
             inserted.map_err(|error| as_stored_row(&new, error))?;
         }
-        // The inserts do not check deferrable keys and exclusion constraints; a backfill does.
-        for index in new
-            .indexes
-            .iter()
-            .filter(|i| i.deferral.is_deferrable() || i.is_exclusion())
-        {
+        for index in new.indexes.iter().filter(|own| is_checked_by_backfill(own)) {
             exec::backfill_index(&new, index, &context).await?;
         }
         self.change.drop_storage(old_storage)
+    }
+
+    /// Writes `new` over the rows that a job has copied to `storage`.
+    pub(super) async fn adopt_storage(
+        &mut self,
+        new: TableDesc,
+        storage: u32,
+        sources: &ColumnSources,
+    ) -> Result<(), SqlError> {
+        self.change.drop_storage(new.storage)?;
+        let new = self.change.put_table(with_storage(new, storage))?;
+        let after = self.change.snapshot_so_far();
+        let context = self.runner.context(&after, Arc::from([]));
+        // The old table has enforced the constraints on the other columns.
+        let is_changed = |index: &IndexDesc| sources.keys().any(|at| index.depends_on(*at));
+        for index in &new.indexes {
+            if is_checked_by_backfill(index) && is_changed(index) {
+                exec::backfill_index(&new, index, &context).await?;
+            }
+        }
+        Ok(())
     }
 }

@@ -1,16 +1,16 @@
 //! CREATE INDEX CONCURRENTLY as a job of many transactions, during which others write the table.
 //!
-//! 1. The statement commits the index as *building*, with a job row. From that commit on, every write of the
+//! 1. The statement commits the index as *building*, with the job. From that commit on, every write of the
 //!    table maintains the index, and no query reads it.
-//! 2. The job locks the rows batch by batch, and writes their entries. The job row records how far it is.
-//! 3. It marks the index as valid. After an error it drops the index instead.
+//! 2. The job locks the rows batch by batch, and writes their entries. A note records how far it is.
+//! 3. It marks the index as valid. After an error or a cancel it drops the index instead.
 //!
-//! The node that runs a job holds a lock on the job row, its *claim*. If that node dies, another one continues.
-//! Every step can be repeated, so two nodes that run the same job only waste work.
+//! A batch can be repeated, so it needs no claim: two nodes that run the same job only waste work.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::definitions::index::BoundIndex;
 use pontoon_catalog::desc::{CatalogSnapshot, IndexDesc, Relation, TableDesc};
@@ -22,57 +22,64 @@ use pontoon_kv::{
     IsolationLevel, Key, LockMode, LockStrength, LockWait, ScanOptions, Span, Txn, TxnOptions,
 };
 use pontoon_types::Oid;
-use pontoon_types::context::backend::Progress;
 use serde::{Deserialize, Serialize};
 
 use crate::ddl::change::CatalogChange;
 use crate::ddl::execute::Ddl;
 use crate::engine::Engine;
-use crate::engine::context::FunctionRunner;
 use crate::engine::dependencies::Dependencies;
+use crate::engine::jobs::{Job, JobClient, JobKind, NewJob, is_transient};
 use crate::engine::run::Runner;
 use crate::engine::table_lock::Queueing;
 
+const KIND: &str = "index build";
+const POSITION_NOTE: &[u8] = b"position";
 /// Maximum rows in one transaction. Their writers wait until it commits.
 const BATCH_ROWS: usize = if cfg!(test) { 16 } else { 4_096 };
 /// Bytes of rows at which a batch is full.
 const BATCH_BYTES: usize = 8 << 20;
-/// Batches between two updates of the job row.
+/// Batches between two updates of the note.
 const SAVED_EVERY: u64 = 8;
-/// Maximum attempts of one transaction.
+/// Attempts of one batch, after which the job starts again from its note.
 const ATTEMPTS_MAX: u32 = 64;
-/// How long a failed job waits for other schema changes, in order to drop its index.
-const DROP_WAIT_MS: u64 = 5_000;
-/// Interval at which a node looks for jobs without a claim, while there may be any.
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Interval at which a node looks for the builds of earlier releases, while there may be any.
+const ADOPTION_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The job row.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-struct IndexJob {
-    database: Oid,
+#[derive(Serialize, Deserialize)]
+struct IndexWork {
+    client: JobClient,
     index: Oid,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Position {
     /// The rows with lower keys have their entries.
     next_key: Vec<u8>,
-    /// The number of those rows, for progress reports.
+    /// The number of those rows.
     rows_done: u64,
 }
 
-/// A claimed job.
-pub(crate) struct IndexBuild {
-    job: IndexJob,
-    _claim: Txn,
+/// The job that a statement has written, and runs after its commit.
+pub(crate) struct NewIndexBuild {
+    pub(crate) job: NewJob,
+    pub(crate) table: Oid,
+    pub(crate) index: Oid,
 }
 
-/// What a transaction of the job does.
-enum Step<'a> {
-    /// Writes the entries of those of these rows that it can lock.
-    Backfill(&'a [Key]),
-    /// Updates the job row.
-    Save,
-    /// Marks the index as valid.
-    Publish,
-    /// Drops the index.
-    Abandon,
+async fn create_job(
+    engine: &Engine,
+    txn: &Txn,
+    catalog: &CatalogSnapshot,
+    work: IndexWork,
+) -> Result<NewJob, SqlError> {
+    let name = match catalog.relation(work.index) {
+        Some(Relation::Index(table, index)) => format!("{}.{}", table.schema_name, index.name),
+        _ => work.index.0.to_string(),
+    };
+    let description = format!("build of index {}.{name}", catalog.database_name());
+    engine
+        .create_job_in_any_version(txn, (KIND, description), work.client.owner(), &work)
+        .await
 }
 
 impl Ddl {
@@ -87,23 +94,69 @@ impl Ddl {
             .runner
             .context(&self.change.snapshot_so_far(), Arc::from([]));
         BoundIndex::of(&cx.for_stored_expressions(), &table, &index)?;
-        let job = IndexJob {
-            database: self.catalog().database,
+        let work = IndexWork {
+            client: JobClient::of(&self.runner.shared),
             index: index.oid,
-            next_key: Vec::new(),
-            rows_done: 0,
         };
-        self.runner.txn.put(job.key(), rows::encode(&job)?)?;
-        self.index_build = Some(IndexBuild::claim(self.engine(), job).await?);
         index.is_building = true;
         table.indexes.push(Arc::new(index));
-        self.change.put_table(table).map(drop)
+        self.index_build = Some(NewIndexBuild {
+            table: self.change.put_table(table)?.oid,
+            index: work.index,
+            job: create_job(self.engine(), &self.runner.txn, self.catalog(), work).await?,
+        });
+        Ok(())
     }
 }
 
-impl IndexJob {
-    fn key(&self) -> Key {
-        rows::index_job_key(self.database, self.index)
+pub(crate) struct IndexBuilder;
+
+impl JobKind for IndexBuilder {
+    fn name(&self) -> &'static str {
+        KIND
+    }
+
+    fn run<'a>(&'a self, job: &'a Job) -> BoxFuture<'a, Result<(), SqlError>> {
+        Box::pin(async move {
+            let (mut build, runner) = IndexBuild::of(job).await?;
+            Box::pin(build.fill(&runner)).await?;
+            Box::pin(build.end(&runner, true)).await
+        })
+    }
+
+    fn revert<'a>(&'a self, job: &'a Job) -> BoxFuture<'a, Result<(), SqlError>> {
+        Box::pin(async move {
+            let (build, mut runner) = IndexBuild::of(job).await?;
+            Arc::make_mut(&mut runner.values).lock_timeout_ms = 0;
+            Box::pin(build.end(&runner, false)).await?;
+            job.engine.wake_dropped_storage_removal();
+            Ok(())
+        })
+    }
+
+    fn trusts_its_notes(&self) -> bool {
+        true
+    }
+}
+
+struct IndexBuild<'a> {
+    job: &'a Job,
+    index: Oid,
+    position: Position,
+}
+
+impl<'a> IndexBuild<'a> {
+    async fn of(job: &'a Job) -> Result<(Self, Runner), SqlError> {
+        let IndexWork { client, index } = job.work()?;
+        let position = job.notes(POSITION_NOTE).await?.pop().unwrap_or_default();
+        Ok((
+            Self {
+                job,
+                index,
+                position,
+            },
+            job.runner_of(&client).await?,
+        ))
     }
 
     /// The table and the index, while that is building.
@@ -113,97 +166,41 @@ impl IndexJob {
             _ => None,
         }
     }
-}
 
-impl IndexBuild {
-    async fn claim(engine: &Engine, job: IndexJob) -> Result<Self, SqlError> {
-        let options = TxnOptions {
-            locks_only: true,
-            ..TxnOptions::default()
-        };
-        let claim = engine.db.begin(options).await?;
-        claim
-            .lock(&[job.key()], LockStrength::Update, LockWait::NoWait)
-            .await?;
-        Ok(Self { job, _claim: claim })
-    }
-
-    /// Runs the job for the statement that began it. `runner` supplies the session; its transaction has ended.
-    pub(crate) async fn run(mut self, runner: &Runner) -> Result<(), SqlError> {
-        let built = runner.interrupts.run(Box::pin(self.build(runner))).await;
-        runner.shared.activity.lock().progress = None;
-        if built.is_err() {
-            // If this fails too, the job stays, and a node finishes it.
-            let _ = Box::pin(self.commit_step(runner, &Step::Abandon)).await;
-            return built;
-        }
-        let txn = runner.shared.engine.begin_reading().await?;
-        if (runner
-            .shared
-            .catalog
-            .load(&txn)
-            .await?
-            .relation(self.job.index))
-        .is_none()
-        {
-            let message = "the index was dropped while it was being built";
-            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+    async fn fill(&mut self, runner: &Runner) -> Result<(), SqlError> {
+        let mut batches = 0_u64;
+        while let Some((storage, mut keys)) = self.next_batch(runner).await? {
+            let next_key = keys.last().map(|last| [&last[..], &[0]].concat());
+            self.position.rows_done += keys.len() as u64;
+            while !keys.is_empty() {
+                let done = self.commit_batch(runner, &keys).await?;
+                keys.retain(|key| done.binary_search(key).is_err());
+            }
+            self.position.next_key = next_key.unwrap_or_default();
+            let sampled = self.job.engine.node_resources.statistics.of(storage);
+            self.job.report(|progress| {
+                "writing entries".clone_into(&mut progress.status);
+                progress.done = self.position.rows_done;
+                progress.total = sampled.map_or(0, |own| own.rows as u64);
+            });
+            batches += 1;
+            if batches.is_multiple_of(SAVED_EVERY) {
+                self.job.save_note(POSITION_NOTE, &self.position).await?;
+            }
         }
         Ok(())
     }
 
-    /// Continues a job whose session is gone. An error that the rows cause drops the index; after any other the
-    /// job stays.
-    async fn resume(
-        mut self,
-        engine: Arc<Engine>,
-        functions: NewFunctionRunner,
-    ) -> Result<(), SqlError> {
-        let mut runner =
-            engine.internal_runner(self.job.database, engine.begin_reading().await?)?;
-        runner.functions = Some(functions());
-        runner.txn.rollback();
-        let built = self.build(&runner).await;
-        if built.as_ref().is_err_and(is_caused_by_rows) {
-            self.commit_step(&runner, &Step::Abandon).await?;
-        }
-        built
-    }
-
-    async fn build(&mut self, runner: &Runner) -> Result<(), SqlError> {
-        let mut batches = 0_u64;
-        while let Some((table, mut keys)) = self.next_batch(runner).await? {
-            let next_key = keys.last().map(|last| [&last[..], &[0]].concat());
-            self.job.rows_done += keys.len() as u64;
-            while !keys.is_empty() {
-                let done = self.commit_step(runner, &Step::Backfill(&keys)).await?;
-                keys.retain(|key| done.binary_search(key).is_err());
-            }
-            self.job.next_key = next_key.unwrap_or_default();
-            runner.shared.activity.lock().progress = Some(Progress::Index {
-                table,
-                index: self.job.index,
-                rows: self.job.rows_done,
-                is_concurrent: true,
-            });
-            batches += 1;
-            if batches.is_multiple_of(SAVED_EVERY) {
-                self.commit_step(runner, &Step::Save).await?;
-            }
-        }
-        self.commit_step(runner, &Step::Publish).await.map(drop)
-    }
-
-    /// The table and the keys of its next rows; `None` at the end, or if the index is no longer building.
-    async fn next_batch(&self, runner: &Runner) -> Result<Option<(Oid, Vec<Key>)>, SqlError> {
+    /// The table's storage and the keys of its next rows; `None` at the end, or if the index is no longer building.
+    async fn next_batch(&self, runner: &Runner) -> Result<Option<(u32, Vec<Key>)>, SqlError> {
         let txn = runner.shared.engine.begin_reading().await?;
-        let Some((table, _)) = self.job.target(&*runner.shared.catalog.load(&txn).await?) else {
+        let Some((table, _)) = self.target(&*runner.shared.catalog.load(&txn).await?) else {
             return Ok(None);
         };
         let mut span: Span = key::index_span(table.storage, key::PRIMARY);
         // If the table has moved to other storage, the scan starts again.
-        if span.contains(&self.job.next_key) {
-            span.start = self.job.next_key.clone().into();
+        if span.contains(&self.position.next_key) {
+            span.start = self.position.next_key.clone().into();
         }
         let options = ScanOptions {
             limit: Some(BATCH_ROWS.min(rows_per_batch(&table)) as u64),
@@ -216,12 +213,11 @@ impl IndexBuild {
             keys.extend(batch.iter().map(|(key, _)| Key::copy_from_slice(key)));
             bytes += batch.bytes();
         }
-        Ok((!keys.is_empty()).then_some((table.oid, keys)))
+        Ok((!keys.is_empty()).then_some((table.storage, keys)))
     }
 
-    /// Runs a step in a transaction of its own, with retries. Returns the rows that it has dealt with, in key
-    /// order.
-    async fn commit_step(&self, runner: &Runner, step: &Step<'_>) -> Result<Vec<Key>, SqlError> {
+    /// Writes the entries of those of these rows that it can lock, with retries. Returns their keys, in order.
+    async fn commit_batch(&self, runner: &Runner, keys: &[Key]) -> Result<Vec<Key>, SqlError> {
         let mut attempt = 0;
         loop {
             let options = TxnOptions {
@@ -234,12 +230,7 @@ impl IndexBuild {
                 ..runner.clone()
             };
             let committed = async {
-                let done = match step {
-                    Step::Backfill(keys) => self.backfill(&runner, keys).await?,
-                    Step::Save => self.save(&runner.txn).await.map(|()| Vec::new())?,
-                    Step::Publish => return self.end(&runner, true).await.map(|()| Vec::new()),
-                    Step::Abandon => return self.end(&runner, false).await.map(|()| Vec::new()),
-                };
+                let done = self.backfill(&runner, keys).await?;
                 runner.txn.commit().await?;
                 Ok(done)
             };
@@ -267,7 +258,7 @@ impl IndexBuild {
             let span = key::table_span(table.storage);
             locked.first().is_some_and(|first| span.contains(first))
         };
-        let Some((table, index)) = self.job.target(&catalog).filter(is_stored) else {
+        let Some((table, index)) = self.target(&catalog).filter(is_stored) else {
             return Ok(keys.to_vec());
         };
         Dependencies::of_load(&catalog, &table).require_unchanged(txn, txn.read_timestamp());
@@ -278,117 +269,105 @@ impl IndexBuild {
         Ok(locked)
     }
 
-    async fn save(&self, txn: &Txn) -> Result<(), SqlError> {
-        if txn.get(&self.job.key()).await?.is_some() {
-            txn.put(self.job.key(), rows::encode(&self.job)?)?;
-        }
-        Ok(())
+    /// Marks the index as valid, and ends the job; or else drops the index.
+    async fn end(&self, runner: &Runner, is_built: bool) -> Result<(), SqlError> {
+        let runner = Runner {
+            txn: self.job.begin().await?,
+            ..runner.clone()
+        };
+        let ended = Box::pin(self.change_descriptor(&runner, is_built)).await;
+        runner.shared.release_locks();
+        ended
     }
 
-    /// Removes the job row, marks the index as valid or drops it, and commits.
-    async fn end(&self, runner: &Runner, is_built: bool) -> Result<(), SqlError> {
-        let (mode, queueing) = match is_built {
-            true => (LockMode::ShareRowExclusive, Queueing::Yielding),
-            false => (
-                LockMode::ShareUpdateExclusive,
-                Queueing::Blocking(LockWait::Wait(Some(DROP_WAIT_MS))),
-            ),
+    async fn change_descriptor(&self, runner: &Runner, is_built: bool) -> Result<(), SqlError> {
+        let mode = match is_built {
+            true => LockMode::ShareRowExclusive,
+            false => LockMode::ShareUpdateExclusive,
         };
         let (_, catalog) = runner.shared.refresh_catalog().await?;
-        let table = self.job.target(&catalog).map(|(table, _)| table.oid);
+        let table = self.target(&catalog).map(|(table, _)| table.oid);
+        let locks = LockSet::of_objects(catalog.database, table, mode);
         runner
-            .lock_objects(
-                &LockSet::of_objects(catalog.database, table, mode),
-                &catalog,
-                queueing,
-            )
+            .lock_objects(&locks, &catalog, Queueing::Yielding)
             .await?;
         let (_, catalog) = runner.shared.refresh_catalog().await?;
         let mut change = CatalogChange::begin(&runner.txn, &catalog);
-        runner.txn.delete(self.job.key())?;
-        let Some((table, index)) = self.job.target(&catalog) else {
-            return change.commit(runner, queueing).await;
-        };
-        let mut new = TableDesc::clone(&table);
-        if is_built {
-            new.replace_index(IndexDesc {
-                is_building: false,
-                ..IndexDesc::clone(&index)
-            });
-        } else {
-            new.indexes.retain(|other| other.oid != index.oid);
-            change.drop_index_storage(table.storage, index.id)?;
-        }
-        change.put_table(new)?;
-        change.commit(runner, queueing).await
-    }
-}
-
-/// Whether a step may succeed if it is repeated.
-fn is_transient(error: &SqlError) -> bool {
-    matches!(
-        error.state,
-        SqlState::SERIALIZATION_FAILURE
-            | SqlState::DEADLOCK_DETECTED
-            | SqlState::TRANSACTION_RESOLUTION_UNKNOWN
-    )
-}
-
-/// Whether the error is a duplicate, a failed expression or a key that is too long.
-fn is_caused_by_rows(error: &SqlError) -> bool {
-    [b"22", b"23", b"54"]
-        .iter()
-        .any(|class| error.state.0.starts_with(*class))
-}
-
-type NewFunctionRunner = fn() -> Arc<dyn FunctionRunner>;
-
-impl Engine {
-    /// Starts the task that continues abandoned builds. `functions` runs the user-defined functions of one build.
-    pub(crate) fn spawn_index_builder(self: &Arc<Self>, functions: NewFunctionRunner) {
-        tokio::spawn(resume_builds(Arc::downgrade(self), functions));
-    }
-
-    /// Continues the jobs that have no claim. Returns whether any job exists.
-    async fn resume_unclaimed(
-        self: &Arc<Self>,
-        functions: NewFunctionRunner,
-    ) -> Result<bool, SqlError> {
-        let txn = self.begin_reading().await?;
-        let (mut scan, mut is_any) = (
-            txn.scan(rows::index_job_span(), ScanOptions::default()),
-            false,
-        );
-        while let Some(batch) = scan.next_batch().await? {
-            for (_, stored) in batch.iter() {
-                is_any = true;
-                let Ok(build) = IndexBuild::claim(self, rows::decode(stored)?).await else {
-                    continue;
-                };
-                let (engine, index) = (Arc::clone(self), build.job.index.0);
-                tracing::info!(index, "continuing an interrupted index build");
-                self.long_threads().spawn(async move {
-                    match build.resume(Arc::clone(&engine), functions).await {
-                        Ok(()) => {}
-                        Err(error) => tracing::warn!(index, "could not build an index: {error}"),
-                    }
-                    engine.wake_dropped_storage_removal();
+        if let Some((table, index)) = self.target(&catalog) {
+            let mut new = TableDesc::clone(&table);
+            if is_built {
+                new.replace_index(IndexDesc {
+                    is_building: false,
+                    ..IndexDesc::clone(&index)
                 });
+            } else {
+                new.indexes.retain(|other| other.oid != index.oid);
+                change.drop_index_storage(table.storage, index.id)?;
+            }
+            change.put_table(new)?;
+        }
+        if is_built {
+            if catalog.relation(self.index).is_none() {
+                let message = "the index was dropped while it was being built";
+                return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+            }
+            let outcome = format!("{} rows", self.position.rows_done);
+            self.job
+                .succeed_in(&runner.txn, outcome, Vec::new())
+                .await?;
+        }
+        change.commit(runner, Queueing::Yielding).await
+    }
+}
+
+/// The row of a build in data formats 1 and 2. The node that runs it holds a lock on it.
+#[derive(Deserialize)]
+struct EarlierBuild {
+    database: Oid,
+    index: Oid,
+}
+
+/// Replaces the rows of earlier builds that no node runs with jobs. Returns whether there were any rows.
+async fn adopt_unclaimed(engine: &Engine) -> Result<bool, SqlError> {
+    let reader = engine.begin_reading().await?;
+    let (mut scan, mut is_any) = (
+        reader.scan(rows::index_job_span(), ScanOptions::default()),
+        false,
+    );
+    while let Some(batch) = scan.next_batch().await? {
+        for (_, stored) in batch.iter() {
+            is_any = true;
+            let EarlierBuild { database, index } = rows::decode(stored)?;
+            let txn = engine.db.begin(TxnOptions::default()).await?;
+            let key = rows::index_job_key(database, index);
+            let claim = txn
+                .lock(
+                    std::slice::from_ref(&key),
+                    LockStrength::Update,
+                    LockWait::NoWait,
+                )
+                .await;
+            if claim.is_ok() && txn.get(&key).await?.is_some() {
+                txn.delete(key)?;
+                let catalog = engine.catalogs.of(database).load(&reader).await?;
+                let client = JobClient::internal(database);
+                let job = create_job(engine, &txn, &catalog, IndexWork { client, index }).await?;
+                txn.commit().await?;
+                engine.start_job(job).await;
             }
         }
-        Ok(is_any)
     }
+    Ok(is_any)
 }
 
-/// Reads the job rows at startup, while jobs exist, and after a schema change has told this node that a table's
-/// writers must take its lock. Every build begins by telling all nodes that, so an idle cluster is not polled.
-async fn resume_builds(engine: Weak<Engine>, functions: NewFunctionRunner) {
-    let mut may_have_jobs = true;
+/// Continues the builds that earlier releases have left. Ends when no node can begin another.
+pub(crate) async fn adopt_earlier_builds(engine: Weak<Engine>) {
     while let Some(engine) = engine.upgrade() {
-        if engine.node_resources.contended_tables.expire() || may_have_jobs {
-            may_have_jobs = engine.resume_unclaimed(functions).await.unwrap_or(true);
+        let is_upgraded = engine.runs_jobs();
+        if matches!(Box::pin(adopt_unclaimed(&engine)).await, Ok(false)) && is_upgraded {
+            return;
         }
         drop(engine);
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep(ADOPTION_INTERVAL).await;
     }
 }

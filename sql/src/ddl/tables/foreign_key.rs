@@ -240,6 +240,16 @@ impl Ddl {
         table: Oid,
         key: ForeignKeyDesc,
     ) -> Result<(), SqlError> {
+        self.write_foreign_key(table, key, false).await
+    }
+
+    /// [`Self::put_foreign_key`] that reads no row if the key `is_proven`: it has held, and its values are the same.
+    async fn write_foreign_key(
+        &mut self,
+        table: Oid,
+        key: ForeignKeyDesc,
+        is_proven: bool,
+    ) -> Result<(), SqlError> {
         let mut child = Arc::unwrap_or_clone(self.table_now(table)?);
         check_columns(&child, &*self.table_now(key.parent)?, &key, self)?;
         let existing = child.foreign_keys.iter_mut().find(|k| k.oid == key.oid);
@@ -259,7 +269,9 @@ impl Ddl {
                 // need not be checked for conflicts with them at commit.
                 cx.txn = cx.txn.unvalidated();
             }
-            validate_rows(table, &key, &cx).await?;
+            if !is_proven {
+                validate_rows(table, &key, &cx).await?;
+            }
         }
         match existing {
             Some(existing) => *existing = key,
@@ -328,6 +340,7 @@ impl Ddl {
         &mut self,
         table: Oid,
         column: usize,
+        is_proven: bool,
     ) -> Result<(), SqlError> {
         let table = self.table_now(table)?;
         let own = table
@@ -341,7 +354,7 @@ impl Ddl {
             }
         }
         for (child, key) in keys {
-            self.put_foreign_key(child, key).await?;
+            self.write_foreign_key(child, key, is_proven).await?;
         }
         Ok(())
     }

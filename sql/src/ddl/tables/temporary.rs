@@ -12,7 +12,7 @@ use pontoon_parse::statement::{Name, ObjectKind, SchemaChange};
 use pontoon_parse::{OnCommit, TEMPORARY_SCHEMA_NAME};
 use pontoon_types::Oid;
 
-use crate::ddl::change::{CatalogChange, creation_target};
+use crate::ddl::change::creation_target;
 use crate::ddl::execute::Ddl;
 use crate::engine::run::Runner;
 
@@ -149,17 +149,7 @@ pub(crate) fn apply_on_commit(
     if dropped.is_empty() {
         return Ok(());
     }
-    let change = CatalogChange::begin(&runner.txn, catalog);
-    let mut ddl = Ddl {
-        runner,
-        change,
-        notices: Vec::new(),
-        is_whole_txn: false,
-        index_build: None,
-        unfilled: None,
-        column_changes: None,
-    };
-    ddl.drop_relations(&dropped, true)
+    Ddl::new(runner, catalog).drop_relations(&dropped, true)
 }
 
 impl Ddl {

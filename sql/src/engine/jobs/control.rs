@@ -1,19 +1,22 @@
 //! Creates, pauses, resumes, cancels and awaits jobs, on any node.
 
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use futures::future::{BoxFuture, join_all};
 use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::interrupt::Interrupts;
 use pontoon_catalog::access::rights::denied;
 use pontoon_exec::peers::JobRequest;
 use pontoon_kv::{Feature, Txn, TxnOptions};
 use pontoon_parse::statement::JobAction;
 use pontoon_types::Oid;
+use pontoon_types::acl::POSTGRES_ROLE;
 use pontoon_types::context::job::{JobError, JobProgress, JobRecord, JobState};
 use serde::Serialize;
 use tokio::time::timeout;
 
-use super::job::is_transient;
+use super::job::{JobKind, is_transient};
 use super::scheduler::Claim;
 use super::store::{self, JobRows, StoredJob};
 use crate::engine::context::now_micros;
@@ -23,12 +26,14 @@ use crate::engine::node::Engine;
 const NOTICE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval at which a waiting statement reads its job, in case a notice is lost.
 const WAIT_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a statement waits for its job to remove what it has made.
+const REVERT_WAIT: Duration = Duration::from_secs(5);
 /// Attempts of a transaction that changes the state of a job.
 const ATTEMPTS_MAX: u32 = 20;
 
 /// A job that is written but not yet committed. This node holds its claim.
 pub(crate) struct NewJob {
-    stored: StoredJob,
+    pub(super) stored: StoredJob,
     claim: Claim,
 }
 
@@ -46,6 +51,18 @@ impl Engine {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
                 .with_hint("Finish the upgrade; \"pontoon node status\" names the nodes."));
         }
+        self.create_job_in_any_version(txn, (kind, description), owner, work)
+            .await
+    }
+
+    /// [`Self::create_job`] for work that earlier releases offer too. Their nodes ignore the job.
+    pub(crate) async fn create_job_in_any_version(
+        &self,
+        txn: &Txn,
+        (kind, description): (&str, String),
+        owner: Oid,
+        work: &(impl Serialize + Sync),
+    ) -> Result<NewJob, SqlError> {
         let record = JobRecord {
             id: self.oids.next(&self.db, 0).await?.0,
             kind: kind.to_owned(),
@@ -75,10 +92,30 @@ impl Engine {
         id
     }
 
+    /// Starts a job that no client has asked for, unless an unfinished one has the same work.
+    pub(crate) async fn start_job_once(
+        &self,
+        (kind, description): (&str, String),
+        work: &(impl Serialize + Sync),
+    ) -> Result<Option<u32>, SqlError> {
+        let txn = self.db.begin(TxnOptions::default()).await?;
+        let text = serde_json::to_string(work).map_err(SqlError::internal)?;
+        let others = Self::unfinished_jobs(&txn, kind).await?;
+        if others.iter().any(|(_, other)| *other == text) {
+            return Ok(None);
+        }
+        let job = self
+            .create_job(&txn, (kind, description), POSTGRES_ROLE, work)
+            .await?;
+        txn.commit().await?;
+        Ok(Some(self.start_job(job).await))
+    }
+
     /// Tells all nodes that answer to read the jobs.
     pub(super) async fn announce_jobs(&self) {
         self.jobs.wake();
-        let Some(sql_peers) = &self.node_resources.sql_peers() else {
+        let sql_peers = self.node_resources.sql_peers();
+        let Some(sql_peers) = &sql_peers.filter(|_| self.db.supports(Feature::Jobs)) else {
             return;
         };
         let live = self.other_nodes().into_iter().filter(|(_, alive)| *alive);
@@ -131,6 +168,14 @@ impl Engine {
                 return Err(denied(format!("must be owner of job {id}")));
             }
             let record = &mut job.record;
+            let kind = self.jobs.kind(&record.kind);
+            if action == JobAction::Cancel && kind.is_some_and(|kind| !kind.is_cancellable()) {
+                let message = format!("a {} cannot be cancelled", record.kind);
+                return Err(
+                    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                        .with_hint("Use PAUSE JOB to put it off."),
+                );
+            }
             record.state = match (action, record.state) {
                 (JobAction::Cancel, _) => JobState::Reverting,
                 (_, JobState::Reverting) => return Err(wrong_state(record)),
@@ -165,19 +210,78 @@ impl Engine {
         Ok(())
     }
 
-    /// Waits until a job has succeeded, wherever it runs.
+    /// Makes the unfinished jobs fail that a salvaged store cannot continue.
+    pub(crate) async fn fail_salvaged_jobs(
+        &self,
+        kinds: &[Arc<dyn JobKind>],
+    ) -> Result<(), SqlError> {
+        let txn = self.db.begin(TxnOptions::default()).await?;
+        let error = SqlError::new(SqlState::DATA_CORRUPTED, "the cluster was salvaged")
+            .with_hint("Run the statement again.");
+        for mut job in JobRows::Unfinished.all::<StoredJob>(&txn).await? {
+            if kinds
+                .iter()
+                .any(|own| own.name() == job.record.kind && own.trusts_its_notes())
+            {
+                job.record.state = JobState::Reverting;
+                job.record.error = Some(stored_error(&error));
+                job.put(&txn)?;
+            }
+        }
+        Ok(txn.commit().await.map(drop)?)
+    }
+
+    /// [`Self::await_job`] for a statement. Its interruption cancels the job, unless that has succeeded by then.
+    pub(crate) async fn await_job_of_statement(
+        &self,
+        id: u32,
+        interrupts: &Interrupts,
+        observe: &(dyn Fn(&JobProgress) + Sync),
+    ) -> Result<JobRecord, SqlError> {
+        match interrupts.run(Box::pin(self.await_job(id, observe))).await {
+            Err(error) if interrupts.check().is_err() && !self.jobs.is_node_stopping() => {
+                let cancelling = async {
+                    drop(self.control_job(id, JobAction::Cancel, None).await);
+                    self.await_job(id, observe).await
+                };
+                let ended = timeout(REVERT_WAIT, Box::pin(cancelling)).await;
+                ended.ok().and_then(Result::ok).ok_or(error)
+            }
+            ended => ended,
+        }
+    }
+
+    /// Waits until a job has succeeded, wherever it runs. `observe` gets its progress.
     ///
     /// # Errors
-    /// The job's own, or `57014` if it was cancelled.
-    pub(crate) async fn await_job(&self, id: u32) -> Result<JobRecord, SqlError> {
-        let mut changes = self.jobs.subscribe();
-        let record = loop {
-            let read = async {
-                let txn = self.begin_reading().await?;
-                JobRows::Finished.get::<JobRecord>(&txn, id).await
+    /// The job's own, or `57014` if it was cancelled. It may still be reverting then.
+    pub(crate) async fn await_job(
+        &self,
+        id: u32,
+        observe: &(dyn Fn(&JobProgress) + Sync),
+    ) -> Result<JobRecord, SqlError> {
+        let (mut changes, mut reverting_since) = (self.jobs.subscribe(), None);
+        let read = || async {
+            let txn = self.begin_reading().await?;
+            let Some(job) = JobRows::Unfinished.get::<StoredJob>(&txn, id).await? else {
+                return JobRows::Finished
+                    .get(&txn, id)
+                    .await?
+                    .ok_or_else(|| no_job(id));
             };
-            match read.await {
-                Ok(Some(record)) => break record,
+            observe(&JobRows::Progress.get(&txn, id).await?.unwrap_or_default());
+            Ok(job.record)
+        };
+        let record: JobRecord = loop {
+            match read().await {
+                Ok(record) if record.state.is_finished() => break record,
+                Ok(record)
+                    if record.state == JobState::Reverting
+                        && reverting_since.get_or_insert_with(Instant::now).elapsed()
+                            >= REVERT_WAIT =>
+                {
+                    break record;
+                }
                 Err(error) if !is_transient(&error) => return Err(error),
                 _ => drop(timeout(WAIT_INTERVAL, changes.changed()).await),
             }
@@ -185,12 +289,13 @@ impl Engine {
         match (record.state, &record.error) {
             (JobState::Succeeded, _) => Ok(record),
             (_, Some(error)) => Err(restored_error(error.clone())),
-            (_, None) => Err(SqlError::new(
-                SqlState::QUERY_CANCELED,
-                format!("job {id} was cancelled"),
-            )),
+            (_, None) => Err(was_cancelled(id)),
         }
     }
+}
+
+pub(super) fn was_cancelled(id: u32) -> SqlError {
+    SqlError::new(SqlState::QUERY_CANCELED, format!("job {id} was cancelled"))
 }
 
 fn no_job(id: u32) -> SqlError {
@@ -212,11 +317,26 @@ pub(super) fn stored_error(error: &SqlError) -> JobError {
         message: error.message.to_string(),
         detail: error.detail.clone(),
         hint: error.hint.clone(),
+        context: error.context.clone(),
+        objects: [
+            &error.schema,
+            &error.table,
+            &error.column,
+            &error.constraint,
+        ]
+        .map(Clone::clone),
     }
 }
 
 fn restored_error(stored: JobError) -> SqlError {
     let mut error = SqlError::new(SqlState(stored.state), stored.message);
     (error.0.detail, error.0.hint) = (stored.detail, stored.hint);
+    error.0.context = stored.context;
+    [
+        error.0.schema,
+        error.0.table,
+        error.0.column,
+        error.0.constraint,
+    ] = stored.objects;
     error
 }

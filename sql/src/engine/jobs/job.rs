@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::store::{self, JobRows, StoredJob};
-use crate::engine::context::{FunctionRunner, now_micros};
+use crate::engine::context::now_micros;
 use crate::engine::node::Engine;
 use crate::engine::run::Runner;
 
@@ -32,7 +32,19 @@ pub(crate) trait JobKind: Send + Sync {
     fn run<'a>(&'a self, job: &'a Job) -> BoxFuture<'a, Result<(), SqlError>>;
 
     /// Removes what an unfinished job has made.
-    fn revert<'a>(&'a self, job: &'a Job) -> BoxFuture<'a, Result<(), SqlError>>;
+    fn revert<'a>(&'a self, _job: &'a Job) -> BoxFuture<'a, Result<(), SqlError>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Whether CANCEL JOB applies.
+    fn is_cancellable(&self) -> bool {
+        true
+    }
+
+    /// Whether its notes describe rows of other ranges, which a salvaged store may lack.
+    fn trusts_its_notes(&self) -> bool {
+        false
+    }
 
     /// Whether this node has what a job with this work needs, such as a folder.
     fn can_run_here<'a>(&'a self, _work: &'a str) -> BoxFuture<'a, bool> {
@@ -67,7 +79,6 @@ pub(crate) struct Job {
     pub(crate) interrupts: Interrupts,
     pub(super) stored: StoredJob,
     pub(super) progress: Mutex<JobProgress>,
-    pub(super) functions: fn() -> Arc<dyn FunctionRunner>,
     /// When the rate limit allows more work.
     pub(super) next_turn: Mutex<Instant>,
 }
@@ -107,7 +118,7 @@ impl Job {
             interrupts: self.interrupts.clone(),
             transaction_time: now,
             statement_time: now,
-            functions: Some((self.functions)()),
+            functions: self.engine.jobs.function_runner(),
             ..self.engine.internal_runner(database, txn)?
         })
     }
@@ -169,6 +180,13 @@ impl Job {
             ..self.record().clone()
         };
         store::finish(txn, &record).await
+    }
+
+    /// Ends the job in a transaction of its own.
+    pub(crate) async fn succeed(&self, outcome: String) -> Result<(), SqlError> {
+        let txn = self.begin().await?;
+        self.succeed_in(&txn, outcome, Vec::new()).await?;
+        Ok(txn.commit().await.map(drop)?)
     }
 
     /// Changes what the view shows, within a second.

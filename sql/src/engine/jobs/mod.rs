@@ -8,12 +8,18 @@
 //!
 //! * `store`: the rows. `job`: what the code of a kind may do.
 //! * `control`: creates, pauses, resumes, cancels and awaits jobs. `scheduler`: claims and runs them.
+//! * `client`: the session that a job acts for. `import`: the job that a session runs itself.
 
+mod client;
 mod control;
+mod import;
 mod job;
 mod scheduler;
 mod store;
 
+pub(crate) use client::JobClient;
+pub(crate) use control::NewJob;
+pub(crate) use import::{AbandonedImport, ImportJob};
 pub(crate) use job::{Job, JobKind, is_transient};
 pub(crate) use scheduler::NodeJobs;
 pub use store::{BackupStatus, ScheduleStatus};

@@ -16,7 +16,7 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::interrupt::{CancelHandle, Interrupts};
 use pontoon_catalog::store::rows;
 use pontoon_exec::peers::JobRequest;
-use pontoon_kv::{LockStrength, LockWait, Txn, TxnOptions};
+use pontoon_kv::{Feature, LockStrength, LockWait, Txn, TxnOptions};
 use pontoon_types::context::job::{JobProgress, JobRecord, JobState};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -29,9 +29,9 @@ use crate::engine::context::{FunctionRunner, now_micros};
 use crate::engine::node::Engine;
 
 /// Interval at which a node tries to claim jobs, and a job reads its state and stores its progress.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which a running job tells the other nodes to watch it.
-const NOTICE_INTERVAL: Duration = Duration::from_secs(30);
+pub(super) const NOTICE_INTERVAL: Duration = Duration::from_secs(30);
 /// A node gives a job up when it has not read the job's state for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// The longest wait before a job is repeated after an error.
@@ -69,7 +69,7 @@ struct JobHost {
 pub(crate) struct NodeJobs {
     host: OnceLock<JobHost>,
     changes: watch::Sender<()>,
-    running_here: Mutex<BTreeSet<u32>>,
+    pub(super) running_here: Mutex<BTreeSet<u32>>,
     is_node_stopping: AtomicBool,
     backup_status: Mutex<BackupStatus>,
     /// Why the schedule that the node was started with does not exist.
@@ -92,6 +92,11 @@ impl Engine {
         if self.jobs.host.set(host).is_ok() {
             tokio::spawn(schedule(Arc::downgrade(self), self.jobs.subscribe()));
         }
+    }
+
+    /// Whether this node runs jobs, and all others can take them over.
+    pub(crate) fn runs_jobs(&self) -> bool {
+        self.jobs.host.get().is_some() && self.db.supports(Feature::Jobs)
     }
 
     /// Notes that the node stops, so the statements that it cancels from now on leave their jobs to other nodes.
@@ -170,7 +175,7 @@ impl NodeJobs {
         *self.schedule_error.lock() = error;
     }
 
-    pub(super) fn wake(&self) {
+    pub(crate) fn wake(&self) {
         self.changes.send_replace(());
     }
 
@@ -178,9 +183,14 @@ impl NodeJobs {
         self.changes.subscribe()
     }
 
-    fn kind(&self, name: &str) -> Option<Arc<dyn JobKind>> {
+    pub(super) fn kind(&self, name: &str) -> Option<Arc<dyn JobKind>> {
         let mut kinds = self.host.get()?.kinds.iter();
         kinds.find(|kind| kind.name() == name).cloned()
+    }
+
+    /// What runs the user-defined functions of one statement.
+    pub(super) fn function_runner(&self) -> Option<Arc<dyn FunctionRunner>> {
+        self.host.get().map(|host| (host.functions)())
     }
 
     fn engine(&self) -> Option<Arc<Engine>> {
@@ -218,7 +228,6 @@ impl NodeJobs {
             },
             stored,
             progress: Mutex::default(),
-            functions: host.functions,
             next_turn: Mutex::new(Instant::now()),
         });
         host.runtime.spawn(async move {
@@ -353,19 +362,7 @@ impl Job {
     }
 
     async fn tidy(&self) -> Result<(), SqlError> {
-        let (id, txn) = (
-            self.record().id,
-            self.engine.db.begin(TxnOptions::default()).await?,
-        );
-        if JobRows::Finished
-            .get::<JobRecord>(&txn, id)
-            .await?
-            .is_some()
-        {
-            self.engine.jobs.wake();
-            store::tidy(&txn, id).await?;
-            txn.commit().await?;
-        }
-        Ok(())
+        self.engine.jobs.wake();
+        store::tidy(&self.engine.db, self.record().id).await
     }
 }

@@ -11,13 +11,13 @@
 
 use pontoon_base::error::SqlError;
 use pontoon_catalog::store::rows;
-use pontoon_kv::{Key, ScanOptions, Span, Txn, keys};
+use pontoon_kv::{Db, Key, ScanOptions, Span, Txn, TxnOptions, keys};
 use pontoon_types::context::job::{JobProgress, JobRecord};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// The finished jobs that are kept.
-const FINISHED_MAX: usize = 1_000;
+/// The finished jobs of one kind that are kept.
+const FINISHED_MAX: usize = 200;
 
 /// A kind of rows, by its byte.
 #[derive(Clone, Copy)]
@@ -98,15 +98,20 @@ pub(super) async fn finish(txn: &Txn, record: &JobRecord) -> Result<(), SqlError
     Ok(txn.put(JobRows::Finished.key(id), rows::encode(record)?)?)
 }
 
-/// Removes the progress of a finished job, and the oldest records.
-pub(super) async fn tidy(txn: &Txn, finished: u32) -> Result<(), SqlError> {
-    txn.delete(JobRows::Progress.key(finished))?;
+/// If a job has finished, removes its progress and the oldest records of its kind.
+pub(super) async fn tidy(db: &Db, job: u32) -> Result<(), SqlError> {
+    let txn = db.begin(TxnOptions::default()).await?;
+    let Some(finished) = JobRows::Finished.get::<JobRecord>(&txn, job).await? else {
+        return Ok(());
+    };
+    txn.delete(JobRows::Progress.key(job))?;
     let mut all: Vec<JobRecord> = JobRows::Finished.all(&txn.unvalidated()).await?;
+    all.retain(|record| record.kind == finished.kind);
     all.sort_by_key(|record| std::cmp::Reverse(record.finished_at));
     for old in all.iter().skip(FINISHED_MAX) {
         txn.delete(JobRows::Finished.key(old.id))?;
     }
-    Ok(())
+    Ok(txn.commit().await.map(drop)?)
 }
 
 /// All jobs, oldest first.

@@ -11,29 +11,8 @@ use super::*;
 
 async fn node() -> (Arc<Engine>, Client) {
     let engine = engine().await;
-    engine.start_jobs();
     let client = connect(&engine);
     (engine, client)
-}
-
-impl Client {
-    /// The first row of a statement that must succeed.
-    async fn first_row(&mut self, sql: &str) -> String {
-        let lines = self.try_sql(sql, "").await;
-        let lines = lines.unwrap_or_else(|error| panic!("{sql}: {}", error_line(&error)));
-        self.0.take_messages();
-        lines.into_iter().next().unwrap_or_default()
-    }
-
-    async fn await_row(&mut self, sql: &str, expected: &str) {
-        for _ in 0..12_000 {
-            if self.first_row(sql).await == expected {
-                return;
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        panic!("{sql}: {}", self.sql("TABLE pontoon_internal.jobs").await);
-    }
 }
 
 /// The rows of `t` by a scan and through each index, and the position of its sequence.

@@ -4,7 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
+use pontoon_catalog::database::POSTGRES_DATABASE;
+use pontoon_catalog::store::rows;
+use pontoon_kv::TxnOptions;
+use pontoon_types::Oid;
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
 
 use super::{Client, connect, engine};
 use crate::engine::Engine;
@@ -145,29 +150,37 @@ async fn lock_timeout_ends_the_wait_for_a_writer() {
         .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_interrupted_build_is_unused_until_a_node_finishes_it() {
-    let (engine, mut c) = with_table().await;
-    let is_valid = "SELECT indisvalid FROM pg_index WHERE indexrelid = to_regclass('i')";
-    // A row lock stops the build in the middle. Dropping the statement there is what a crash does.
-    let mut holder = connect(&engine);
+const IS_VALID: &str = "SELECT indisvalid FROM pg_index WHERE indexrelid = to_regclass('i')";
+
+/// Pauses a build of the index `i` in the middle. Returns its statement and its job.
+async fn paused_build(engine: &Arc<Engine>, c: &mut Client) -> (JoinHandle<String>, String) {
+    let (mut holder, mut builder) = (connect(engine), connect(engine));
     holder
         .sql("BEGIN; SELECT FROM t WHERE id = 400 FOR UPDATE")
         .await;
-    let mut builder = connect(&engine);
+    let statement =
+        tokio::spawn(async move { builder.sql("CREATE INDEX CONCURRENTLY i ON t (a)").await });
     let progress = "SELECT tuples_done >= 384 FROM pg_stat_progress_create_index";
-    let is_stopped = async {
-        while c.sql(progress).await != "t\nSELECT 1" {
-            sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::select! {
-        outcome = builder.sql("CREATE INDEX CONCURRENTLY i ON t (a)") => panic!("{outcome}"),
-        waited = timeout(Duration::from_secs(60), is_stopped) => waited.unwrap(),
-    }
-    drop(builder);
+    c.await_row(progress, "t").await;
+    let job = c
+        .first_row("SELECT job_id FROM pontoon_internal.jobs WHERE state = 'running'")
+        .await;
+    c.first_row(&format!("PAUSE JOB {job}")).await;
     holder.check("COMMIT", "COMMIT").await;
-    c.check(is_valid, "f\nSELECT 1").await;
+    (statement, job)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_build_is_unused_until_a_node_finishes_it() {
+    let (engine, mut c) = with_table().await;
+    let (statement, job) = paused_build(&engine, &mut c).await;
+    c.first_row(&format!("CANCEL JOB {job}")).await;
+    assert!(statement.await.unwrap().starts_with("57014"));
+    c.check(IS_VALID, "SELECT 0").await;
+
+    let (statement, job) = paused_build(&engine, &mut c).await;
+    statement.abort();
+    c.check(IS_VALID, "f\nSELECT 1").await;
     c.check(
         "SET enable_seqscan = off; SELECT id FROM t WHERE a = 500",
         "SET\n500\nSELECT 1",
@@ -175,13 +188,29 @@ async fn an_interrupted_build_is_unused_until_a_node_finishes_it() {
     .await;
     c.check("UPDATE t SET a = a + 1000 WHERE id IN (5, 505)", "UPDATE 2")
         .await;
+    c.first_row(&format!("RESUME JOB {job}")).await;
+    c.await_row(IS_VALID, "t").await;
+    check_index(&mut c).await;
+}
 
-    engine.start_jobs();
-    let is_finished = async {
-        while c.sql(is_valid).await != "t\nSELECT 1" {
-            sleep(Duration::from_millis(10)).await;
-        }
-    };
-    timeout(Duration::from_secs(60), is_finished).await.unwrap();
+#[tokio::test(flavor = "multi_thread")]
+async fn the_build_of_an_earlier_release_becomes_a_job() {
+    let (engine, mut c) = with_table().await;
+    paused_build(&engine, &mut c).await.0.abort();
+    let index = Oid(c
+        .first_row("SELECT 'i'::regclass::oid")
+        .await
+        .parse()
+        .unwrap());
+    let row = serde_json::json!({"database": POSTGRES_DATABASE, "index": index, "next_key": [], "rows_done": 0});
+    let txn = engine.db.begin(TxnOptions::default()).await.unwrap();
+    txn.put(
+        rows::index_job_key(POSTGRES_DATABASE, index),
+        rows::encode(&row).unwrap(),
+    )
+    .unwrap();
+    txn.commit().await.unwrap();
+    crate::ddl::adopt_earlier_builds(Arc::downgrade(&engine)).await;
+    c.await_row(IS_VALID, "t").await;
     check_index(&mut c).await;
 }

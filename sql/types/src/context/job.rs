@@ -51,6 +51,12 @@ pub struct JobError {
     pub detail: Option<String>,
     /// The hint.
     pub hint: Option<String>,
+    /// The calls within which it has happened.
+    #[serde(default)]
+    pub context: Option<String>,
+    /// The schema, table, column and constraint that it concerns.
+    #[serde(default)]
+    pub objects: [Option<String>; 4],
 }
 
 /// What a job is, and its state. It holds no secret.
