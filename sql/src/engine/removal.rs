@@ -17,7 +17,7 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_catalog::statistics::stored;
 use pontoon_catalog::store::rows;
 use pontoon_kv::{Key, ScanOptions, Span, Timestamp, Txn, TxnOptions, Value, keys};
-use tokio::sync::Notify;
+use tokio::sync::{Mutex, Notify};
 use tokio::time::timeout;
 
 use crate::engine::jobs::{Job, JobKind};
@@ -77,7 +77,11 @@ pub(crate) async fn run(engine: Weak<Engine>, wake: Arc<Notify>) {
 }
 
 /// Deletes the rest of one storage. Its work is the storage id and the index id of a mark.
-pub(crate) struct Removal;
+#[derive(Default)]
+pub(crate) struct Removal {
+    /// The removals of a node take turns, so that their commits do not crowd out those of clients.
+    turn: Mutex<()>,
+}
 
 impl JobKind for Removal {
     fn name(&self) -> &'static str {
@@ -92,7 +96,7 @@ impl JobKind for Removal {
                 let Some(mark) = marks.iter().find(|own| (own.storage, own.index) == work) else {
                     return job.succeed("removed".to_owned()).await;
                 };
-                if Self::remove(job, mark).await? {
+                if self.remove(job, mark).await? {
                     engine.replace_mark(mark, rows::HISTORY_KEPT).await?;
                 } else {
                     job.report(|progress| progress.status = "a disk is nearly full".to_owned());
@@ -115,7 +119,8 @@ impl JobKind for Removal {
 
 impl Removal {
     /// Deletes all keys, unless they should be discarded instead. Returns whether it has.
-    async fn remove(job: &Job, mark: &RemovalMarker) -> Result<bool, SqlError> {
+    async fn remove(&self, job: &Job, mark: &RemovalMarker) -> Result<bool, SqlError> {
+        let _turn = self.turn.lock().await;
         while !job.engine.awaits_discard(mark).await? {
             let count = remove_some(&job.begin().await?, mark).await?;
             if count == 0 {

@@ -30,7 +30,7 @@ pub(super) fn job_kinds() -> Vec<Arc<dyn JobKind>> {
     kinds.extend::<[Arc<dyn JobKind>; 5]>([
         Arc::new(crate::ddl::IndexBuilder),
         Arc::new(crate::ddl::alteration::online::Rewrite),
-        Arc::new(crate::engine::removal::Removal),
+        Arc::new(crate::engine::removal::Removal::default()),
         Arc::new(crate::engine::analyze::Sampling),
         Arc::new(AbandonedImport),
     ]);

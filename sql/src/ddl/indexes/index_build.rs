@@ -52,7 +52,7 @@ struct IndexWork {
 }
 
 #[derive(Default, Serialize, Deserialize)]
-struct Position {
+struct BuildPosition {
     /// The rows with lower keys have their entries.
     next_key: Vec<u8>,
     /// The number of those rows.
@@ -142,7 +142,7 @@ impl JobKind for IndexBuilder {
 struct IndexBuild<'a> {
     job: &'a Job,
     index: Oid,
-    position: Position,
+    position: BuildPosition,
 }
 
 impl<'a> IndexBuild<'a> {
@@ -177,11 +177,10 @@ impl<'a> IndexBuild<'a> {
                 keys.retain(|key| done.binary_search(key).is_err());
             }
             self.position.next_key = next_key.unwrap_or_default();
-            let sampled = self.job.engine.node_resources.statistics.of(storage);
             self.job.report(|progress| {
                 "writing entries".clone_into(&mut progress.status);
                 progress.done = self.position.rows_done;
-                progress.total = sampled.map_or(0, |own| own.rows as u64);
+                progress.total = self.job.estimated_rows(storage);
             });
             batches += 1;
             if batches.is_multiple_of(SAVED_EVERY) {

@@ -1,14 +1,16 @@
-//! Checks the indexes, foreign keys and CHECK constraints of a salvaged table against its rows.
+//! Checks the indexes, foreign keys, CHECK constraints, domains and partition bound of a salvaged table against its rows.
 
 use std::sync::Arc;
 
 use pontoon_base::error::SqlError;
 use pontoon_catalog::desc::{IndexDesc, TableDesc};
 use pontoon_catalog::names;
-use pontoon_catalog::table::key::is_primary;
-use pontoon_exec::backfill_index;
+use pontoon_catalog::table::key::{PRIMARY, index_span, is_primary};
 use pontoon_exec::integrity::validate_rows;
-use pontoon_exec::write::index_matches_rows;
+use pontoon_exec::write::{ByPosition, bind_checks, has_row_out_of_bounds, index_matches_rows};
+use pontoon_exec::{ExecContext, backfill_index};
+use pontoon_kv::ScanOptions;
+use pontoon_plan::eval::eval;
 use pontoon_types::Oid;
 
 use super::checker::{Checker, TableStep, described, is_violation};
@@ -107,7 +109,44 @@ impl Checker {
             check.not_valid = true;
             self.report_not_valid(&step, &check.name, &why);
         }
+        self.check_domains(&step, &cx).await?;
+        if step.table.inheritance.bound.is_some() && has_row_out_of_bounds(&step.table, &cx).await?
+        {
+            let what = "a row is outside the bound of the partition, and queries of its parent may miss it";
+            let remedy = "Detach the partition, move those rows, and attach it again.";
+            self.report(&step, what, Some(remedy.to_owned()));
+        }
         step.commit(new, None).await
+    }
+
+    /// Reports each column with a value that its domain refuses.
+    async fn check_domains(&mut self, step: &TableStep, cx: &ExecContext) -> Result<(), SqlError> {
+        let (mut checks, layout) = (bind_checks(&step.table, cx)?, cx.layout(&step.table)?);
+        checks.retain(|check| check.column.is_some());
+        let mut scan = cx.txn.scan(
+            index_span(step.table.storage, PRIMARY),
+            ScanOptions::default(),
+        );
+        while !checks.is_empty()
+            && let Some(batch) = scan.next_batch().await?
+        {
+            let rows = batch.iter().map(|(_, stored)| layout.datums(stored));
+            let rows: Vec<_> = rows.collect::<Result<_, _>>()?;
+            for check in std::mem::take(&mut checks) {
+                let test = |row: &Vec<_>| {
+                    eval(&check.condition, &ByPosition(row), &*cx.eval, &[]).map(drop)
+                };
+                let column = check.column.and_then(|at| step.table.columns.get(at));
+                match (violation(rows.iter().try_for_each(test))?, column) {
+                    (Err(why), Some(column)) => {
+                        let what = format!("column {}: {why}", column.name);
+                        self.report(step, &what, Some("Correct the values.".to_owned()));
+                    }
+                    _ => checks.push(check),
+                }
+            }
+        }
+        Ok(())
     }
 
     fn report_not_valid(&mut self, step: &TableStep, name: &str, why: &str) {

@@ -1,7 +1,7 @@
 //! Checks and repairs a salvaged store, whose ranges may end at different moments. So the catalog, rows, index
 //! entries and sequences may disagree. It runs before the store has any client.
 //!
-//! Invariant: afterwards every index and constraint that the catalog calls valid holds. A readable row is never
+//! Invariant: afterwards every index and table constraint that the catalog calls valid holds. A readable row is never
 //! changed or deleted: what contradicts the rows is rebuilt, or marked as invalid and reported.
 //!
 //! * `checker`: the order of the checks, their transactions and their report.

@@ -25,11 +25,6 @@ pub(crate) fn is_volatile(expr: &Expr) -> bool {
     calls(expr, &|v| v == Volatility::Volatile)
 }
 
-/// Whether all functions that the expression calls are immutable.
-pub(crate) fn is_immutable(expr: &Expr) -> bool {
-    !calls(expr, &|v| v != Volatility::Immutable)
-}
-
 /// Whether the expression calls a function whose volatility satisfies `wanted`.
 fn calls(expr: &Expr, wanted: &dyn Fn(Volatility) -> bool) -> bool {
     let own = match expr {

@@ -228,7 +228,9 @@ impl Engine {
                 job.put(&txn)?;
             }
         }
-        Ok(txn.commit().await.map(drop)?)
+        txn.commit().await?;
+        self.jobs.wake();
+        Ok(())
     }
 
     /// [`Self::await_job`] for a statement. Its interruption cancels the job, unless that has succeeded by then.

@@ -189,6 +189,13 @@ impl Job {
         Ok(txn.commit().await.map(drop)?)
     }
 
+    /// The rows of a storage by its statistics, as a total for the progress; 0 if it has none.
+    #[expect(clippy::cast_possible_truncation, reason = "an estimate")]
+    pub(crate) fn estimated_rows(&self, storage: u32) -> u64 {
+        let sampled = self.engine.node_resources.statistics.of(storage);
+        sampled.map_or(0, |own| own.rows as u64)
+    }
+
     /// Changes what the view shows, within a second.
     pub(crate) fn report(&self, change: impl FnOnce(&mut JobProgress)) {
         change(&mut self.progress.lock());

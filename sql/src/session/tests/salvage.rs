@@ -149,3 +149,24 @@ async fn a_catalog_that_is_behind_reuses_no_id_and_reads_its_tables() {
     let txn = engine.begin_reading().await.unwrap();
     assert!(read(&txn, &keys::placement_rule_span()).await.is_empty());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_outside_a_domain_or_a_partition_are_reported() {
+    let engine = engine().await;
+    let mut client = connect(&engine);
+    run(
+        &mut client,
+        "CREATE DOMAIN d int; CREATE TABLE t (id int, n d); INSERT INTO t VALUES (1, 1), (20, -1)",
+    )
+    .await;
+    let earlier = engine.db.now().await.unwrap();
+    let later = "DELETE FROM t WHERE id = 20; ALTER DOMAIN d ADD CHECK (VALUE > 0);
+        CREATE TABLE p (LIKE t) PARTITION BY RANGE (id); ALTER TABLE p ATTACH PARTITION t FOR VALUES FROM (0) TO (10)";
+    run(&mut client, later).await;
+    assert_eq!(check(&engine).await.0, [""; 0]);
+    set_back(&engine.db, rows_span(&engine, "t").await, earlier).await;
+    let (findings, _) = check(&engine).await;
+    assert_eq!(findings.len(), 2, "{findings:#?}");
+    assert!(findings[0].starts_with("!t: column n: value for domain d violates"));
+    assert!(findings[1].starts_with("!t: a row is outside the bound"));
+}

@@ -1,6 +1,6 @@
 //! The job of a type change: stages the rows and indexes, catches up with the writers, and runs the statement.
 //!
-//! Each transaction writes the job's [`Position`] with its rows, so a job that continues repeats nothing.
+//! Each transaction writes the job's [`RewritePosition`] with its rows, so a job that continues repeats nothing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,7 +48,7 @@ struct RewriteWork {
 
 /// What the staged storage holds.
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct Position {
+struct RewritePosition {
     /// That of the plan.
     fingerprint: u64,
     /// Counts the plans that the job has begun to stage.
@@ -63,7 +63,7 @@ struct Position {
     indexes_done: usize,
 }
 
-impl Position {
+impl RewritePosition {
     /// Marks the staged storage for removal.
     fn drop_storage(&self, txn: &Txn) -> Result<(), SqlError> {
         for storage in self.storages.values() {
@@ -148,7 +148,7 @@ impl JobKind for Rewrite {
     fn revert<'a>(&'a self, job: &'a Job) -> BoxFuture<'a, Result<(), SqlError>> {
         Box::pin(async move {
             let txn = job.begin().await?;
-            let position: Option<Position> = job.notes(POSITION_NOTE).await?.pop();
+            let position: Option<RewritePosition> = job.notes(POSITION_NOTE).await?.pop();
             position.unwrap_or_default().drop_storage(&txn)?;
             txn.commit().await?;
             job.engine.wake_dropped_storage_removal();
@@ -166,7 +166,7 @@ struct RunningRewrite<'a> {
     statement: &'a SchemaChange,
     runner: Runner,
     /// As committed.
-    position: Position,
+    position: RewritePosition,
 }
 
 impl RunningRewrite<'_> {
@@ -210,10 +210,10 @@ impl RunningRewrite<'_> {
         let plan = plan.filter(|plan| is_staged(plan) || self.position.copies < COPIES_MAX);
         if !plan.as_ref().is_some_and(is_staged) {
             let (txn, engine) = (self.job.begin().await?, &self.job.engine);
-            let mut position = Position {
+            let mut position = RewritePosition {
                 copies: self.position.copies + 1,
                 at: txn.read_timestamp(),
-                ..Position::default()
+                ..RewritePosition::default()
             };
             if let Some(plan) = &plan {
                 if self.is_outdated(plan, &txn).await? {
@@ -233,7 +233,7 @@ impl RunningRewrite<'_> {
         Ok(plan.map(Arc::new))
     }
 
-    async fn commit(&mut self, txn: &Txn, position: Position) -> Result<(), SqlError> {
+    async fn commit(&mut self, txn: &Txn, position: RewritePosition) -> Result<(), SqlError> {
         self.job.put_note(txn, POSITION_NOTE, &position)?;
         txn.commit().await?;
         self.runner.shared.release_locks();
@@ -263,12 +263,11 @@ impl RunningRewrite<'_> {
     /// Copies the rows of one timestamp, and builds their indexes.
     async fn stage(&mut self, plan: &RewritePlan) -> Result<(), SqlError> {
         let (copies, reader) = (self.copies(plan)?, self.staged_reader().await?);
-        let statistics = &self.job.engine.node_resources.statistics;
-        let sampled = plan
+        let total = plan
             .tables
             .iter()
-            .filter_map(|own| statistics.of(own.old.storage));
-        let total = sampled.map(|own| own.rows).sum::<f64>() as u64;
+            .map(|own| self.job.estimated_rows(own.old.storage))
+            .sum();
         while let Some(copy) = copies.get(self.position.tables_done) {
             self.begin_step("copying rows", self.position.rows_done, total);
             let (txn, mut position) = (self.job.begin().await?, self.position.clone());
@@ -325,7 +324,7 @@ impl RunningRewrite<'_> {
                 break;
             }
             self.apply_changes(&copies, &txn).await?;
-            let position = Position {
+            let position = RewritePosition {
                 at: txn.read_timestamp(),
                 ..self.position.clone()
             };

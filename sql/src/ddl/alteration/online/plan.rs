@@ -6,13 +6,15 @@ use std::hash::{DefaultHasher, Hasher};
 use std::sync::Arc;
 
 use pontoon_base::error::SqlError;
+use pontoon_base::stack::with_stack;
 use pontoon_bind::bind_stored_expression;
 use pontoon_bind::definitions::stored::{check_calls, table_columns};
-use pontoon_bind::routines::user_function::calls_user_function;
+use pontoon_bind::routines::user_function::as_user_call;
 use pontoon_bind::tree::Expr;
 use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
 use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_catalog::table::key;
+use pontoon_catalog::types::function::functions_in;
 use pontoon_kv::{ScanOptions, Txn, TxnOptions};
 use pontoon_parse::statement::{AlterAction, AlterTable, SchemaChange};
 use pontoon_types::Oid;
@@ -20,7 +22,7 @@ use pontoon_types::Oid;
 use crate::ddl::alteration::alter_passes::{ColumnChanges, Pass};
 use crate::ddl::alteration::rewrite::ColumnSource;
 use crate::ddl::execute::Ddl;
-use crate::ddl::tables::expression::{is_immutable, is_volatile};
+use crate::ddl::tables::expression::is_volatile;
 use crate::engine::run::Runner;
 
 /// Fewer rows, of fewer bytes, are copied under the lock: that takes no longer than the last round of a job.
@@ -82,9 +84,19 @@ fn is_integer_column(expr: &Expr, position: usize) -> bool {
         }
 }
 
-/// Whether an expression gives the same value for a row at any time.
-fn is_repeatable(expr: &Expr) -> bool {
-    !is_volatile(expr) && (is_immutable(expr) || !calls_user_function(expr))
+/// Whether an expression calls a user's function that may read tables.
+fn may_read_tables(expr: &Expr, catalog: &CatalogSnapshot) -> bool {
+    let is_immutable = |(oid, _): &(Oid, _)| {
+        catalog
+            .functions
+            .get(oid)
+            .is_some_and(|own| own.volatility == 'i')
+    };
+    let mut found = matches!(expr, Expr::Call { function, args, .. }
+        if as_user_call(function, args)
+            .is_some_and(|(name, _)| !functions_in(&format!("{name}(")).first().is_some_and(is_immutable)));
+    with_stack(|| expr.for_each_child(&mut |child| found |= may_read_tables(child, catalog)));
+    found
 }
 
 fn add_to(hasher: &mut DefaultHasher, part: &impl serde::Serialize) -> Result<(), SqlError> {
@@ -142,7 +154,7 @@ impl RewritePlan {
                     return Ok(None);
                 };
                 let value = bind_stored_expression(&cx.for_stored_expressions(), text, &columns)?;
-                if !is_repeatable(&value) {
+                if is_volatile(&value) || may_read_tables(&value, &base) {
                     return Ok(None);
                 }
                 check_calls(&value, &ddl.rights())?;
@@ -162,13 +174,13 @@ impl RewritePlan {
             }
             tables.push(TableRewrite { old, new, values });
         }
+        if tables.is_empty() {
+            return Ok(None);
+        }
         // A function's body may name any of these.
         add_to(&mut hasher, &Vec::from_iter(base.types.values()))?;
         add_to(&mut hasher, &Vec::from_iter(base.functions.values()))?;
         add_to(&mut hasher, &Vec::from_iter(base.collations.values()))?;
-        if tables.is_empty() {
-            return Ok(None);
-        }
         Ok(Some(Self {
             root: changes.original(ddl.table(&alter.name)?.oid)?,
             changed: ddl.change.snapshot_so_far(),
