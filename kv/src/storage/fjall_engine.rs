@@ -33,6 +33,7 @@ use crate::storage::engine::{
     count_bytes,
 };
 use crate::storage::keyspaces::{Keyspaces, memtable_limit};
+use crate::storage::level_zero::{self, Cost};
 use crate::storage::merged::TreeView;
 use crate::storage::{block_cache, estimate};
 
@@ -319,20 +320,28 @@ impl FjallEngine {
     /// would flush them without a sync, so that a crash kept a batch in this keyspace and lost it in the others.
     fn write_tables(&self, keyspace: &Keyspace, rows: &[(Bytes, Bytes)]) -> Result<(), Error> {
         let fail = |error| storage_error(&self.path, "write", &error);
+        let empty_level_zero = |allowed| {
+            let snapshots = &self.database.supervisor.snapshot_tracker;
+            level_zero::empty(keyspace, allowed, snapshots.get_seqno_safe_to_gc()).map_err(fail)
+        };
+        let is_flushed = || keyspace.sealed_memtable_count() == 0;
+        // The table of the last ingestion moves before a flushed one joins it.
+        empty_level_zero(Cost::Move)?;
         // Most of the flush then overlaps with the loop.
         keyspace.rotate_memtable().map_err(fail)?;
         let mut tables = keyspace.start_ingestion().map_err(fail)?;
         for (key, value) in rows {
             tables.write(key.clone(), value.clone()).map_err(fail)?;
         }
+        if wait_for(FLUSH_ACCOUNTING_TIMEOUT, is_flushed) {
+            empty_level_zero(Cost::SmallMerge)?;
+        }
         let _gate = self.write_gate.write();
         keyspace.rotate_memtable().map_err(fail)?;
         loop {
             // Also reports a flush that has failed.
             self.persist()?;
-            if wait_for(FLUSH_ACCOUNTING_TIMEOUT, || {
-                keyspace.sealed_memtable_count() == 0
-            }) {
+            if wait_for(FLUSH_ACCOUNTING_TIMEOUT, is_flushed) {
                 return tables.finish().map_err(fail);
             }
         }
@@ -676,6 +685,42 @@ impl FjallEngine {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn ingested_tables_are_not_rewritten_for_small_writes_between_them() {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = FjallEngine::open(directory.path(), FjallConfig::default()).unwrap();
+        let rows = engine.spaces.rows();
+        let row_tables = || {
+            let version = rows.tree.current_version();
+            let tables = version.iter_tables();
+            let of_rows = tables.filter(|own| own.metadata.key_range.min().starts_with(b"r"));
+            Vec::from_iter(of_rows.map(lsm_tree::Table::id))
+        };
+        let mut ingested = Vec::new();
+        for round in 0..8 {
+            let mut batch = WriteBatch::default();
+            batch.put(Space::Newest, "job", vec![round]);
+            engine.write(batch).unwrap();
+            // An ingestion does not wait long for its flush.
+            engine.flush_memtables().unwrap();
+            let row = (
+                vec![b'r', round].into(),
+                vec![round; INGESTED_BYTES_MIN].into(),
+            );
+            engine.ingest(Space::Newest, &[row]).unwrap();
+            ingested.extend(row_tables().into_iter().max());
+            assert_eq!(
+                engine.get(Space::Newest, b"job").unwrap().unwrap(),
+                [round][..]
+            );
+        }
+        let is_compacted = || rows.l0_table_count() < L0_TABLES_COMPACTED;
+        assert!(wait_for(Duration::from_secs(30), is_compacted));
+        let mut kept = row_tables();
+        kept.sort_unstable();
+        assert_eq!((kept.len(), kept), (8, ingested));
+    }
 
     #[test]
     fn a_compaction_writes_its_filters_in_partitions() {

@@ -19,6 +19,7 @@
 //! * `DiskStats`: the free space and the state of the `DiskBudget`, for metrics and other users of the disk.
 //! * `merged`: scans the newest versions without stepping over overwritten entries.
 //! * `estimate`: the approximate size of a span. `scratch`: in-memory temporary files.
+//! * `level_zero`: keeps ingested tables out of the compactions of flushed ones.
 //! * `block_cache`: empties the block cache of fjall, the LSM tree library behind `FjallEngine`.
 //! * `COMMIT_AMPLIFICATION`: the bytes of disk that one committed byte may take.
 //! * `ReserveUse`: a kind of commit that is admitted on a full disk because it leads to free space.
@@ -29,6 +30,7 @@ mod engine;
 mod estimate;
 mod fjall_engine;
 mod keyspaces;
+mod level_zero;
 mod lookup;
 mod memory_engine;
 mod merged;
