@@ -2,6 +2,7 @@
 //!
 //! Each transaction writes a note with its rows, so a job that continues repeats nothing that has committed.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -301,19 +302,26 @@ impl Staging<'_> {
         catalogs: &[&Arc<CatalogSnapshot>],
     ) -> Result<(), SqlError> {
         let built = BTreeSet::<(u32, u32)>::from_iter(self.job.notes(INDEX_NOTES).await?);
-        let mut tasks = Vec::new();
-        for catalog in catalogs {
+        let rows = BTreeMap::from_iter(self.backup.manifest.tables.iter().filter_map(|table| {
+            let rows: u64 = table.files.iter().map(|own| own.rows).sum();
+            Some((*self.map.tables.get(&table.storage)?, rows))
+        }));
+        let mut builds = Vec::new();
+        for &catalog in catalogs {
             for table in catalog.tables.values().filter(|own| holds_rows(own)) {
                 let indexes = table.indexes.iter().enumerate();
                 let missing = indexes.filter(|(_, own)| {
                     !key::is_primary(own) && !built.contains(&(table.storage, own.id))
                 });
-                tasks.extend(missing.map(|(at, _)| {
-                    self.build_index(Arc::clone(catalog), Arc::clone(table), at)
-                        .boxed()
-                }));
+                builds.extend(missing.map(|(at, _)| (catalog, table, at)));
             }
         }
+        // The longest builds begin first, so that the others run beside them.
+        builds.sort_by_key(|(_, table, _)| Reverse(rows.get(&table.storage)));
+        let tasks = Vec::from_iter(builds.into_iter().map(|(catalog, table, at)| {
+            self.build_index(Arc::clone(catalog), Arc::clone(table), at)
+                .boxed()
+        }));
         self.begin_step("building indexes", tasks.len() as u64);
         self.in_parallel(tasks).await
     }
