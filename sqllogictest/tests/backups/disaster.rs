@@ -40,7 +40,7 @@ pub(crate) fn start_cluster(root: &Path, count: usize, flags: &[&str]) -> Vec<Po
         (1..count).map(|n| PontoonNode::start_with(&root.join(n.to_string()), &flags).unwrap()),
     );
     let lacking = format!(
-        "SELECT count(*) FROM pontoon_internal.ranges WHERE cardinality(replicas) < {} OR NOT settled",
+        "SELECT count(*) FROM pontoon_internal.ranges WHERE cardinality(replicas) < {} OR settled IS NOT TRUE",
         count.min(3)
     );
     wait_until("the ranges are replicated", || {

@@ -29,7 +29,8 @@ type Rows = Result<Vec<Row>, SqlError>;
 /// * `nodes`: `roles` lists `data` (the node holds replicas) and `query` (it serves SQL clients); `leads` is
 ///   the number of ranges that it leads.
 /// * `ranges`: `generation` increases with every split, merge, freeze and unfreeze; `replicas` are the ids of
-///   the nodes that hold one; `settled` means that the membership is not changing and no merge is pending.
+///   the nodes that hold one; `settled` means that all of them vote, the membership is not changing and no merge
+///   is pending.
 /// * `placement_rules`: `placement` restricts the nodes that may hold a replica; `leaders` is the leader
 ///   preference among them; `why` explains a rule that is not `satisfied`.
 pub(crate) const COLUMNS: &str = "\
@@ -142,7 +143,9 @@ fn ranges(overview: &Overview, catalog: &CatalogSnapshot, eval: &dyn EvalContext
                 array(Oid::INT8, nodes.into_iter().map(number).collect())
             }),
             reported(|range| number(range.bytes)),
-            reported(|range| Datum::Bool(range.is_membership_stable)),
+            reported(|range| {
+                Datum::Bool(range.is_membership_stable && range.membership.learners().is_empty())
+            }),
         ]
     };
     Ok(span_reports(overview).into_iter().map(row).collect())
@@ -173,9 +176,8 @@ fn replicas(overview: &Overview, _: &CatalogSnapshot, _: &dyn EvalContext) -> Ro
     Ok(rows)
 }
 
-/// A row for each change in progress, each learner, each range that is not `settled` (its membership is
-/// changing, or it is frozen for a merge), each `stuck` range (no node can take a missing replica) and each
-/// gap.
+/// A row for each change in progress, each learner, each range whose membership is changing or that is frozen for
+/// a merge, each `stuck` range (no node can take a missing replica) and each gap.
 fn moves(overview: &Overview, catalog: &CatalogSnapshot, eval: &dyn EvalContext) -> Rows {
     let storages = TablesByStorage::of(catalog);
     let mut rows = Vec::new();
@@ -400,9 +402,9 @@ pub(crate) mod tests {
         assert_eq!(
             lines("ranges"),
             [
-                "1|start|\\x10|-|-|4|2|{1,2,3}|4096|t",
+                "1|start|\\x10|-|-|4|2|{1,2,3}|4096|f",
                 "-|\\x10|\\x20|-|-|-|-|-|-|-",
-                "3|\\x20|end|-|-|4|2|{1,2,3}|4096|t",
+                "3|\\x20|end|-|-|4|2|{1,2,3}|4096|f",
             ]
         );
         assert_eq!(
