@@ -13,7 +13,9 @@ use pontoon_catalog::virtual_tables::{
 use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, Oid};
 
-use crate::live::{activity, cluster, counters, jobs, locks, session_views, sizes, statements};
+use crate::live::{
+    activity, cluster, counters, dropped, jobs, locks, session_views, sizes, statements,
+};
 use crate::rights::roles;
 use crate::row::Row;
 use crate::system::{access_methods, built_in, registered, text_search};
@@ -31,6 +33,8 @@ pub static TABLES: LazyLock<Vec<VirtualTable>> = LazyLock::new(|| {
         sizes::COLUMNS,
         statements::COLUMNS,
         jobs::COLUMNS,
+        statements::CONFLICT_COLUMNS,
+        dropped::COLUMNS,
     ];
     let lines = lists.into_iter().flat_map(str::lines);
     lines.filter_map(parse).collect()
@@ -86,6 +90,12 @@ fn parse(line: &'static str) -> Option<VirtualTable> {
         rows: match schema {
             "pontoon_internal" if name == "sizes" => VirtualRowSource::Catalog(sizes::sizes),
             "pontoon_internal" if name == "jobs" => VirtualRowSource::Catalog(jobs::jobs),
+            "pontoon_internal" if name == "conflicts" => {
+                VirtualRowSource::Catalog(statements::conflicts)
+            }
+            "pontoon_internal" if name == "dropped_tables" => {
+                VirtualRowSource::Catalog(dropped::dropped_tables)
+            }
             "pontoon_internal" => VirtualRowSource::Cluster(cluster::rows(name)?),
             "pg_catalog" if name == "pg_locks" => VirtualRowSource::Locks(locks::pg_locks),
             "pg_catalog" if name == "pg_stat_activity" => {

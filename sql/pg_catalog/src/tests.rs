@@ -10,8 +10,10 @@ use pontoon_types::context::backend::{Backend, Signal};
 use pontoon_types::context::catalog::CatalogFunction;
 use pontoon_types::context::job::{JobProgress, JobRecord};
 use pontoon_types::context::services::{ClusterAccess, SequenceAccess, Services};
-use pontoon_types::context::statistics::{StatementFilter, StatementStatistics};
-use pontoon_types::context::stored::StoredObject;
+use pontoon_types::context::statistics::{
+    StatementConflicts, StatementFilter, StatementStatistics,
+};
+use pontoon_types::context::stored::{DroppedTable, StoredObject};
 use pontoon_types::defined::domain::CheckDesc;
 use pontoon_types::testing::FixedContext;
 use pontoon_types::{Datum, Oid, PgType};
@@ -64,6 +66,12 @@ impl ClusterAccess for IdleCluster {
         Ok(Vec::new())
     }
     fn statement_statistics(&self) -> Result<Vec<StatementStatistics>, SqlError> {
+        Ok(Vec::new())
+    }
+    fn statement_conflicts(&self) -> Result<Vec<StatementConflicts>, SqlError> {
+        Ok(Vec::new())
+    }
+    fn dropped_tables(&self) -> Result<Vec<DroppedTable>, SqlError> {
         Ok(Vec::new())
     }
     fn reset_statistics(&self, _: StatementFilter) -> Result<(), SqlError> {

@@ -72,6 +72,8 @@ pub struct Engine {
     pub(crate) sessions: OpenSessions,
     pub(crate) statement_stats: StatementStatsTable,
     pub(crate) replays: AtomicU64,
+    /// Signals that a schema change or a change of roles has committed on any node.
+    pub(crate) catalog_changed: Notify,
     pub(crate) oids: OidAllocator,
     pub(crate) sequences: Sequences,
     pub(crate) jobs: NodeJobs,
@@ -116,6 +118,7 @@ impl Engine {
                 sessions: OpenSessions::default(),
                 statement_stats: StatementStatsTable::default(),
                 replays: AtomicU64::new(0),
+                catalog_changed: Notify::new(),
                 oids: OidAllocator::default(),
                 sequences: Sequences::default(),
                 jobs: NodeJobs::default(),

@@ -15,16 +15,16 @@ use parking_lot::Mutex;
 use pontoon_base::error::{Severity, SqlError, SqlState};
 use pontoon_exec::peers::{
     BackendsRequest, DatabaseSessionsRequest, ForgetSequenceRequest, JobRequest, LocalSessions,
-    SchemaNotice, StatisticsRequest, ask_progress,
+    SchemaNotice, StatisticsRequest, ask_conflicts, ask_progress,
 };
 use pontoon_kv::NodeId;
 use pontoon_kv::cluster::NodeState;
 use pontoon_types::Oid;
 use pontoon_types::context::backend::{Backend, Signal};
-use pontoon_types::context::statistics::StatementStatistics;
+use pontoon_types::context::statistics::{StatementConflicts, StatementStatistics};
 use tokio::time::{sleep, timeout};
 
-use super::statistics::summed;
+use super::statistics::{summed, summed_conflicts};
 use super::termination::Cause;
 use crate::engine::context::SharedSession;
 use crate::engine::node::Engine;
@@ -106,6 +106,10 @@ impl LocalSessions for Engine {
             Some(backend)
         };
         wanted.filter_map(backend).collect()
+    }
+
+    fn conflicts(&self) -> Vec<StatementConflicts> {
+        self.statement_stats.conflicts()
     }
 
     fn statistics(&self, request: StatisticsRequest) -> Vec<StatementStatistics> {
@@ -264,6 +268,17 @@ impl SharedSession {
             );
         }
         summed(found.into_iter())
+    }
+
+    /// The conflicts of statements, summed over all nodes that answer.
+    pub(crate) async fn conflicts(&self) -> Vec<StatementConflicts> {
+        let mut found = self.engine.conflicts();
+        if let Some(sql_peers) = self.engine.node_resources.sql_peers() {
+            let ask = |node| ask_conflicts(&sql_peers, node);
+            let answers = self.ask_others("its conflicts are left out", ask).await;
+            found.extend(answers.into_iter().flatten());
+        }
+        summed_conflicts(found.into_iter())
     }
 
     /// Makes the other nodes continue a sequence from its stored position.

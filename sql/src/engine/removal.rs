@@ -14,9 +14,12 @@ use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use pontoon_base::error::{SqlError, SqlState};
+use pontoon_catalog::database::POSTGRES_DATABASE;
 use pontoon_catalog::statistics::stored;
-use pontoon_catalog::store::rows;
+use pontoon_catalog::store::rows::{self, DroppedName};
 use pontoon_kv::{Key, ScanOptions, Span, Timestamp, Txn, TxnOptions, Value, keys};
+use pontoon_types::Oid;
+use pontoon_types::context::stored::DroppedTable;
 use tokio::sync::{Mutex, Notify};
 use tokio::time::timeout;
 
@@ -391,6 +394,30 @@ impl Engine {
             txn.commit().await?;
         }
         Ok(())
+    }
+
+    /// The tables of a database whose drop is recorded now.
+    pub(super) async fn dropped_tables(
+        &self,
+        database: Oid,
+    ) -> Result<Vec<DroppedTable>, SqlError> {
+        let (txn, mut tables) = (self.begin_reading().await?, Vec::new());
+        let mut scan = txn.scan(rows::undrop_span(), ScanOptions::default());
+        while let Some(batch) = scan.next_batch().await? {
+            for (key, value) in batch.iter() {
+                let dropped: DroppedName = rows::decode(value)?;
+                if dropped.database.unwrap_or(POSTGRES_DATABASE) != database {
+                    continue;
+                }
+                let at = txn.written_at(&Key::copy_from_slice(key)).await?;
+                tables.extend(at.map(|at| DroppedTable {
+                    schema: dropped.schema_name,
+                    name: dropped.name,
+                    dropped_at: at.millis().cast_signed() * 1_000,
+                }));
+            }
+        }
+        Ok(tables)
     }
 
     /// Deletes the records of tables dropped more than [`UNDROP_RECORD_TTL_MS`] ago.

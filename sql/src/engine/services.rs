@@ -28,8 +28,10 @@ use pontoon_types::context::services::{
     ClusterAccess, NotificationAccess, SequenceAccess, SessionAccess, TransactionAccess, UserCode,
     WriteSupport,
 };
-use pontoon_types::context::statistics::{StatementFilter, StatementStatistics};
-use pontoon_types::context::stored::StoredObject;
+use pontoon_types::context::statistics::{
+    StatementConflicts, StatementFilter, StatementStatistics,
+};
+use pontoon_types::context::stored::{DroppedTable, StoredObject};
 use pontoon_types::defined::user_function::TriggerCall;
 use pontoon_types::{Datum, Oid, PgType};
 use rand::RngCore;
@@ -323,6 +325,16 @@ impl ClusterAccess for StatementContext {
     fn statement_statistics(&self) -> Result<Vec<StatementStatistics>, SqlError> {
         let all = self.shared.statistics(StatisticsRequest::default());
         wait_blocking(self.interrupts.run(all.map(Ok)))
+    }
+
+    fn statement_conflicts(&self) -> Result<Vec<StatementConflicts>, SqlError> {
+        wait_blocking(self.interrupts.run(self.shared.conflicts().map(Ok)))
+    }
+
+    fn dropped_tables(&self) -> Result<Vec<DroppedTable>, SqlError> {
+        self.shared.prevent_replay();
+        let listing = self.shared.engine.dropped_tables(self.catalog.database);
+        wait_blocking(self.interrupts.run(listing))
     }
 
     fn reset_statistics(&self, filter: StatementFilter) -> Result<(), SqlError> {

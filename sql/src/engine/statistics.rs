@@ -1,4 +1,5 @@
-//! [`StatementStatsTable`]: the statements that a node has run, for `pg_stat_statements`. They are in memory only.
+//! [`StatementStatsTable`]: the statements that a node has run, for `pg_stat_statements`, and their
+//! conflicts. They are in memory only.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,7 +8,9 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 use pontoon_parse::normal;
 use pontoon_types::Oid;
-use pontoon_types::context::statistics::{Durations, StatementFilter, StatementStatistics};
+use pontoon_types::context::statistics::{
+    Durations, StatementConflicts, StatementFilter, StatementStatistics,
+};
 
 /// Number of independently locked shards.
 const SHARDS: usize = 16;
@@ -15,6 +18,17 @@ const SHARDS: usize = 16;
 const SHARD_ENTRIES_MAX: usize = 320;
 /// Number of least-used entries that a full shard evicts.
 const EVICTED: usize = 32;
+/// Statements with conflicts on a node. A further one evicts the one with the fewest.
+const CONFLICTING_MAX: usize = 1_000;
+
+/// How a conflict has ended.
+#[derive(Clone, Copy)]
+pub(crate) enum ConflictOutcome {
+    /// The node repeats the work.
+    Retried,
+    /// The client gets the error.
+    Failed,
+}
 
 struct Entry {
     statistics: StatementStatistics,
@@ -29,6 +43,7 @@ type Key = (Oid, Oid, i64);
 #[derive(Default)]
 pub(crate) struct StatementStatsTable {
     shards: [Mutex<HashMap<Key, Entry>>; SHARDS],
+    conflicts: Mutex<HashMap<Key, StatementConflicts>>,
 }
 
 impl StatementStatsTable {
@@ -77,6 +92,37 @@ impl StatementStatsTable {
         }
     }
 
+    /// Counts a conflict. `text` is `None` for a statement that has already ended, and so has a recorded text.
+    pub(crate) fn record_conflict(&self, key: Key, text: Option<&str>, outcome: ConflictOutcome) {
+        let add_to = |entry: &mut StatementConflicts| match outcome {
+            ConflictOutcome::Retried => entry.retries += 1,
+            ConflictOutcome::Failed => entry.failures += 1,
+        };
+        if self.conflicts.lock().get_mut(&key).map(add_to).is_some() {
+            return;
+        }
+        let recorded = || Some(self.shard(key)?.lock().get(&key)?.statistics.query.clone());
+        let first = StatementConflicts {
+            role: key.0,
+            database: key.1,
+            id: key.2,
+            query: text.map(normal::text).or_else(recorded).unwrap_or_default(),
+            retries: 0,
+            failures: 0,
+        };
+        let mut all = self.conflicts.lock();
+        if all.len() >= CONFLICTING_MAX {
+            let rarest = all.iter().min_by_key(|(_, one)| one.retries + one.failures);
+            let rarest = rarest.map_or(key, |(key, _)| *key);
+            all.remove(&rarest);
+        }
+        add_to(all.entry(key).or_insert(first));
+    }
+
+    pub(crate) fn conflicts(&self) -> Vec<StatementConflicts> {
+        self.conflicts.lock().values().cloned().collect()
+    }
+
     pub(crate) fn all(&self) -> Vec<StatementStatistics> {
         let mut all = Vec::new();
         for shard in &self.shards {
@@ -94,6 +140,7 @@ impl StatementStatsTable {
         for shard in &self.shards {
             shard.lock().retain(|key, _| !is_chosen(*key));
         }
+        self.conflicts.lock().retain(|key, _| !is_chosen(*key));
     }
 }
 
@@ -119,6 +166,23 @@ pub(crate) fn summed(all: impl Iterator<Item = StatementStatistics>) -> Vec<Stat
             .and_modify(|sum| {
                 sum.times.add(one.times);
                 sum.rows += one.rows;
+            });
+        entry.or_insert(one);
+    }
+    sums.into_values().collect()
+}
+
+/// The conflicts of several nodes as one list.
+pub(crate) fn summed_conflicts(
+    all: impl Iterator<Item = StatementConflicts>,
+) -> Vec<StatementConflicts> {
+    let mut sums: BTreeMap<Key, StatementConflicts> = BTreeMap::new();
+    for one in all {
+        let entry = sums
+            .entry((one.role, one.database, one.id))
+            .and_modify(|sum| {
+                sum.retries += one.retries;
+                sum.failures += one.failures;
             });
         entry.or_insert(one);
     }

@@ -203,7 +203,10 @@ impl Engine {
     pub(super) async fn apply_notice(&self, notice: SchemaNotice) {
         let contended = &self.node_resources.contended_tables;
         match notice {
-            SchemaNotice::Committed(at) => self.db.node().txn_context.note_catalog_change(at),
+            SchemaNotice::Committed(at) => {
+                self.db.node().txn_context.note_catalog_change(at);
+                self.catalog_changed.notify_one();
+            }
             SchemaNotice::Released(holder) => contended.unmark(Some(holder)),
             SchemaNotice::Contended(holder, ContendedTablesRequest { database, tables }) => {
                 tables

@@ -33,6 +33,11 @@ impl Termination {
         self.0.connection.wake();
     }
 
+    /// Requests termination as `pg_terminate_backend` does. The caller cancels the statement.
+    pub fn terminate(&self) {
+        self.request(Cause::Command);
+    }
+
     /// Whether the session must end.
     #[inline]
     pub fn is_requested(&self) -> bool {

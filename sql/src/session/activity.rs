@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use pontoon_base::error::SqlError;
 use pontoon_catalog::settings::values::LoggedStatements;
 use pontoon_parse::statement::SchemaChange;
 use pontoon_parse::{Parsed, Statement};
@@ -10,9 +11,11 @@ use pontoon_plan::result::TransactionStatus;
 use pontoon_types::context::backend::{Backend, BackendState, Endpoints};
 
 use super::explain::explain_options;
+use super::replay::is_conflict;
 use super::state::Session;
 use crate::engine::STATEMENT_LOG;
 use crate::engine::context::{SharedSession, now_micros};
+use crate::engine::statistics::ConflictOutcome;
 
 /// Bytes of a text that `pg_stat_activity` shows, as in PostgreSQL.
 const SHOWN_BYTES_MAX: usize = 1_023;
@@ -151,18 +154,40 @@ impl Session {
                 .map(|prepared| key(&prepared.parsed)),
             _ => Some(key(parsed)),
         };
+        if !matches!(parsed.statement, Statement::Commit { .. }) {
+            self.conflicts_id = self.fingerprint();
+        }
         self.last_rights.0 = self.shared.settings().current().identity.current();
     }
 
     /// Counts the statement that has just ended, unless it has failed and so has no `rows`.
     pub(super) fn end_counting(&mut self, duration: Duration, rows: Option<u64>) {
-        if let (Some((id, text)), Some(rows)) = (self.statistics_key.take(), rows) {
+        if let Some(rows) = rows
+            && let Some((id, text)) = self.statistics_key.take()
+        {
             let key = (self.last_rights.0, self.shared.catalog.database, id);
             self.shared
                 .engine
                 .statement_stats
                 .record_call(key, &text, duration, rows);
         }
+    }
+
+    /// Records the error that the client gets for the latest statement, or for its commit.
+    pub fn note_error(&mut self, error: &SqlError) {
+        self.count_conflict(error, ConflictOutcome::Failed);
+        self.statistics_key = None;
+    }
+
+    /// Counts `error` if it is a conflict. One at a commit counts for the last statement of the transaction.
+    pub(super) fn count_conflict(&self, error: &SqlError, outcome: ConflictOutcome) {
+        let Some(id) = self.conflicts_id.filter(|_| is_conflict(error)) else {
+            return;
+        };
+        let running = self.statistics_key.as_ref().filter(|(own, _)| *own == id);
+        let key = (self.last_rights.0, self.shared.catalog.database, id);
+        let statistics = &self.shared.engine.statement_stats;
+        statistics.record_conflict(key, running.map(|(_, text)| &**text), outcome);
     }
 
     /// The query id of the running statement in `pg_stat_statements`, for [`Self::record_resumed_portal`].

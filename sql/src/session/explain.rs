@@ -114,6 +114,11 @@ pub(super) fn explain_columns(explain: &Explain) -> Arc<[OutputColumn]> {
     Arc::from([column])
 }
 
+/// Whether the statement is planned without values for its parameters.
+pub(super) fn is_generic(explain: &Explain) -> bool {
+    explain_options(explain).is_ok_and(|options| options.is_generic)
+}
+
 /// The planner's settings that differ from their defaults; `None` when none does.
 fn settings_line(values: &SettingValues) -> Option<String> {
     let shown = |variable: &Variable| {
@@ -144,6 +149,7 @@ pub(super) fn explain_options(explain: &Explain) -> Result<ExplainOptions, SqlEr
             "timing" => timing = Some(on()?),
             "settings" => options.settings = on()?,
             "buffers" => options.buffers = on()?,
+            "generic_plan" => options.is_generic = on()?,
             "wal" => options.wal = on()?,
             "format" => match value.as_deref().map(str::to_ascii_lowercase).as_deref() {
                 Some(format @ ("text" | "json")) => options.is_json = format == "json",
@@ -166,6 +172,13 @@ pub(super) fn explain_options(explain: &Explain) -> Result<ExplainOptions, SqlEr
     }
     if options.dist && options.is_json {
         return Err(SqlError::unsupported("the option DIST with FORMAT JSON"));
+    }
+    if options.is_generic && options.analyze {
+        let message = "EXPLAIN options ANALYZE and GENERIC_PLAN cannot be used together";
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    }
+    if options.is_generic && options.dist {
+        return Err(SqlError::unsupported("the option DIST with GENERIC_PLAN"));
     }
     options.timing = timing.unwrap_or(options.analyze);
     options.summary = summary.unwrap_or(options.analyze);

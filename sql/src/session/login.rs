@@ -15,7 +15,7 @@ use pontoon_base::error::{Severity, SqlError, SqlState};
 use pontoon_base::privileges::Privileges;
 use pontoon_catalog::access::host_rules::{AuthMethod, CertificateDemand, LoginRequest};
 use pontoon_catalog::access::rights::denied;
-use pontoon_catalog::access::role::RoleDesc;
+use pontoon_catalog::access::role::{RoleDesc, Roles};
 use pontoon_catalog::access::verifier::Verifier;
 use pontoon_catalog::database::DatabaseDesc;
 use pontoon_catalog::desc::CatalogSnapshot;
@@ -56,13 +56,43 @@ pub struct Login {
     objects: SharedObjects,
 }
 
-fn refused(message: String) -> SqlError {
+pub(super) fn refused(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message)
+}
+
+/// The verifier against which a client proves that it is `user`. Without a valid password it accepts nothing.
+pub(super) fn verifier_of(roles: &Roles, user: &str) -> Verifier {
+    let role = roles.named(user).ok();
+    // Computed for every role, so that the time does not tell whether it exists.
+    let mock = Verifier::mock(user, &roles.login.secret);
+    let stored = role.and_then(|role| role.password.as_deref());
+    let mut verifier = stored.and_then(Verifier::parse).unwrap_or(mock);
+    if role.is_some_and(has_expired_password) {
+        verifier.invalidate();
+    }
+    verifier
+}
+
+pub(super) fn has_expired_password(role: &RoleDesc) -> bool {
+    role.valid_until.is_some_and(|until| until < now_micros())
+}
+
+/// The role `user`, if it may log in.
+pub(super) fn login_role<'a>(roles: &'a Roles, user: &str) -> Result<&'a RoleDesc, SqlError> {
+    let role = roles
+        .named(user)
+        .map_err(|error| refused(error.message.to_string()))?;
+    match role.can_log_in {
+        true => Ok(role),
+        false => Err(refused(format!(
+            "role \"{user}\" is not permitted to log in"
+        ))),
+    }
 }
 
 impl Login {
     /// A login that needs no proof.
-    fn trusted(objects: SharedObjects, user: &str) -> Self {
+    pub(super) fn trusted(objects: SharedObjects, user: &str) -> Self {
         let is_superuser = objects
             .roles
             .named(user)
@@ -75,7 +105,7 @@ impl Login {
         }
     }
 
-    fn under_rules(
+    pub(super) fn under_rules(
         objects: SharedObjects,
         request: &LoginRequest<'_>,
         flags: LoginFlags,
@@ -131,16 +161,7 @@ impl Login {
             AuthMethod::Trust => {}
             AuthMethod::ScramIfSet if stored.is_none() => {}
             AuthMethod::Scram | AuthMethod::ScramIfSet => {
-                // Computed for every role, so that the time does not tell whether it exists.
-                let mock = Verifier::mock(user, &roles.login.secret);
-                let mut verifier = stored.and_then(Verifier::parse).unwrap_or(mock);
-                if role
-                    .and_then(|role| role.valid_until)
-                    .is_some_and(|until| until < now_micros())
-                {
-                    verifier.invalidate();
-                }
-                login.password = Some(verifier);
+                login.password = Some(verifier_of(roles, user));
             }
         }
         Ok(login)
@@ -148,7 +169,7 @@ impl Login {
 }
 
 impl Engine {
-    async fn current_shared_objects(&self) -> Result<SharedObjects, SqlError> {
+    pub(super) async fn current_shared_objects(&self) -> Result<SharedObjects, SqlError> {
         self.catalogs.shared(&self.begin_reading().await?).await
     }
 
@@ -197,15 +218,7 @@ impl Engine {
     ) -> BoxFuture<'_, Result<Session, SqlError>> {
         Box::pin(async move {
             let SharedObjects { databases, roles } = login.objects.clone();
-            let role = roles
-                .named(&start.user)
-                .map_err(|error| refused(error.message.to_string()))?;
-            if !role.can_log_in {
-                return Err(refused(format!(
-                    "role \"{}\" is not permitted to log in",
-                    role.name
-                )));
-            }
+            let role = login_role(&roles, &start.user)?;
             let database = databases.named(&start.database)?;
             let catalog = login.objects.snapshot(database.oid);
             check_connectable(&catalog, role, &database)?;
@@ -332,7 +345,7 @@ impl Engine {
     }
 }
 
-fn check_connectable(
+pub(super) fn check_connectable(
     catalog: &CatalogSnapshot,
     role: &RoleDesc,
     database: &DatabaseDesc,

@@ -11,10 +11,11 @@
 //! * `temporary`: ON COMMIT of temporary tables, and DISCARD TEMP.
 //! * `notify`: LISTEN and NOTIFY. `calls`: statements that call functions. `nested`: the statements of functions.
 //! * `named`: the prepared statements and cursors, which a client shares with its functions.
-//! * `login`: admits a client and opens its session. `redact`: hides values in its errors.
+//! * `login`: admits a client and opens its session; `accounts` serves the console's logins. `redact`: hides values in its errors.
 //! * `jobs`: BACKUP, RESTORE and the control of jobs.
 //! * `databases`: checks cluster-wide which sessions use one.
 
+mod accounts;
 mod activity;
 mod calls;
 mod catalog_choice;
@@ -50,6 +51,7 @@ mod temporary;
 mod tests;
 mod transaction;
 
+pub use accounts::{Account, Accounts};
 pub use login::{Login, LoginFlags};
 pub use pontoon_base::interrupt::CancelHandle;
 pub use pontoon_parse::Parsed;

@@ -12,6 +12,7 @@ use pontoon_parse::{Parsed, Statement};
 use pontoon_types::Oid;
 use pontoon_types::context::backend::ListedStatement;
 
+use super::explain::is_generic;
 use super::recent::RecentStatement;
 use super::state::Session;
 use crate::engine::binding::BindCache;
@@ -52,6 +53,7 @@ pub(crate) fn explained_or_declared_statement(parsed: &Parsed) -> Option<Parsed>
     }
     let statement = match &parsed.statement {
         Statement::Declare(declare) => Statement::CursorQuery(declare.query.clone()),
+        Statement::Explain(explain) if is_generic(explain) => return None,
         Statement::Explain(explain) if is_query_or_dml(&explain.statement) => {
             explain.statement.clone()
         }

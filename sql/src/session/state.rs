@@ -151,6 +151,8 @@ pub struct Session {
     pub(super) duration_log: Option<(Arc<str>, Duration)>,
     /// The query id and the text under which the running statement counts in `pg_stat_statements`.
     pub(super) statistics_key: Option<(i64, Arc<str>)>,
+    /// The query id of the latest statement other than COMMIT, for which conflicts count.
+    pub(super) conflicts_id: Option<i64>,
     /// Statements that the client has sent ahead, next to run first, so that their rows can be prefetched.
     pub(super) pipelined_statements: VecDeque<PipelinedStatement>,
     /// Runs the functions of a statement that cannot keep their effects.
@@ -205,6 +207,7 @@ impl Session {
             deadline: None,
             duration_log: None,
             statistics_key: None,
+            conflicts_id: None,
             pipelined_statements: VecDeque::new(),
         }
     }

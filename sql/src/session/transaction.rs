@@ -28,6 +28,7 @@ use crate::engine::catalog_view::is_ahead;
 use crate::engine::context::now_micros;
 use crate::engine::dependencies::is_harmless_change;
 use crate::engine::jobs::ImportJob;
+use crate::engine::statistics::ConflictOutcome;
 use crate::session::replay::ReplayLog;
 
 /// A named savepoint, with the transaction state that ROLLBACK TO restores.
@@ -309,6 +310,7 @@ impl Session {
     /// inherits its locks, to avoid queueing again on contended rows. After a deadlock they are released
     /// instead, because other transactions wait for them.
     pub(crate) fn prepare_retry(&mut self, conflict: &SqlError) {
+        self.count_conflict(conflict, ConflictOutcome::Retried);
         let keeps_locks = conflict.state == SqlState::SERIALIZATION_FAILURE;
         if !keeps_locks {
             self.shared.release_locks();

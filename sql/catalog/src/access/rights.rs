@@ -276,10 +276,15 @@ impl<'a> Rights<'a> {
         })
     }
 
+    /// Whether it has the privileges of `pg_monitor`.
+    pub fn is_monitor(&self) -> bool {
+        self.has_privileges_of(MONITOR)
+    }
+
     /// Fails unless it may read a virtual table. Those of `pontoon_internal` show keys of all tables.
     pub fn check_catalog(&self, table: &VirtualTable) -> Result<(), SqlError> {
         let is_allowed = match table.schema {
-            "pontoon_internal" => self.has_privileges_of(MONITOR),
+            "pontoon_internal" => self.is_monitor(),
             _ => !RESTRICTED_CATALOGS.contains(&table.name),
         };
         if is_allowed || self.has_privileges_of(READ_ALL_DATA) {

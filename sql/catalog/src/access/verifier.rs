@@ -15,6 +15,8 @@ use unicode_normalization::UnicodeNormalization;
 
 /// The rounds of PBKDF2 for a new password, as in PostgreSQL.
 const ITERATIONS: NonZeroU32 = NonZeroU32::MIN.saturating_add(4_095);
+/// A role can store a verifier with any number of rounds, which [`Verifier::accepts`] runs on the node.
+const CHECKED_ITERATIONS_MAX: u32 = 1_000_000;
 const SALT_BYTES: usize = 16;
 /// The length of keys, proofs and signatures.
 pub const KEY_BYTES: usize = 32;
@@ -71,23 +73,23 @@ fn saslprep(password: &str) -> Option<String> {
 impl Verifier {
     /// The verifier of a password, with a random salt.
     pub fn of_password(password: &str) -> Self {
-        Self::salted(password, &rand::random::<[u8; SALT_BYTES]>())
+        Self::salted(password, &rand::random::<[u8; SALT_BYTES]>(), ITERATIONS)
     }
 
-    fn salted(password: &str, salt: &[u8]) -> Self {
+    fn salted(password: &str, salt: &[u8], iterations: NonZeroU32) -> Self {
         // Like libpq, uses a password that SASLprep prohibits as it is.
         let prepared = saslprep(password);
         let password = prepared.as_deref().unwrap_or(password).as_bytes();
         let mut salted = ScramKey::default();
         pbkdf2::derive(
             pbkdf2::PBKDF2_HMAC_SHA256,
-            ITERATIONS,
+            iterations,
             salt,
             password,
             &mut salted,
         );
         Self {
-            iterations: ITERATIONS.get(),
+            iterations: iterations.get(),
             salt: salt.to_vec(),
             stored_key: hash(&sign(&salted, b"Client Key")),
             server_key: sign(&salted, b"Server Key"),
@@ -127,6 +129,16 @@ impl Verifier {
         })
     }
 
+    /// Checks a password that a client has sent as it is. This takes milliseconds; a verifier with more than
+    /// [`CHECKED_ITERATIONS_MAX`] accepts none.
+    pub fn accepts(&self, password: &str) -> bool {
+        let iterations = NonZeroU32::new(self.iterations);
+        let iterations = iterations.filter(|count| count.get() <= CHECKED_ITERATIONS_MAX);
+        iterations.is_some_and(|count| {
+            Self::salted(password, &self.salt, count).stored_key == self.stored_key
+        })
+    }
+
     /// Checks a client's `proof` for the messages of an exchange, and returns the server's signature of them.
     pub fn check(&self, messages: &[u8], proof: &ScramKey) -> Option<ScramKey> {
         let mut client_key = sign(&self.stored_key, messages);
@@ -158,7 +170,8 @@ mod tests {
     #[test]
     fn the_example_of_rfc_7677_is_accepted_and_no_other_proof() {
         let bytes = |text| BASE64.decode(text).unwrap();
-        let made = Verifier::salted("pencil", &bytes("W22ZaJ0SNY7soEsUEjb6gQ=="));
+        let made = Verifier::salted("pencil", &bytes("W22ZaJ0SNY7soEsUEjb6gQ=="), ITERATIONS);
+        assert!(made.accepts("pencil") && !made.accepts("Pencil"));
         let mut verifier = Verifier::parse(&made.to_string()).unwrap();
         let nonce = "rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
         let messages = format!(

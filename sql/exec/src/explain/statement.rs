@@ -42,6 +42,8 @@ pub struct ExplainOptions {
     pub buffers: bool,
     /// WAL, handled like BUFFERS.
     pub wal: bool,
+    /// GENERIC_PLAN: the parameters have no values.
+    pub is_generic: bool,
     /// FORMAT JSON.
     pub is_json: bool,
 }
@@ -101,7 +103,7 @@ pub fn explain(
                 .iter_mut()
                 .zip(measurements.plans.lock().drain(..))
                 .for_each(|(plan, used)| *plan = used);
-        } else {
+        } else if !options.is_generic {
             plan_without_running(&plans, &cx, &measurements).await?;
         }
         if options.verbose {

@@ -7,7 +7,9 @@ use pontoon_kv::{NodeId, Timestamp};
 use pontoon_types::Oid;
 use pontoon_types::acl::POSTGRES_ROLE;
 use pontoon_types::context::backend::{Backend, Progress, Signal};
-use pontoon_types::context::statistics::{StatementFilter, StatementStatistics};
+use pontoon_types::context::statistics::{
+    StatementConflicts, StatementFilter, StatementStatistics,
+};
 use serde::{Deserialize, Serialize};
 
 use super::SqlPeers;
@@ -21,6 +23,8 @@ pub trait LocalSessions: Sync {
     fn backends(&self, request: BackendsRequest) -> Vec<Backend>;
     /// Returns the statistics of the node's statements; a reset request returns an empty list.
     fn statistics(&self, request: StatisticsRequest) -> Vec<StatementStatistics>;
+    /// Returns the conflicts of the node's statements.
+    fn conflicts(&self) -> Vec<StatementConflicts>;
     /// Drops the node's reserved values of a sequence.
     fn forget_sequence(&self, request: ForgetSequenceRequest);
     /// Follows a schema change or a table lock of another node.
@@ -43,6 +47,14 @@ impl StatisticsRequest {
             Reply::Statistics(statistics) => Some(statistics),
             _ => None,
         }
+    }
+}
+
+/// The conflicts of a node's statements; `None` without a valid response.
+pub async fn ask_conflicts(sql_peers: &SqlPeers, node: NodeId) -> Option<Vec<StatementConflicts>> {
+    match send(sql_peers, node, PeerRequest::Conflicts).await? {
+        Reply::Conflicts(conflicts) => Some(conflicts),
+        _ => None,
     }
 }
 

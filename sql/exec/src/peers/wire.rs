@@ -8,7 +8,7 @@ use pontoon_base::error::{Fields, Recovery, Severity, SqlError, SqlState};
 use pontoon_kv::NodeId;
 use pontoon_types::Oid;
 use pontoon_types::context::backend::{Backend, Encryption, Progress};
-use pontoon_types::context::statistics::StatementStatistics;
+use pontoon_types::context::statistics::{StatementConflicts, StatementStatistics};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -51,6 +51,8 @@ pub(super) enum PeerRequest {
     Stage(StageRequest),
     /// From [`pontoon_kv::Feature::Jobs`] on.
     Job(JobRequest),
+    /// Asks for the conflicts of statements.
+    Conflicts,
 }
 
 /// Cluster version 2 reads these bytes as an empty page of rows, which is its acknowledgement.
@@ -82,6 +84,8 @@ pub(super) enum Reply {
     Stage(StageReply),
     /// For [`PeerRequest::Job`].
     Job(Vec<u8>),
+    /// For [`PeerRequest::Conflicts`].
+    Conflicts(Vec<StatementConflicts>),
 }
 
 impl SqlPeers {

@@ -1,10 +1,10 @@
 //! pg_stat_statements, with the columns of that extension's version 1.10. Planning counters are 0, other
-//! untracked ones NULL.
+//! untracked ones NULL. `pontoon_internal.conflicts` has the same keys.
 
 use pontoon_base::error::SqlError;
 use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_types::Datum;
-use pontoon_types::context::statistics::StatementStatistics;
+use pontoon_types::context::statistics::{StatementConflicts, StatementStatistics};
 use pontoon_types::registry::EvalContext;
 
 use crate::row::*;
@@ -62,4 +62,28 @@ pub(crate) fn pg_stat_statements(
         .into_iter()
         .map(row)
         .collect())
+}
+
+/// The view `conflicts` of pontoon_internal, in the form of [`COLUMNS`].
+pub(crate) const CONFLICT_COLUMNS: &str =
+    "c conflicts 15009 v\tuserid:oid dbid:oid queryid:int8 query:text retries:int8 failures:int8";
+
+pub(crate) fn conflicts(
+    catalog: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+) -> Result<Vec<Row>, SqlError> {
+    let rights = catalog.rights(cx.current_role());
+    let row = |statement: StatementConflicts| {
+        vec![
+            Datum::Oid(statement.role),
+            Datum::Oid(statement.database),
+            Datum::Int8(statement.id),
+            text_or_null(Some(statement.query).filter(|query| !query.is_empty())),
+            number(statement.retries),
+            number(statement.failures),
+        ]
+    };
+    let all = cx.cluster()?.statement_conflicts()?.into_iter();
+    let shown = all.filter(|statement| rights.may_watch(statement.role));
+    Ok(shown.map(row).collect())
 }

@@ -13,8 +13,8 @@ use crate::context::backend::{
 };
 use crate::context::eval::EvalContext;
 use crate::context::job::{JobProgress, JobRecord};
-use crate::context::statistics::{StatementFilter, StatementStatistics};
-use crate::context::stored::StoredObject;
+use crate::context::statistics::{StatementConflicts, StatementFilter, StatementStatistics};
+use crate::context::stored::{DroppedTable, StoredObject};
 use crate::datum::Datum;
 use crate::defined::user_function::TriggerCall;
 use crate::oid::Oid;
@@ -181,6 +181,10 @@ pub trait ClusterAccess: Send + Sync {
     fn backends_with_progress(&self) -> Result<Vec<Backend>, SqlError>;
     /// The statistics of statements, summed over all nodes.
     fn statement_statistics(&self) -> Result<Vec<StatementStatistics>, SqlError>;
+    /// The conflicts of statements, summed over all nodes.
+    fn statement_conflicts(&self) -> Result<Vec<StatementConflicts>, SqlError>;
+    /// The dropped tables of the session's database whose drop is still recorded.
+    fn dropped_tables(&self) -> Result<Vec<DroppedTable>, SqlError>;
     /// Discards statistics of statements on all nodes.
     fn reset_statistics(&self, of: StatementFilter) -> Result<(), SqlError>;
     /// The storage size of an object in one replica.

@@ -21,6 +21,23 @@ pub struct StatementStatistics {
     pub times: Durations,
 }
 
+/// The conflicts with other transactions that one statement has met: a row of `pontoon_internal.conflicts`.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct StatementConflicts {
+    /// The role that has run it.
+    pub role: Oid,
+    /// Its database.
+    pub database: Oid,
+    /// Its fingerprint: the column `queryid`.
+    pub id: i64,
+    /// Its text without constants; empty if that is no longer known.
+    pub query: String,
+    /// How often the node has repeated the statement or its transaction.
+    pub retries: u64,
+    /// How often the client has received `40001` or `40P01`.
+    pub failures: u64,
+}
+
 /// A summary of one or more durations.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Durations {

@@ -1,6 +1,17 @@
-//! [`StoredObject`]: the objects whose size the catalog reports.
+//! [`StoredObject`]: the objects whose size the catalog reports, and [`DroppedTable`].
 
 use crate::oid::Oid;
+
+/// A table that `UNDROP TABLE` may restore.
+#[derive(Clone, Debug)]
+pub struct DroppedTable {
+    /// The name of its schema at the drop.
+    pub schema: String,
+    /// Its name at the drop.
+    pub name: String,
+    /// The commit of the drop, in microseconds since 1970-01-01 UTC.
+    pub dropped_at: i64,
+}
 
 /// An object that occupies disk space.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
