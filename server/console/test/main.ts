@@ -27,8 +27,8 @@ const SUITES = { login, editor, statements, data, text, backups, cluster, failur
 async function onCluster(stage: Stage): Promise<void> {
   const nodes = await startCluster();
   const sql = await SqlClient.connect(nodes[1].ports.sql);
-  const unsettled = "SELECT count(*) FROM pontoon_internal.ranges WHERE NOT settled OR cardinality(voters) < 3";
-  await eventually("every range has three voters", async () => (await sql.run(unsettled))[0] === "0", 90_000);
+  const unsettled = "SELECT count(*) FROM pontoon_internal.ranges WHERE NOT settled OR cardinality(replicas) < 3";
+  await eventually("every range has three replicas", async () => (await sql.run(unsettled))[0] === "0", 90_000);
   const scene: Scene = { stage, nodes, sql, tab: await stage.newTab(nodes[0].origin) };
   await scene.tab.enter(await nodes[0].link());
   if (isChosen("empty")) await empty(scene);

@@ -4,7 +4,7 @@
 import { ApiError, post } from "./client";
 import type { SqlAnswer, SqlResult, Value } from "./types";
 
-/** Begins each statement of the console, so that lists can leave them out. */
+/** Marks the console's statements in lists. It follows the first word, since a node drops a comment before that. */
 export const MARK = "/* console */";
 /** The editor takes a fourth request. That leaves two of the browser's six connections for the other routes. */
 const RUNNING_MAX = 3;
@@ -38,7 +38,8 @@ async function inTurn<T>(work: () => Promise<T>): Promise<T> {
 /** The result of one statement. Throws its error. */
 export async function execute(sql: string, options: QueryOptions = {}): Promise<SqlResult> {
   const { database, parameters = [], rowsMax, timeoutMs = TIMEOUT_MS_DEFAULT, signal } = options;
-  const body = { sql: `${MARK} ${sql}`, database, parameters, rows_max: rowsMax, timeout_ms: timeoutMs };
+  const marked = sql.replace(/^\w+/, `$& ${MARK}`);
+  const body = { sql: marked, database, parameters, rows_max: rowsMax, timeout_ms: timeoutMs };
   const answer = await inTurn(() => post<SqlAnswer>("/sql", body, { signal, waitMs: timeoutMs + MARGIN_MS }));
   if (answer.error) throw new ApiError(200, answer.error);
   const [result] = answer.results;

@@ -109,7 +109,7 @@ export class Tab {
 
   /** Replaces the text of the editor. */
   async write(sql: string): Promise<void> {
-    await this.page.getByRole("textbox", { name: "SQL" }).click();
+    await this.page.getByRole("textbox", { name: "SQL" }).focus();
     await this.page.keyboard.press("Control+a");
     await this.page.keyboard.press("Delete");
     await this.page.keyboard.insertText(sql);

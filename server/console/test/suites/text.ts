@@ -18,11 +18,13 @@ export async function text({ stage, tab, sql }: Scene): Promise<void> {
   await sql.run(`CREATE TABLE ${TABLE} (id bigint PRIMARY KEY, "=1+1" text, "${MARKUP}" numeric);
     INSERT INTO ${TABLE} VALUES
       (-9223372036854775807, '=HYPERLINK("x","y")', -0.10000000000000000001), (1, '${SCRIPT}', NULL),
-      (2, '+1', 1), (3, '-1', 1), (4, '@SUM(A1)', 1), (5, E'\\t=2', 1), (6, E'a,=3\\n=4', 1), (9007199254740993, '', 1)`);
+      (2, '+1', 1), (3, '-1', 1), (4, '@SUM(A1)', 1), (5, E'\\t=2', 1),
+      (6, E'a,=3\\n=4', 1), (9007199254740993, '', 1)`);
 
   await stage.test("markup in names, values and statements stays text", async () => {
     await tab.open("data");
-    await page.getByLabel("Filter by name").fill("<img");
+    await tab.button("Refresh").click();
+await page.getByLabel("Filter by name").fill("<img");
     await showsAsText(NAME);
     await page.getByRole("link", { name: NAME }).click();
     await showsAsText(SCRIPT);

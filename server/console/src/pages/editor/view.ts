@@ -2,7 +2,7 @@
 
 import { autocompletion } from "@codemirror/autocomplete";
 import { defaultKeymap, history, historyKeymap } from "@codemirror/commands";
-import { PostgreSQL, sql } from "@codemirror/lang-sql";
+import { PostgreSQL } from "@codemirror/lang-sql";
 import { HighlightStyle, bracketMatching, syntaxHighlighting } from "@codemirror/language";
 import { Compartment, StateEffect, StateField } from "@codemirror/state";
 import { Decoration, type DecorationSet, EditorView, keymap, lineNumbers, placeholder } from "@codemirror/view";
@@ -49,7 +49,7 @@ export function createEditor(parent: HTMLElement, doc: string, { onRun, onChange
       history(),
       bracketMatching(),
       autocompletion({ icons: false }),
-      sql({ dialect: PostgreSQL, upperCaseKeywords: true }),
+      PostgreSQL,
       completion.of([]),
       syntaxHighlighting(HIGHLIGHTS),
       errorMark,

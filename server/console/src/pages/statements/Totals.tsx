@@ -35,7 +35,7 @@ export function normalizedQuery(view: string, figures: string, order: string): s
       d.datname AS database, ${figures}
     FROM ${view} s LEFT JOIN pg_catalog.pg_roles r ON r.oid = s.userid
       LEFT JOIN pg_catalog.pg_database d ON d.oid = s.dbid
-    WHERE s.queryid IS NOT NULL AND ($1::bool OR NOT starts_with(coalesce(s.query, ''), $2))
+    WHERE s.queryid IS NOT NULL AND ($1::bool OR strpos(coalesce(s.query, ''), $2) = 0)
     ORDER BY ${order} DESC LIMIT ${TOTALS_MAX}`;
 }
 

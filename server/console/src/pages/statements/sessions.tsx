@@ -36,7 +36,7 @@ const COLUMNS = `pid, usename AS role, datname AS database, application_name AS 
 export function listBusy(showsOwn: boolean, signal: AbortSignal): Promise<Activity[]> {
   return select(
     `SELECT ${COLUMNS} FROM pg_catalog.pg_stat_activity
-     WHERE state <> 'idle' AND ($1::bool OR NOT (application_name = 'pontoon console' AND starts_with(query, $2)))
+     WHERE state <> 'idle' AND ($1::bool OR NOT (application_name = 'pontoon console' AND strpos(query, $2) > 0))
      ORDER BY query_start LIMIT ${SESSIONS_MAX}`,
     { parameters: [String(showsOwn), MARK], signal },
   );
