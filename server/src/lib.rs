@@ -4,7 +4,7 @@
 //! directory and the listeners, [`pgwire`] serves SQL clients, [`admin`] serves operators, [`rpc`] connects
 //! nodes, [`certs`] holds their certificates, and [`health`] diagnoses the cluster. `diagnosis` holds
 //! the findings of `health` and words them for operators. `files` imports and exports files, as a client that
-//! `sql_client` connects.
+//! `sql_client` connects. [`console`] serves the web console and its API, whose charts show `history`.
 
 // Nested async state machines exceed the default recursion limit.
 #![recursion_limit = "256"]
@@ -13,9 +13,11 @@ mod admin;
 mod allocator;
 mod certs;
 mod cli;
+mod console;
 mod diagnosis;
 mod files;
 mod health;
+mod history;
 mod metrics;
 mod node;
 mod pgwire;

@@ -452,6 +452,51 @@ fn another_machine_needs_tls_and_the_first_password() {
 }
 
 #[test]
+fn another_machine_reaches_the_console_only_over_https() {
+    let can_unshare = Command::new("unshare").args(["-n", "true"]).status();
+    if !can_unshare.is_ok_and(|status| status.success()) {
+        report_skip("this user cannot make network namespaces");
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let node = ExposedNode::start(
+        folder.path(),
+        &["--insecure", "--listen-admin", "0.0.0.0:8080"],
+    );
+    let status = |scheme: &str, path: &str, flags: &[&str]| {
+        let mut curl = Command::new("nsenter");
+        curl.args([
+            "-n",
+            "-t",
+            &node.0.id().to_string(),
+            "curl",
+            "--noproxy",
+            "*",
+            "-so",
+            "/dev/null",
+        ]);
+        curl.args(["-w", "%{http_code}", "--cacert"])
+            .arg(folder.path().join("data/certs/sql.crt"));
+        curl.args(flags)
+            .arg(format!("{scheme}://{}:8080{path}", ExposedNode::ADDRESS));
+        String::from_utf8(curl.output().unwrap().stdout).unwrap()
+    };
+    assert_eq!(status("http", "/api/v1/session", &[]), "403");
+    assert_eq!(
+        status("http", "/api/v1/session", &["-H", "Host: localhost"]),
+        "403"
+    );
+    assert_eq!(status("http", "/console/", &[]), "307");
+    assert_eq!(status("http", "/health", &[]), "200");
+    assert_eq!(status("https", "/api/v1/session", &[]), "401");
+    assert_eq!(status("https", "/console/", &[]), "200");
+    assert_refused(
+        &node.log_in("sslmode=require"),
+        "server does not support SSL",
+    );
+}
+
+#[test]
 fn the_default_isolation_of_the_flag_is_kept_until_alter_system_resets_it() {
     let directory = tempfile::tempdir().unwrap();
     let mut node =

@@ -1,25 +1,23 @@
 //! States the age of the last good backup, for the health check, the status page and the metrics.
 
 use std::fmt::Write;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use pontoon_sql::engine::{BackupStatus, ScheduleStatus};
+
+use crate::history::now_ms;
 
 /// A schedule is behind when its backups are older than this. An idle one writes every minute.
 const AGE_MAX_S: u64 = 300;
 
 /// The backups of the cluster, at the time of a request.
-pub(super) struct BackupHealth {
-    status: BackupStatus,
+pub(crate) struct BackupHealth {
+    pub(crate) status: BackupStatus,
     now_ms: u64,
 }
 
 impl BackupHealth {
-    pub(super) fn of(status: BackupStatus) -> Self {
-        let now = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
-        let now_ms = now.as_millis().try_into().unwrap_or(u64::MAX);
+    pub(crate) fn of(status: BackupStatus) -> Self {
+        let now_ms = now_ms();
         Self { status, now_ms }
     }
 
@@ -28,7 +26,7 @@ impl BackupHealth {
     }
 
     /// What is wrong with a schedule.
-    fn problem(&self, schedule: &ScheduleStatus) -> Option<String> {
+    pub(crate) fn problem(&self, schedule: &ScheduleStatus) -> Option<String> {
         let job = schedule.job;
         match (
             &schedule.error,
@@ -42,7 +40,7 @@ impl BackupHealth {
         }
     }
 
-    fn problems(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn problems(&self) -> impl Iterator<Item = String> {
         self.status
             .schedules
             .iter()
@@ -50,12 +48,12 @@ impl BackupHealth {
     }
 
     /// Whether there is a backup, and every schedule keeps up.
-    pub(super) fn is_good(&self) -> bool {
+    pub(crate) fn is_good(&self) -> bool {
         self.status.restorable_until_ms.is_some() && self.problems().next().is_none()
     }
 
     /// The age of the last good backup.
-    pub(super) fn age(&self) -> String {
+    pub(crate) fn age(&self) -> String {
         match self.status.restorable_until_ms {
             Some(until) => format!("the last good backup is {} s old", self.age_s(until)),
             None => "there is no finished backup".to_owned(),
@@ -63,7 +61,7 @@ impl BackupHealth {
     }
 
     /// The age, and a line for each problem; nothing for a cluster that has never had a backup or a schedule.
-    pub(super) fn lines(&self) -> String {
+    pub(crate) fn lines(&self) -> String {
         if self.status == BackupStatus::default() {
             return String::new();
         }
@@ -74,7 +72,7 @@ impl BackupHealth {
             .collect()
     }
 
-    pub(super) fn metrics(&self, to: &mut String) {
+    pub(crate) fn metrics(&self, to: &mut String) {
         let status = &self.status;
         let age = |at: Option<u64>| at.map(|at| self.age_s(at));
         #[rustfmt::skip]

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use pontoon_kv::cluster::{ClusterVersion, NodeState, NodeStatus, RangeReport, View};
+use pontoon_kv::cluster::{ClusterVersion, NodeState, NodeStatus, Overview, RangeReport, View};
 use pontoon_kv::db::Node;
 use pontoon_kv::{Key, StoredBytes, keys};
 use pontoon_sql::pg_catalog::NamedSpan;
@@ -92,6 +92,13 @@ pub(crate) fn nodes(view: &View) -> String {
 /// Whether a node has lost the data role, which lets it hold replicas, and still has replicas to move away.
 fn is_vacating(status: &NodeStatus) -> bool {
     !status.row.roles.data && status.replicas > 0
+}
+
+/// Whether a leaving node can be removed: all ranges are reported, none lists it, and it has closed its replicas.
+/// An unresponsive node cannot report closing them, so its replica count is ignored.
+pub(crate) fn is_vacated(overview: &Overview, status: &NodeStatus) -> bool {
+    let is_member = overview.memberships_of(status.row.node_store.node) > 0;
+    overview.gaps().is_empty() && !is_member && (status.replicas == 0 || !status.alive)
 }
 
 /// The remaining replica count of each node that has lost the data role, one line each.

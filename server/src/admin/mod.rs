@@ -3,7 +3,7 @@
 //! `listener` serves the axum router of `pages`, whose contents depend on the node's `StartupPhase`.
 //! `cluster` and `ranges` render the state of the cluster and its ranges as text, which the CLI prints too.
 
-mod backups;
+pub(crate) mod backups;
 pub(crate) mod cluster;
 mod listener;
 pub(crate) mod pages;
@@ -12,5 +12,5 @@ pub(crate) mod ranges;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use listener::{HttpLimits, serve};
+pub(crate) use listener::{HttpClient, HttpLimits, serve};
 pub(crate) use phase::StartupPhase;

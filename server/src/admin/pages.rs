@@ -25,6 +25,7 @@ use super::cluster;
 use crate::admin::StartupPhase;
 use crate::health::Monitor;
 use crate::metrics::{Gauges, Metrics};
+use crate::pgwire::listener::SqlListener;
 use crate::rpc::Network;
 
 /// Timeout of a read or write health probe.
@@ -43,6 +44,8 @@ pub(crate) struct PageSources {
     pub(crate) monitor: Arc<Monitor>,
     /// The SQL layer.
     pub(crate) engine: Weak<Engine>,
+    /// Opens sessions, if the node serves SQL.
+    pub(crate) sql_listener: Option<Weak<SqlListener>>,
     /// The counters.
     pub(crate) metrics: Arc<Metrics>,
     /// The RPC network, unless the node is standalone.
@@ -50,7 +53,7 @@ pub(crate) struct PageSources {
 }
 
 impl PageSources {
-    fn backups(&self) -> BackupHealth {
+    pub(crate) fn backups(&self) -> BackupHealth {
         let status = self.engine.upgrade().map(|engine| engine.backup_status());
         BackupHealth::of(status.unwrap_or_default())
     }
@@ -266,7 +269,7 @@ fn status_page(sources: &PageSources) -> String {
         "<!doctype html><html lang=en><meta charset=utf-8><title>Pontoon {node}</title>\
          <style>body{{font:16px system-ui;margin:3em auto;max-width:40em}}\
          th{{text-align:left;padding:.2em 2em .2em 0;font-weight:normal;color:#666}}</style>\
-         <h1>Pontoon {node}</h1><p>{health}</p>\
+         <h1>Pontoon {node}</h1><p>{health}</p><p><a href=/console/><b>Open the console</b></a></p>\
          <table>{table}</table><p><a href=/cluster>cluster</a> <a href=/metrics>metrics</a>"
     )
 }

@@ -17,6 +17,23 @@ pub(crate) enum StartupPhase {
 }
 
 impl StartupPhase {
+    /// The node's store and its health, once the store is open.
+    pub(crate) fn monitor(&self) -> Option<&Arc<Monitor>> {
+        match self {
+            Self::Opening(_) => None,
+            Self::Waiting(monitor) => Some(monitor),
+            Self::Serving(sources) => Some(&sources.monitor),
+        }
+    }
+
+    /// The sources of a node that serves.
+    pub(crate) fn sources(&self) -> Option<&Arc<PageSources>> {
+        match self {
+            Self::Serving(sources) => Some(sources),
+            Self::Opening(_) | Self::Waiting(_) => None,
+        }
+    }
+
     /// What the node waits for, in whole sentences.
     pub(crate) fn detail(&self) -> String {
         match self {

@@ -49,7 +49,13 @@ impl AdminPort {
             address: listener.local_addr().unwrap(),
             barrier,
             shutdown,
-            task: tokio::spawn(serve(listener, router, limits, down)),
+            task: tokio::spawn(serve(
+                listener,
+                router,
+                limits,
+                watch::channel(None).1,
+                down,
+            )),
         }
     }
 

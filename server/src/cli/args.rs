@@ -55,12 +55,28 @@ pub(crate) enum Command {
     Import(ImportCommand),
     /// Write a table or the result of a query as CSV, JSON lines or Parquet.
     Export(ExportCommand),
+    /// Print a link that logs in to the console of a node on this machine, once. Works without a majority.
+    Console(super::console::ConsoleCommand),
+    /// Collect information for a bug report.
+    #[command(subcommand)]
+    Debug(super::bundle::DebugCommand),
+    /// Write the manual pages of all commands.
+    Manual {
+        /// Where they go; created if it does not exist.
+        #[arg(value_name = "DIR")]
+        folder: PathBuf,
+    },
+    /// Print the completions for a shell.
+    Completions {
+        /// The shell.
+        shell: clap_complete::Shell,
+    },
 }
 
 /// Flags of the demo.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct DemoArguments {
-    /// Number of nodes, all in this process; they talk over real sockets.
+    /// Number of nodes, each in a process of its own. With three or more, the console can stop and start them.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=9))]
     pub(crate) nodes: u16,
     /// The flags of the first node.
@@ -216,7 +232,7 @@ pub(crate) struct NodeArguments {
         hide_possible_values = true
     )]
     pub(crate) role: Vec<Role>,
-    /// Address of the health, metrics and status pages [default: 127.0.0.1:8080].
+    /// Address of the console and of the health, metrics and status pages [default: 127.0.0.1:8080].
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) listen_admin: Option<String>,
     /// Anyone who reaches the node can read and change all data: other machines connect as
@@ -231,7 +247,7 @@ pub(crate) struct NodeArguments {
     /// PONTOON_PASSWORD does the same.
     #[arg(long, value_name = "FILE")]
     pub(crate) password_file: Option<PathBuf>,
-    /// TLS certificate chain for SQL clients (PEM) [default: one that the cluster signs, if other machines
+    /// TLS certificate chain for SQL clients and the console (PEM) [default: one that the cluster signs, if other machines
     /// can connect].
     #[arg(long, value_name = "FILE", requires = "tls_key")]
     pub(crate) tls_cert: Option<PathBuf>,

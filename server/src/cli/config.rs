@@ -23,9 +23,8 @@ impl NodeConfig {
         wanted.min(self.files.sessions)
     }
 
-    /// Merges the arguments with their configuration file, for a process that runs `nodes` nodes. The error
-    /// is a message for the user.
-    pub(crate) fn new(args: &NodeArguments, nodes: usize) -> Result<Self, String> {
+    /// Merges the arguments with their configuration file. The error is a message for the user.
+    pub(crate) fn new(args: &NodeArguments) -> Result<Self, String> {
         let file = match &args.config {
             None => File::default(),
             Some(path) => File::read(path)?,
@@ -100,7 +99,7 @@ impl NodeConfig {
                 .max_connections
                 .or(file.max_connections)
                 .map_or(SessionLimit::Default, SessionLimit::Chosen),
-            files: share_open_files(nodes),
+            files: share_open_files(),
             disk_reserve_bytes: args.disk_reserve_bytes.or(file.disk_reserve_bytes),
             column_cache_bytes: args.column_cache_bytes.or(file.column_cache_bytes),
             query_memory_bytes: args.query_memory_bytes.or(file.query_memory_bytes),
@@ -195,17 +194,13 @@ mod tests {
             config: Some(path.clone()),
             ..NodeArguments::default()
         };
-        let config = NodeConfig::new(&args, 1).unwrap();
+        let config = NodeConfig::new(&args).unwrap();
         assert_eq!(config.listen_sql, Some(("c:3".to_owned(), true)));
         assert_eq!(config.roles, Roles::default());
         assert_eq!(config.listen_admin, ("b:2".to_owned(), true));
         assert!(config.insecure);
         std::fs::write(&path, "listen_sqll = \"a:1\"\n").unwrap();
-        assert!(
-            NodeConfig::new(&args, 1)
-                .unwrap_err()
-                .contains("listen_sqll")
-        );
+        assert!(NodeConfig::new(&args).unwrap_err().contains("listen_sqll"));
     }
 
     #[test]
@@ -215,7 +210,7 @@ mod tests {
         let read = |text: &str, args: NodeArguments| {
             std::fs::write(&path, text).unwrap();
             let config = Some(path.clone());
-            NodeConfig::new(&NodeArguments { config, ..args }, 1)
+            NodeConfig::new(&NodeArguments { config, ..args })
         };
         let data = || NodeArguments {
             role: vec![Role::Data],

@@ -1,7 +1,7 @@
-//! `pontoon demo`: its two tables, the configuration of its further nodes, and its greeting.
+//! `pontoon demo`: its nodes, its two tables and its greeting.
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use pontoon_sql::engine::{Engine, SessionStart};
@@ -9,7 +9,12 @@ use pontoon_sql::result::Outcome;
 use pontoon_sql::session::Session;
 use pontoon_sql::{SqlError, SqlState};
 
-use crate::node::{Node, NodeConfig};
+use super::contact::print_flushed;
+use crate::console::{ConsoleFolder, DemoMembers, MemberStart};
+use crate::node::{BoundNode, Failure, Node, NodeConfig, PeerMode, RunMode};
+
+/// With fewer nodes, stopping one shows no failover.
+const FAILOVER_NODES_MIN: u16 = 3;
 
 const INVENTORY: &str = "
 CREATE TABLE inventory (
@@ -58,8 +63,83 @@ INSERT INTO books (isbn, title, author, published, copies, on_loan) VALUES
     ('978-0-15-662863-1', 'Mrs Dalloway',               'Virginia Woolf',     1925, 2, 1),
     ('978-0-14-118776-1', 'Nineteen Eighty-Four',       'George Orwell',      1949, 7, 7)";
 
+/// The per-user directory of the demo.
+pub(super) fn default_dir() -> Result<PathBuf, Failure> {
+    let state = std::env::var_os("XDG_STATE_HOME")
+        .map(PathBuf::from)
+        .filter(|p| p.is_absolute());
+    let home = || std::env::var_os("HOME").map(|h| PathBuf::from(h).join(".local/state"));
+    state
+        .or_else(home)
+        .map(|dir| dir.join("pontoon/demo"))
+        .ok_or_else(|| {
+            Failure::Message("HOME is not set; specify a data directory: --data-dir DIR".to_owned())
+        })
+}
+
+/// Runs a demo of `nodes` nodes until its shutdown. The first is in this process.
+pub(super) async fn serve(
+    mut config: NodeConfig,
+    data_dir: &Path,
+    nodes: u16,
+) -> Result<(), Failure> {
+    config.peers = match nodes {
+        1 if !config.insecure => PeerMode::Alone,
+        _ => PeerMode::Insecure,
+    };
+    // A free port replaces a default port that is in use.
+    let first = BoundNode::bind(config.clone(), data_dir, true).await?;
+    let members = first
+        .rpc_address()
+        .filter(|_| nodes > 1)
+        .map(|first| DemoMembers::spawn(nodes, first));
+    let members = members
+        .transpose()
+        .map_err(|e| Failure::Message(format!("cannot start the further nodes: {e}")))?;
+    let members = members.map(Arc::new);
+    let others = async {
+        match &members {
+            Some(members) => members.await_ready().await.map_err(Failure::Message),
+            None => Ok(Vec::new()),
+        }
+    };
+    // After a restart, the first node needs the others for a quorum.
+    let (node, others) = tokio::try_join!(Box::pin(Node::start(first)), others)?;
+    if let Some(members) = members.as_ref().filter(|_| nodes >= FAILOVER_NODES_MIN) {
+        node.console().control_demo(members);
+    }
+    load(node.engine()).await.map_err(Failure::Demo)?;
+    greet(&node, &others, data_dir, &config);
+    node.log_ready(data_dir);
+    node.run_until_signal(RunMode::Demo(members.as_deref()))
+        .await
+}
+
+/// Runs a further node of the demo whose first node has the configuration `first`.
+pub(super) async fn serve_member(
+    first: NodeConfig,
+    data_dir: &Path,
+    member: &MemberStart,
+) -> Result<(), Failure> {
+    MemberStart::exit_with_demo();
+    let free = || ("127.0.0.1:0".to_owned(), false);
+    let config = NodeConfig {
+        peers: PeerMode::Insecure,
+        listen_sql: Some((member.sql.to_string(), false)),
+        listen_rpc: free(),
+        listen_admin: free(),
+        advertise_rpc: None,
+        join: vec![member.first.to_string()],
+        ..first
+    };
+    let data_dir = data_dir.join(format!("node{}", member.number));
+    let node = Node::start(BoundNode::bind(config, &data_dir, true).await?).await?;
+    MemberStart::report_ready(node.id(), node.sql_address());
+    node.run_until_signal(RunMode::Demo(None)).await
+}
+
 /// Creates the tables that do not exist yet.
-pub(crate) async fn load(engine: &Arc<Engine>) -> Result<(), SqlError> {
+async fn load(engine: &Arc<Engine>) -> Result<(), SqlError> {
     for script in [INVENTORY, BOOKS] {
         let start = SessionStart {
             user: "postgres".to_owned(),
@@ -91,22 +171,8 @@ async fn run(session: &mut Session, script: &str) -> Result<(), SqlError> {
     session.finish().await
 }
 
-/// The configuration of an additional demo node, which listens on free ports and joins through the first
-/// node's RPC `address`. The `true` beside each listen address marks it as chosen explicitly, not a default.
-pub(crate) fn joining(first: &NodeConfig, address: Option<SocketAddr>) -> NodeConfig {
-    let free = || "127.0.0.1:0".to_owned();
-    NodeConfig {
-        listen_sql: Some((free(), true)),
-        listen_rpc: (free(), true),
-        listen_admin: (free(), true),
-        advertise_rpc: None,
-        join: address.iter().map(ToString::to_string).collect(),
-        ..first.clone()
-    }
-}
-
 /// Prints how to connect.
-pub(crate) fn greet(node: &Node, others: &[Node], data_dir: &Path, config: &NodeConfig) {
+fn greet(node: &Node, others: &[SocketAddr], data_dir: &Path, config: &NodeConfig) {
     let (Some(address), Some((wanted, _))) = (node.sql_address(), &config.listen_sql) else {
         return;
     };
@@ -132,8 +198,7 @@ pub(crate) fn greet(node: &Node, others: &[Node], data_dir: &Path, config: &Node
     ));
     if !others.is_empty() {
         text.push_str("\nThe other nodes answer as well:\n\n");
-        for other in others.iter().filter_map(Node::sql_address) {
-            let port = other.port();
+        for port in others.iter().map(SocketAddr::port) {
             text.push_str(&format!("    psql -h 127.0.0.1 -p {port} -U postgres\n"));
         }
         if let Some(host) = node.rpc_address() {
@@ -142,8 +207,8 @@ pub(crate) fn greet(node: &Node, others: &[Node], data_dir: &Path, config: &Node
             ));
         }
     }
-    use std::io::Write;
-    let mut out = std::io::stdout().lock();
-    // Ignore a closed standard output.
-    let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
+    if let Ok(link) = ConsoleFolder::of(data_dir).create_link(None) {
+        text.push_str(&format!("\nOpen the console; the link works once, and `pontoon console` prints another:\n\n    {link}\n"));
+    }
+    print_flushed(&text);
 }

@@ -28,12 +28,13 @@ const REMEMBERED_MAX: usize = 4_096;
 const HEALTH: &str = "pontoon::health";
 
 /// Module path prefixes, each with the component name that its log lines show. The first match counts.
-const COMPONENTS: [(&str, &str); 24] = [
+const COMPONENTS: [(&str, &str); 25] = [
     (HEALTH, "cluster"),
     ("pontoon::rpc", "network"),
     ("pontoon::certs", "certificates"),
     ("pontoon::pgwire", "sql"),
     ("pontoon::admin", "admin"),
+    ("pontoon::console", "console"),
     ("pontoon::", "node"),
     ("pontoon_sql", "sql"),
     ("pontoon_exec", "sql"),

@@ -1,21 +1,25 @@
 //! The command line: `pontoon start`, `pontoon demo`, `pontoon node`, `pontoon range`, `pontoon
 //! watch`, `pontoon verify`, `pontoon --version`.
 //!
-//! * `run`: dispatches the command, and runs the nodes of `start` and `demo`.
+//! * `run`: dispatches the command, and runs the node of `start`. `demo`: runs those of the demo.
 //! * `contact`: the RPC client of the operator commands.
 //! * `sql_connection`: the flags of the commands that are SQL clients. `files`: `import` and `export`.
+//! * `console`: prints a one-time link. `bundle`: `debug bundle`. `manual`: manual pages and completions.
 //! * `log`: logging setup. `units`: parses sizes and durations.
 //! * `salvage`: founds a new cluster from surviving data directories, offline.
 //! * `watch`: streams changes of the cluster metadata. `verify`: checks for isolation anomalies.
 
 mod args;
 mod backup;
+mod bundle;
 mod config;
 mod config_file;
+mod console;
 mod contact;
 mod demo;
 mod files;
 mod log;
+mod manual;
 mod nodes;
 mod range_args;
 mod ranges;

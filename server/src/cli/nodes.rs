@@ -183,9 +183,7 @@ impl Contact {
                 continue;
             };
             let memberships = overview.memberships_of(node);
-            // Done once no range lists the node and it has closed its replicas. An unresponsive node cannot
-            // report closing them, so its replica count is ignored.
-            if memberships == 0 && (status.replicas == 0 || !status.alive) {
+            if cluster::is_vacated(&overview, status) {
                 break;
             }
             let mut progress_line = format!(

@@ -54,7 +54,7 @@ pub(super) fn run(command: &SalvageCommand) -> Result<(), Failure> {
     log::start(LogFormat::Text, true);
     let config = DbConfig {
         engine: FjallConfig {
-            files_max: share_open_files(1).store,
+            files_max: share_open_files().store,
             ..FjallConfig::default()
         },
         ..DbConfig::default()

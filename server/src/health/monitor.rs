@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use super::logged::LogDebouncer;
 use super::silence::SuspectNodes;
 use crate::diagnosis::Diagnosis;
+use crate::history::now_ms;
 use crate::rpc::{Network, PermanentFailure};
 
 /// How often the diagnosis is renewed.
@@ -34,6 +35,8 @@ pub(crate) type EngineSlot = Arc<OnceLock<Weak<Engine>>>;
 pub(crate) struct Monitor {
     db: Db,
     last_diagnosis: Mutex<Diagnosis>,
+    /// When the node last had a coordinator, in milliseconds since 1970.
+    coordinated_at_ms: Mutex<Option<u64>>,
     /// Becomes true when this node is decommissioned.
     removed: watch::Sender<bool>,
 }
@@ -54,6 +57,7 @@ impl Monitor {
                 has_coordinator: network.is_none(),
                 ..Diagnosis::default()
             }),
+            coordinated_at_ms: Mutex::default(),
             removed: watch::Sender::new(false),
         });
         let Some(network) = network else {
@@ -91,6 +95,14 @@ impl Monitor {
         self.note_disks(&mut diagnosis);
         diagnosis.derive_availability(&[]);
         diagnosis
+    }
+
+    /// When the view was last known to be current, in milliseconds since 1970.
+    pub(crate) fn view_time_ms(&self) -> Option<u64> {
+        match self.last_diagnosis.lock().has_coordinator {
+            true => Some(now_ms()),
+            false => *self.coordinated_at_ms.lock(),
+        }
     }
 
     fn note_disks(&self, diagnosis: &mut Diagnosis) {
@@ -133,6 +145,9 @@ impl MonitorTask {
             let before = self.monitor.last_diagnosis.lock().clone();
             let diagnosis = self.diagnose(&silent, &before).await;
             self.log_changes(&diagnosis);
+            if diagnosis.has_coordinator {
+                *self.monitor.coordinated_at_ms.lock() = Some(now_ms());
+            }
             *self.monitor.last_diagnosis.lock() = diagnosis;
             self.forget(&silent);
             tokio::time::sleep(INTERVAL).await;

@@ -1,11 +1,10 @@
 //! [`Clients`]: starts and stops a node's SQL front end.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use pontoon_sql::engine::{Engine, ListenerSettings};
-use pontoon_sql::session::LoginFlags;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 
@@ -34,7 +33,7 @@ impl Clients {
     /// Serves clients until `shutdown` is true, offering TLS if `tls` is set.
     pub(super) fn serve(
         listener: TcpListener,
-        tls: Option<TlsFiles>,
+        tls: Option<Arc<TlsFiles>>,
         config: &NodeConfig,
         engine: &Arc<Engine>,
         metrics: &Arc<Metrics>,
@@ -58,11 +57,9 @@ impl Clients {
             session_threads,
             metrics: Arc::clone(metrics),
             admission: Arc::new(Admission::new(sessions_max, config.files.connecting)),
-            login_flags: LoginFlags {
-                is_insecure: config.insecure,
-                trusts_loopback: config.trusts_loopback,
-            },
+            login_flags: config.login_flags(),
             tls,
+            alive: alive.downgrade(),
             shutdown,
         });
         listener::start(listener, Arc::clone(&sql_listener), alive)
@@ -79,9 +76,9 @@ impl Clients {
         self.address
     }
 
-    /// The listener's TLS, if it offers any.
-    pub(super) fn tls(&self) -> Option<&TlsFiles> {
-        self.sql_listener.tls.as_ref()
+    /// What opens the sessions of the console.
+    pub(super) fn listener(&self) -> Weak<SqlListener> {
+        Arc::downgrade(&self.sql_listener)
     }
 
     /// Ends all sessions. Shutdown must have been signalled.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use pontoon_kv::cluster::Roles;
+use pontoon_sql::session::LoginFlags;
 
 use crate::certs::JoinToken;
 use crate::node::{FileShares, Password};
@@ -122,6 +123,16 @@ impl DefaultIsolation {
             Self::Serializable => "serializable",
             Self::RepeatableRead => "repeatable read",
             Self::ReadCommitted => "read committed",
+        }
+    }
+}
+
+impl NodeConfig {
+    /// The flags that let clients in without a proof.
+    pub(super) fn login_flags(&self) -> LoginFlags {
+        LoginFlags {
+            is_insecure: self.insecure,
+            trusts_loopback: self.trusts_loopback,
         }
     }
 }

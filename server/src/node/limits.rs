@@ -51,10 +51,9 @@ impl FileShares {
     }
 }
 
-/// Raises the process's limit of open files as far as the system allows, and divides it among
-/// `nodes` nodes.
-pub(crate) fn share_open_files(nodes: usize) -> FileShares {
-    let limit = raise_open_files() / nodes.max(1);
+/// Raises the process's limit of open files as far as the system allows, and divides it.
+pub(crate) fn share_open_files() -> FileShares {
+    let limit = raise_open_files();
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     FileShares::of(limit, processors)
 }

@@ -2,7 +2,7 @@
 //!
 //! * `BoundNode`: a starting node, with its data directory locked and its ports bound.
 //! * `clients`: the SQL front end. `peers`: the connections to other nodes.
-//! * `client_tls`: chooses the certificate for SQL clients.
+//! * `client_tls`: chooses the certificate for SQL clients and the console.
 //! * `first_password`: gives the first superuser a password.
 //! * `joining`: sends a new node's request to join a cluster.
 //! * `memory`: the default memory limit, and the release of caches when the node is idle.
@@ -32,4 +32,4 @@ pub(crate) use failure::Failure;
 pub(crate) use first_password::Password;
 pub(crate) use limits::{FileShares, share_open_files};
 pub(crate) use salvage_dir::SalvageDir;
-pub(crate) use start::Node;
+pub(crate) use start::{Node, RunMode};

@@ -22,6 +22,7 @@ use super::Failure;
 use super::joining::{InsecureJoin, TokenJoin};
 use crate::certs::{self, Authority, CertDir, Credentials, JoinToken, Keyring, SigningRequest};
 use crate::health::{EngineSlot, Monitor};
+use crate::history::History;
 use crate::node::{NodeConfig, PeerMode};
 use crate::rpc::{self, Handler, Identity, Network, Operation, OperationResult, PermanentFailure};
 
@@ -182,12 +183,14 @@ impl Peers {
         self,
         monitor: &Arc<Monitor>,
         engine: &EngineSlot,
+        history: &Arc<History>,
         shutdown: watch::Receiver<bool>,
     ) {
         let handler = Arc::new(RpcDispatcher {
             db: monitor.db().clone(),
             monitor: Arc::clone(monitor),
             engine: Arc::clone(engine),
+            history: Arc::clone(history),
             secure: self.certificates.is_some(),
         });
         let serving = rpc::serve(self.listener, handler, self.network, shutdown);
@@ -275,6 +278,7 @@ struct RpcDispatcher {
     monitor: Arc<Monitor>,
     /// Empty until the SQL engine is open.
     engine: EngineSlot,
+    history: Arc<History>,
     /// Nodes have certificates.
     secure: bool,
 }
@@ -340,7 +344,7 @@ impl Handler for RpcDispatcher {
     fn operate(&self, operation: Operation) -> BoxFuture<'static, Result<OperationResult, String>> {
         let engine = self.engine.get().and_then(Weak::upgrade);
         let engine = engine.ok_or("it is not accepting statements now");
-        let monitor = Arc::clone(&self.monitor);
+        let (monitor, history) = (Arc::clone(&self.monitor), Arc::clone(&self.history));
         async move {
             match operation {
                 Operation::NameSpans(spans) => {
@@ -350,6 +354,9 @@ impl Handler for RpcDispatcher {
                     .split_or_unsplit(&statement)
                     .await
                     .map(OperationResult::SplitOutcome),
+                Operation::ListSamples(resolution, from_ms) => {
+                    Ok(OperationResult::Samples(history.since(resolution, from_ms)))
+                }
                 Operation::Diagnose => {
                     Ok(OperationResult::Diagnosed(Box::new(monitor.diagnosis())))
                 }

@@ -10,11 +10,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::try_join_all;
+use futures::future::OptionFuture;
 use pontoon_kv::storage::FjallConfig;
 use pontoon_kv::{Db, DbConfig, NodeId};
 use pontoon_sql::engine::{Engine, EngineConfig};
 use pontoon_sql::{SqlError, SqlState};
+use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
@@ -28,9 +29,11 @@ use super::{Failure, first_password, memory};
 use crate::admin::pages::{self, PageSources};
 use crate::admin::{self, HttpLimits, StartupPhase};
 use crate::allocator;
+use crate::console::{self, Console, ConsoleConfig, DemoMembers};
 use crate::health::{EngineSlot, Monitor};
+use crate::history::History;
 use crate::metrics::Metrics;
-use crate::node::{NodeConfig, SessionLimit};
+use crate::node::{NodeConfig, PeerMode, SessionLimit};
 use crate::pgwire::starting::refuse_all;
 use crate::pgwire::tls::TlsFiles;
 
@@ -44,6 +47,9 @@ pub(crate) struct Node {
     monitor: Arc<Monitor>,
     /// `None` if the node serves no SQL.
     clients: Option<Clients>,
+    console: Arc<Console>,
+    /// The certificate of the admin port, and of the SQL port if that offers TLS.
+    tls: Option<Arc<TlsFiles>>,
     /// Clients on other machines can connect, with a password.
     needs_password: bool,
     admin_address: SocketAddr,
@@ -55,6 +61,15 @@ pub(crate) struct Node {
     /// Receives SIGHUP from the start on: by default it would end the process.
     hangup: Signal,
     _data_dir: DataDir,
+}
+
+/// What a node's process belongs to.
+#[derive(Clone, Copy)]
+pub(crate) enum RunMode<'a> {
+    /// SIGHUP reloads the TLS files, and the shutdown transfers leaderships.
+    Service,
+    /// SIGHUP acts as SIGTERM. The first node of several has the others, which stop with it, and outlasts its removal.
+    Demo(Option<&'a DemoMembers>),
 }
 
 /// Timeout for leadership transfers at shutdown; the remaining ranges hold elections.
@@ -76,7 +91,8 @@ impl Node {
         let admin_address = address(&admin)?;
         let sql_address = sql.as_ref().map(address).transpose()?;
         let hangup = listen_for(SignalKind::hangup())?;
-        let tls = ClientTls::prepare(config, data_dir, sql_address).map_err(Failure::Message)?;
+        let tls = ClientTls::prepare(config, data_dir, sql_address, admin_address);
+        let mut tls = tls.map_err(Failure::Message)?;
         if let Some(sql_address) = sql_address {
             warn_of_settings(config, sql_address);
         }
@@ -84,21 +100,33 @@ impl Node {
         let (shutdown, shutdown_rx) = watch::channel(false);
         let (shutdown_peers, shutdown_peers_rx) = watch::channel(false);
         let (phase, phases) = watch::channel(StartupPhase::Opening(config.join.clone()));
-        let (router, limits) = (pages::router(phases.clone()), HttpLimits::NODE);
-        tokio::spawn(admin::serve(admin, router, limits, shutdown_rx.clone()));
         let network = peers.as_ref().map(Peers::network);
+        let console_config = ConsoleConfig {
+            address: admin_address,
+            login_flags: config.login_flags(),
+            network: network.clone(),
+            is_secure: config.peers == PeerMode::Secure,
+        };
+        let console = Console::start(
+            console_config,
+            data_dir,
+            phases.clone(),
+            shutdown_rx.clone(),
+        );
+        let https = serve_admin(admin, &console, &phases, &tls, &shutdown_rx);
         let opening = open(
             config,
             data_dir,
             peers,
             &phase,
+            &console.history,
             [&shutdown_rx, &shutdown_peers_rx],
         );
         let (monitor, engine) = match &sql {
             None => opening.await?,
             Some(sql) => {
                 let detail = || phases.borrow().detail();
-                let tls = tls.at_start.as_ref().map(TlsFiles::current);
+                let tls = tls.for_sql().map(|files| files.current());
                 tokio::select! {
                     opened = opening => opened?,
                     never = refuse_all(sql, tls.as_ref().map(|tls| &tls.acceptor), config.insecure, detail) => match never {},
@@ -106,16 +134,27 @@ impl Node {
             }
         };
         store_options(&engine, config).await?;
-        let tls = tls.finish(config, monitor.db()).await;
-        let tls = tls.map_err(Failure::Certificates)?;
+        let signed = tls.finish(config, monitor.db()).await;
+        signed.map_err(Failure::Certificates)?;
+        https.send_replace(tls.files.clone());
         let metrics = Arc::new(Metrics::new());
-        let serve = |sql| Clients::serve(sql, tls, config, &engine, &metrics, shutdown_rx.clone());
+        let serve = |sql| {
+            Clients::serve(
+                sql,
+                tls.for_sql(),
+                config,
+                &engine,
+                &metrics,
+                shutdown_rx.clone(),
+            )
+        };
         let clients = sql.map(serve).transpose()?;
         phase.send_replace(StartupPhase::Serving(Arc::new(PageSources {
             sql_address: clients.as_ref().map(Clients::address),
             data_dir: data_dir.display().to_string(),
             monitor: Arc::clone(&monitor),
             engine: Arc::downgrade(&engine),
+            sql_listener: clients.as_ref().map(Clients::listener),
             metrics,
             network,
         })));
@@ -123,6 +162,8 @@ impl Node {
             engine,
             monitor,
             clients,
+            console,
+            tls: tls.files,
             needs_password: sql_address.is_some_and(|address| needs_passwords(config, address)),
             admin_address,
             rpc_address,
@@ -143,6 +184,11 @@ impl Node {
         &self.engine
     }
 
+    /// The node's console.
+    pub(crate) fn console(&self) -> &Console {
+        &self.console
+    }
+
     /// The SQL listen address, if the node serves SQL.
     pub(crate) fn sql_address(&self) -> Option<SocketAddr> {
         self.clients.as_ref().map(Clients::address)
@@ -158,14 +204,25 @@ impl Node {
         self.rpc_address
     }
 
-    /// Serves until SIGTERM or SIGINT, then shuts down together with `others`, the other nodes in this
-    /// process. Without others, removal from the cluster also ends it. A further signal abandons the
-    /// shutdown. SIGHUP reloads the TLS files or, with `ends_with_terminal`, acts as SIGTERM.
-    pub(crate) async fn run_until_signal(
-        mut self,
-        others: Vec<Self>,
-        ends_with_terminal: bool,
-    ) -> Result<(), Failure> {
+    /// Logs that the node serves, with its addresses.
+    pub(crate) fn log_ready(&self, data_dir: &Path) {
+        tracing::info!(
+            node = %self.id(),
+            sql = self.sql_address().map(tracing::field::display),
+            admin = %self.admin_address,
+            data_dir = %data_dir.display(),
+            version = crate::VERSION,
+            "ready"
+        );
+    }
+
+    /// Serves until SIGTERM, SIGINT or its removal from the cluster, and shuts down. A further signal abandons the
+    /// shutdown.
+    pub(crate) async fn run_until_signal(mut self, mode: RunMode<'_>) -> Result<(), Failure> {
+        let (is_service, members) = match mode {
+            RunMode::Service => (true, None),
+            RunMode::Demo(members) => (false, members),
+        };
         let mut terminate = listen_for(SignalKind::terminate())?;
         let mut interrupt = listen_for(SignalKind::interrupt())?;
         if self.needs_password {
@@ -176,13 +233,13 @@ impl Node {
                 _ = terminate.recv() => tracing::info!(signal = "SIGTERM", "shutting down"),
                 _ = interrupt.recv() => tracing::info!(signal = "SIGINT", "shutting down"),
                 Some(()) = self.hangup.recv() => {
-                    if !ends_with_terminal {
+                    if is_service {
                         self.reload();
                         continue;
                     }
                     tracing::info!(signal = "SIGHUP", "shutting down");
                 }
-                () = self.monitor.removed(), if others.is_empty() => tracing::info!(
+                () = self.monitor.removed(), if members.is_none() => tracing::info!(
                     "shutting down: {} was removed from the cluster, and its data directory can be removed",
                     self.id()
                 ),
@@ -190,22 +247,20 @@ impl Node {
             break;
         }
         let stopped = async {
-            // When all nodes stop together, none can take over leadership.
-            let drain = others.is_empty();
-            let all = others.into_iter().chain([self]);
-            try_join_all(all.map(|node| node.stop(drain))).await
+            // The nodes of the demo stop together, so none can take over leadership.
+            let others = OptionFuture::from(members.map(DemoMembers::stop));
+            tokio::join!(self.stop(is_service), others).0
         };
         tokio::select! {
-            done = stopped => done.map(|_| ()),
+            done = stopped => done,
             _ = terminate.recv() => Ok(()),
             _ = interrupt.recv() => Ok(()),
         }
     }
 
-    /// Reads the TLS files of the SQL listener again.
+    /// Reads the TLS files again.
     fn reload(&self) {
-        let tls = self.clients.as_ref().and_then(Clients::tls);
-        match tls.map(TlsFiles::reload) {
+        match self.tls.as_deref().map(TlsFiles::reload) {
             Some(Ok(())) => {
                 tracing::info!("SIGHUP: reloaded the TLS files; other options need a restart");
             }
@@ -245,6 +300,26 @@ impl Node {
     }
 }
 
+/// Serves the admin pages and the console until `shutdown`. The result replaces the port's certificate.
+fn serve_admin(
+    listener: TcpListener,
+    console: &Arc<Console>,
+    phases: &watch::Receiver<StartupPhase>,
+    tls: &ClientTls,
+    shutdown: &watch::Receiver<bool>,
+) -> watch::Sender<Option<Arc<TlsFiles>>> {
+    let router = pages::router(phases.clone()).merge(console::router(Arc::clone(console)));
+    let (https, https_rx) = watch::channel(tls.files.clone());
+    tokio::spawn(admin::serve(
+        listener,
+        router,
+        HttpLimits::NODE,
+        https_rx,
+        shutdown.clone(),
+    ));
+    https
+}
+
 /// Stores the options that hold for the whole cluster.
 async fn store_options(engine: &Arc<Engine>, config: &NodeConfig) -> Result<(), Failure> {
     if let Some(password) = &config.first_password {
@@ -274,6 +349,7 @@ async fn open(
     data_dir: &Path,
     peers: Option<Peers>,
     phase: &watch::Sender<StartupPhase>,
+    history: &Arc<History>,
     [shutdown, shutdown_peers]: [&watch::Receiver<bool>; 2],
 ) -> Result<(Arc<Monitor>, Arc<Engine>), Failure> {
     let path = data_dir.to_path_buf();
@@ -292,7 +368,7 @@ async fn open(
     let monitor = Monitor::start(&db, network.clone(), &slot, forget_after, shutdown.clone());
     phase.send_replace(StartupPhase::Waiting(Arc::clone(&monitor)));
     if let Some(peers) = peers {
-        peers.serve(&monitor, &slot, shutdown_peers.clone());
+        peers.serve(&monitor, &slot, history, shutdown_peers.clone());
     }
     let engine = tokio::select! {
         opened = open_engine(&db, config) => {

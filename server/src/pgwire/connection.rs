@@ -73,6 +73,9 @@ pub(crate) struct Connection<S> {
     idle_until: Option<Instant>,
     /// The next frame is a Sync whose implicit transaction has already ended.
     pub(crate) is_finished_early: bool,
+    /// Set for a session of the console: a SELECT of the simple protocol ends after this many rows, and COPY
+    /// with the client is refused.
+    pub(crate) console_rows_max: Option<usize>,
     /// Frames are dropped up to the next Sync.
     skipping: bool,
     /// Shutdown or termination has interrupted the statement: only the FATAL error remains to be sent.
@@ -109,6 +112,7 @@ impl<S: Stream> Connection<S> {
             last_bind: None,
             idle_until: None,
             is_finished_early: false,
+            console_rows_max: None,
             skipping: false,
             ending: false,
         }
@@ -348,6 +352,7 @@ impl<S: Stream> Connection<S> {
     /// Sends an error, reports the failure to the session, and drops the execution state of all portals.
     pub(crate) fn report(&mut self, error: SqlError) {
         self.metrics.errors.add();
+        self.session.note_error(&error);
         // As in PostgreSQL, the termination error replaces the statement's own.
         let is_interrupted = matches!(
             error.state,

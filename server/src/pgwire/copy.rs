@@ -11,11 +11,20 @@ use super::io::{Stream, WaitOutcome};
 use super::out;
 
 impl<S: Stream> Connection<S> {
+    fn check_copy_client(&self) -> Result<(), SqlError> {
+        match self.console_rows_max {
+            None => Ok(()),
+            Some(_) => Err(SqlError::unsupported("COPY in the console")
+                .with_hint("Use pontoon import or pontoon export.")),
+        }
+    }
+
     /// Feeds the sink until the client ends the data; returns the command tag.
     pub(crate) async fn copy_in(
         &mut self,
         mut sink: Box<dyn CopySink>,
     ) -> Result<String, SqlError> {
+        self.check_copy_client()?;
         let (columns, binary) = sink.shape();
         out::copy_response(&mut self.io.out, CopyInResponse::new, columns, binary);
         self.io.flush().await;
@@ -74,6 +83,7 @@ impl<S: Stream> Connection<S> {
         &mut self,
         mut source: Box<dyn CopySource>,
     ) -> Result<String, SqlError> {
+        self.check_copy_client()?;
         let (columns, binary) = source.shape();
         out::copy_response(&mut self.io.out, CopyOutResponse::new, columns, binary);
         loop {

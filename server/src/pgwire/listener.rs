@@ -37,7 +37,9 @@ pub(crate) struct SqlListener {
     /// The clients that need no proof.
     pub(crate) login_flags: LoginFlags,
     /// TLS, if configured.
-    pub(crate) tls: Option<TlsFiles>,
+    pub(crate) tls: Option<Arc<TlsFiles>>,
+    /// Gives a session within the process a sender of the channel of [`serve`].
+    pub(crate) alive: mpsc::WeakSender<()>,
     /// True when the node shuts down.
     pub(crate) shutdown: watch::Receiver<bool>,
 }

@@ -14,6 +14,8 @@
 //!
 //! `authenticate` obtains the proofs that the host rules demand, a password by `scram` and a certificate by `tls`.
 //!
+//! `local` serves a session of the console over a pipe within the process.
+//!
 //! This module must not inspect the text of a statement.
 //!
 //! `starting`, unlike `startup`, concerns the node: it answers clients with `57P03` until the node is ready.
@@ -27,6 +29,7 @@ pub(crate) mod extended;
 pub(crate) mod frames;
 pub(crate) mod io;
 pub(crate) mod listener;
+pub(crate) mod local;
 pub(crate) mod out;
 pub(crate) mod rows;
 mod scram;

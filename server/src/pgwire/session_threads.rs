@@ -98,6 +98,15 @@ impl SessionThreads {
         .run();
     }
 
+    /// Runs a session that has no socket on the least loaded thread.
+    pub(crate) fn assign_local(self: &Arc<Self>, session: BoxFuture<'static, ()>) {
+        SessionTask {
+            place: Place::SessionThread,
+            slot_and_session: Some((self.slot(None), session)),
+        }
+        .run();
+    }
+
     /// Takes a slot on the thread whose index matches `processor`, the CPU that received the socket's
     /// packets, so that connections from one CPU share a thread. Falls back to the least loaded thread if
     /// that one has too many sessions.

@@ -107,9 +107,15 @@ impl<S: Stream> Connection<S> {
                 out::row_description(&mut self.io.out, &columns, &[format]);
                 let mut encoder =
                     RowEncoder::new(&columns, &[format], self.session.output_context());
+                let is_select = matches!(tag, RowsTag::Counted("SELECT"));
+                let rows_max = self.console_rows_max.filter(|_| is_select);
                 let mut result_stream = ResultStream::new(source, tag, None);
                 let (sent, _) = self
-                    .send_rows(&mut result_stream, &mut encoder, usize::MAX)
+                    .send_rows(
+                        &mut result_stream,
+                        &mut encoder,
+                        rows_max.unwrap_or(usize::MAX),
+                    )
                     .await?;
                 Completion::Tag(rows_tag(&result_stream.tag, sent))
             }

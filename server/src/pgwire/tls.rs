@@ -1,4 +1,4 @@
-//! TLS for SQL clients: certificates and key from PEM files, and what a handshake tells about the client.
+//! TLS for SQL clients and the console: certificates and key from PEM files, and what a handshake tells about the client.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,6 +23,8 @@ pub(crate) const PROTOCOL: &[u8] = b"postgresql";
 pub(crate) struct Tls {
     /// Performs handshakes.
     pub(crate) acceptor: TlsAcceptor,
+    /// Performs those of the admin port, with the same certificate.
+    pub(crate) https_acceptor: TlsAcceptor,
     binding: Option<Arc<[u8]>>,
     checks_clients: bool,
 }
@@ -134,7 +136,8 @@ fn one_line(name: &Name) -> String {
     parts.collect()
 }
 
-fn encryption(
+/// What `pg_stat_ssl` shows of a connection.
+pub(crate) fn encryption(
     connection: &ServerConnection,
     certificate: Option<&CertificateDer<'_>>,
 ) -> Encryption {
@@ -170,16 +173,20 @@ impl Tls {
             None => WebPkiClientVerifier::no_client_auth(),
         };
         let binding = chain.first().and_then(end_point_hash);
-        let mut config = ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .and_then(|b| {
-                b.with_client_cert_verifier(verifier)
-                    .with_single_cert(chain, private)
-            })
-            .map_err(|e| format!("certificate and key do not match: {e}"))?;
-        config.alpn_protocols = vec![PROTOCOL.to_vec()];
+        let acceptor = |verifier, protocol: &[u8]| {
+            let mut config = ServerConfig::builder_with_provider(Arc::clone(&provider))
+                .with_safe_default_protocol_versions()
+                .and_then(|b| {
+                    b.with_client_cert_verifier(verifier)
+                        .with_single_cert(chain.clone(), private.clone_key())
+                })
+                .map_err(|e| format!("certificate and key do not match: {e}"))?;
+            config.alpn_protocols = vec![protocol.to_vec()];
+            Ok::<_, String>(TlsAcceptor::from(Arc::new(config)))
+        };
         Ok(Self {
-            acceptor: TlsAcceptor::from(Arc::new(config)),
+            acceptor: acceptor(verifier, PROTOCOL)?,
+            https_acceptor: acceptor(WebPkiClientVerifier::no_client_auth(), b"http/1.1")?,
             binding,
             checks_clients: client_ca.is_some(),
         })

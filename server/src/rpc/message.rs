@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::codec::FRAME_BYTES_MAX;
 use crate::diagnosis::Diagnosis;
+use crate::history::{Resolution, Sample};
 
 /// Bytes of the length before a message.
 const LENGTH_BYTES: usize = size_of::<u32>();
@@ -56,10 +57,12 @@ pub(crate) enum Operation {
     SplitOrUnsplit(String),
     /// Requests the node's own view of the cluster's health, which needs no SQL layer.
     Diagnose,
+    /// Requests the node's samples from a time on, in milliseconds since 1970. From cluster version 3 on.
+    ListSamples(Resolution, u64),
 }
 
 /// The response to an [`Operation`].
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) enum OperationResult {
     /// To [`Operation::NameSpans`], in the same order.
     Named(Vec<NamedSpan>),
@@ -67,6 +70,8 @@ pub(crate) enum OperationResult {
     SplitOutcome(Vec<String>),
     /// To [`Operation::Diagnose`].
     Diagnosed(Box<Diagnosis>),
+    /// To [`Operation::ListSamples`].
+    Samples(Vec<Sample>),
 }
 
 /// An RPC response.

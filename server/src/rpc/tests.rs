@@ -72,6 +72,7 @@ impl Handler for Echo {
             match operation {
                 Operation::NameSpans(_) => Ok(OperationResult::Named(Vec::new())),
                 Operation::SplitOrUnsplit(statement) => Err(statement),
+                Operation::ListSamples(..) => Ok(OperationResult::Samples(Vec::new())),
                 Operation::Diagnose => Ok(OperationResult::Diagnosed(Box::default())),
             }
         }
