@@ -4,7 +4,8 @@
 //! A range boundary can fall anywhere, even within a value. Bytes that are not a complete value of a known
 //! column type are shown in hexadecimal, as are keys outside any table.
 
-use std::collections::HashMap;
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write as _;
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 /// Tables by storage id: the number that identifies a table in its keys, which is not its OID.
 pub(crate) struct TablesByStorage<'a> {
-    tables: HashMap<u32, &'a Arc<TableDesc>>,
+    tables: BTreeMap<u32, &'a Arc<TableDesc>>,
     /// The database of each table whose name must show it.
     databases: HashMap<u32, &'a str>,
 }
@@ -68,7 +69,7 @@ impl<'a> TablesByStorage<'a> {
     }
 
     fn of_databases(catalogs: &'a [Arc<CatalogSnapshot>]) -> Self {
-        let (mut tables, mut databases) = (HashMap::new(), HashMap::new());
+        let (mut tables, mut databases) = (BTreeMap::new(), HashMap::new());
         for catalog in catalogs {
             let own = Self::of(catalog).tables;
             let database = catalog.databases.0.get(&catalog.database);
@@ -127,7 +128,12 @@ impl<'a> TablesByStorage<'a> {
 
     /// The names of the tables with keys in a span, in the order of their keys.
     pub(crate) fn tables_in(&self, span: &Span) -> Vec<String> {
-        let tables = self.tables.values().filter(|table| {
+        let (first, last) = (storage_near(&span.start), storage_near(&span.end));
+        let candidates = self
+            .tables
+            .range(first..=last.max(first))
+            .map(|(_, table)| table);
+        let tables = candidates.filter(|table| {
             let indexes = table.indexes.iter().map(|index| index.id);
             let mut indexes = indexes.chain([PRIMARY]);
             indexes.any(|index| {
@@ -136,12 +142,9 @@ impl<'a> TablesByStorage<'a> {
                     .is_some()
             })
         });
-        let mut tables: Vec<_> = tables.collect();
-        tables.sort_by_key(|table| table.storage);
-        let names = tables
-            .into_iter()
-            .map(|table| self.qualified(table, &table.name));
-        names.collect()
+        tables
+            .map(|table| self.qualified(table, &table.name))
+            .collect()
     }
 
     /// The name of a table, or of one of its secondary indexes.
@@ -185,6 +188,16 @@ fn values(
         values.push(hex(rest));
     }
     values
+}
+
+/// The storage id at which a key lies: lower ids have only keys before it, and higher ones only keys after it.
+fn storage_near(key: &[u8]) -> u32 {
+    let byte = |index: usize| key.get(index).copied().unwrap_or(0);
+    match byte(0).cmp(&keys::TABLE) {
+        Ordering::Less => 0,
+        Ordering::Equal => u32::from_be_bytes([1, 2, 3, 4].map(byte)),
+        Ordering::Greater => u32::MAX,
+    }
 }
 
 /// Splits a table key into its prefix and the rest.
