@@ -570,7 +570,9 @@ impl Engine for FjallEngine {
     }
 
     fn disk_bytes(&self) -> u64 {
-        self.database.disk_space().unwrap_or(0)
+        // The journal's file has its full length from the start, so the memtables stand for it.
+        let files = Space::ALL.map(|space| self.file_bytes(space));
+        files.iter().sum::<u64>() + self.database.write_buffer_size()
     }
 
     fn file_bytes(&self, space: Space) -> u64 {
