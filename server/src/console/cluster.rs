@@ -36,6 +36,7 @@ fn node_json(status: &NodeStatus, diagnosis: &Diagnosis) -> Value {
     json!({
         "node": node.0,
         "state": state,
+        "is_leaving": row.state == NodeState::Leaving,
         "silent_since": diagnosis.silent_since.get(&node).map(|seconds| seconds * 1_000),
         "is_coordinator": node == diagnosis.view.coordinator,
         "roles": row.roles.to_string(),

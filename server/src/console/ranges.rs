@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::extract::State;
 use pontoon_kv::cluster::{Overview, RangeReport};
 use pontoon_kv::routing::RangeVoters;
-use pontoon_kv::{NodeId, Span};
+use pontoon_kv::{Key, NodeId, Span, keys};
 use pontoon_sql::pg_catalog::NamedSpan;
 use serde::Serialize;
 use serde_json::json;
@@ -96,6 +96,13 @@ fn routed<'a>(range: RangeVoters) -> (Span, ListedRange<'a>) {
     (range.span, listed)
 }
 
+fn bound_text(key: &Key, name: Option<&String>) -> String {
+    match key == keys::USER_MIN {
+        true => "catalog".to_owned(),
+        false => name.cloned().unwrap_or_else(|| hex_key(key)),
+    }
+}
+
 pub(super) async fn list(State(console): State<Arc<Console>>, caller: Caller) -> ApiResult {
     caller.check_monitor()?;
     let monitor = console.monitor()?;
@@ -145,8 +152,8 @@ pub(super) async fn list(State(console): State<Arc<Console>>, caller: Caller) ->
     let is_silent = |node: &u64| diagnosis.silent_since.contains_key(&NodeId(*node));
     for (index, (range, span)) in ranges.iter_mut().zip(&cache.spans).enumerate() {
         let named = cache.names.get(index);
-        range.start = named.map_or_else(|| hex_key(&span.start), |named| named.start.clone());
-        range.end = named.map_or_else(|| hex_key(&span.end), |named| named.end.clone());
+        range.start = bound_text(&span.start, named.map(|named| &named.start));
+        range.end = bound_text(&span.end, named.map(|named| &named.end));
         let tables = named.map_or(&[][..], |named| &named.tables);
         (range.tables, range.table_count) =
             (tables.get(..TABLES_SHOWN).unwrap_or(tables), tables.len());
