@@ -26,8 +26,13 @@ export function parsePlan(text: string): PlanNode | null {
   }
 }
 
+/** A constant such as `interval '1 day'` is `interval $1` in a normalized statement, which is not valid SQL. */
+const TYPED_PARAMETER =
+  /\b(interval|date|time(?:stamp)?(?:tz| with(?:out)? time zone)?|jsonb?|uuid|numeric)\s+(\$\d+)/gi;
+
 export async function fetchPlan(statement: string, database: string, signal: AbortSignal): Promise<PlanNode> {
-  const { rows } = await execute(`EXPLAIN (GENERIC_PLAN, FORMAT JSON) ${statement}`, { database, signal });
+  const valid = statement.replace(TYPED_PARAMETER, "$2::$1");
+  const { rows } = await execute(`EXPLAIN (GENERIC_PLAN, FORMAT JSON) ${valid}`, { database, signal });
   const plan = parsePlan(rows[0]?.[0] ?? "");
   if (!plan) throw new Error("the plan is too large to show");
   return plan;

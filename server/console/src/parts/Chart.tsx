@@ -47,6 +47,14 @@ function barPaths(index: number, count: number): uPlot.Series.PathBuilder | unde
   return uPlot.paths.bars?.({ disp: { x0, size: { unit: 1, values: () => [width] } } });
 }
 
+/** The area below a line. It is fainter where several overlap. */
+function fading({ ctx, bbox }: uPlot, color: string, seriesCount: number): CanvasGradient {
+  const gradient = ctx.createLinearGradient(0, bbox.top, 0, bbox.top + bbox.height);
+  gradient.addColorStop(0, `${color}${seriesCount > 2 ? "1c" : "38"}`);
+  gradient.addColorStop(1, `${color}00`);
+  return gradient;
+}
+
 function xAxis({ kind, categories, x }: ChartProps): uPlot.Axis {
   if (kind === "line") return { values: (_, ticks) => ticks.map(String) };
   if (kind === "bars") {
@@ -66,7 +74,12 @@ function plotOptions(props: ChartProps, width: number, onCursor: (index: number 
   const series = props.series.map(({ color }, index): uPlot.Series => {
     const stroke = themed(colorVariable(color));
     if (isBars) return { fill: stroke, width: 0, paths: barPaths(index, props.series.length), points: { show: false } };
-    return { stroke, width: 1.75, fill: `${stroke}12`, points: { show: false, filter: lonePoints, size: 4 } };
+    return {
+      stroke,
+      width: 1.75,
+      fill: (plot) => fading(plot, stroke, props.series.length),
+      points: { show: false, filter: lonePoints, size: 4 },
+    };
   });
   return {
     width,
@@ -83,7 +96,7 @@ function plotOptions(props: ChartProps, width: number, onCursor: (index: number 
       {
         ...axis,
         size: 58,
-        space: 28,
+        space: 22,
         grid: { stroke: themed("--line"), width: 1 },
         values: (_, ticks) => ticks.map((tick) => (tick === 0 ? "0" : props.format(tick))),
       },

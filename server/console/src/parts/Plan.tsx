@@ -11,6 +11,8 @@ import { Empty, Loaded } from "./states";
 /** The properties that the heading of an operator has, or that say little. */
 const OMITTED = /^(Node Type|Plans?\b.*|Actual .*|.* Cost|(Relation|Index|Subplan) Name|Alias|Operation|Parent .*)$/;
 
+const USUAL: unknown[] = [false, "Forward", "Inner"];
+
 function figure(node: PlanNode, name: string): number | undefined {
   const value = node[name];
   return typeof value === "number" ? value : undefined;
@@ -35,7 +37,7 @@ function summedCost(node: PlanNode): number {
 
 function Operator({ node, allCost }: { node: PlanNode; allCost: number }) {
   const text = (name: string) => (typeof node[name] === "string" ? node[name] : "");
-  const details = Object.entries(node).filter(([name, value]) => !OMITTED.test(name) && value !== false);
+  const details = Object.entries(node).filter(([name, value]) => !OMITTED.test(name) && !USUAL.includes(value));
   const [rows, actualRows] = [figure(node, "Plan Rows"), figure(node, "Actual Rows")];
   const share = allCost > 0 ? ownCost(node) / allCost : 0;
   return (
@@ -98,12 +100,18 @@ export function PlanDialog({ statement, database }: { statement: string; databas
           {(root) => (
             <>
               <PlanTree root={root} />
-              <p class="note">The plan for any values of the parameters, in {database}. The statement has not run.</p>
+              <p class="note">The plan that it gets now in {database}, from estimates. The statement has not run.</p>
             </>
           )}
         </Loaded>
       ) : (
         <Empty icon="info" title="This kind of statement has no plan" />
+      )}
+      {plan.error?.body.code.startsWith("42") && /\$\d/.test(statement) && (
+        <p class="note">
+          Some plans need the constants, such as that of GROUP BY 1, or the search path of the client. Copy the
+          statement to the SQL editor, and fill them in.
+        </p>
       )}
     </Dialog>
   );

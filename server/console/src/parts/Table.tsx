@@ -12,7 +12,7 @@ export interface Column<Row> {
   cell: (row: Row) => ComponentChildren;
   /** Makes the column sortable. Figures sort from the largest. */
   order?: (row: Row) => number | string | null;
-  /** `figure` aligns right, `wide` takes the spare width, and `buttons` hides the title. */
+  /** `figure` aligns right, `wide` takes the spare width and comes first on a phone, `buttons` hides the title. */
   kind?: "figure" | "wide" | "buttons";
 }
 
@@ -111,7 +111,7 @@ export function Table<Row>({ label, columns, rows, rowKey, sortedBy, pageRows = 
   return (
     <>
       <Scroller label={label}>
-        <table>
+        <table class={columns.some(({ kind }) => kind === "wide") ? "list" : ""}>
           <thead>
             <tr>
               {columns.map((one) => (
@@ -123,7 +123,7 @@ export function Table<Row>({ label, columns, rows, rowKey, sortedBy, pageRows = 
             {shown.map((row) => (
               <tr key={rowKey(row)}>
                 {columns.map(({ title, kind, cell }) => (
-                  <td key={title} class={kind}>
+                  <td key={title} class={kind} data-title={title}>
                     {cell(row)}
                   </td>
                 ))}

@@ -2,6 +2,7 @@
 
 import type { JSX } from "preact";
 import { useId } from "preact/hooks";
+import type { Polled } from "../state/poll";
 import { Icon } from "./Icon";
 
 interface ControlProps<T> {
@@ -80,10 +81,11 @@ export function Filter({ label, value, onChange }: ControlProps<string>) {
   );
 }
 
-export function RefreshButton({ onClick }: { onClick: () => void }) {
+export function RefreshButton({ of }: { of: Polled<unknown>[] }) {
+  const isLoading = of.some((one) => one.isLoading);
   return (
-    <button type="button" onClick={onClick}>
-      <Icon name="refresh" /> Refresh
+    <button type="button" aria-busy={isLoading} onClick={() => of.forEach((one) => one.reload())}>
+      {isLoading ? <span class="spinner" /> : <Icon name="refresh" />} Refresh
     </button>
   );
 }

@@ -4,7 +4,7 @@ import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import type { ApiError } from "../api/client";
 import type { ErrorBody } from "../api/types";
-import { useSession } from "../state/context";
+import { useCluster, useSession } from "../state/context";
 import type { Polled } from "../state/poll";
 import { age, dateTime, sentence } from "../text/format";
 import { Icon, type IconName } from "./Icon";
@@ -81,18 +81,21 @@ export function NeedsMonitor({ what }: { what: string }) {
   );
 }
 
-/** The shell explains an outage once, so each view only names it. */
+/** Names a failure that passes by itself. */
 function outage({ status, body }: ApiError): string | null {
   if (status === 0) return "The node does not answer";
   return body.code === "57P03" ? "The cluster cannot answer at the moment" : null;
 }
 
 function Failure({ error, retry }: { error: ApiError; retry: () => void }) {
+  const hasBanner = useCluster().data?.has_majority === false;
+  const isExplained = error.status === 0 || (outage(error) !== null && hasBanner);
   const title = outage(error) ?? (error.body.code === "42501" ? "This role lacks a right" : "This has failed");
   return (
     <Empty icon={error.body.code === "42501" ? "lock" : "warning"} title={title}>
-      <p role="alert">{outage(error) ? "This view loads as soon as it can." : sentence(error.message)}</p>
-      {!outage(error) && error.body.hint && <p>{error.body.hint}</p>}
+      {!isExplained && <p role="alert">{sentence(error.message)}</p>}
+      {!isExplained && error.body.hint && <p>{error.body.hint}</p>}
+      {outage(error) && <p role="alert">This view loads as soon as it can.</p>}
       <button type="button" onClick={retry}>
         Try again
       </button>

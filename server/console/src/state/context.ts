@@ -6,7 +6,7 @@ import type { Cluster, Session } from "../api/types";
 import type { Polled } from "./poll";
 
 export const SessionContext = createContext<Session | null>(null);
-export const ClusterContext = createContext<Polled<Cluster>>({ reload: () => undefined });
+export const ClusterContext = createContext<Polled<Cluster>>({ isLoading: false, reload: () => undefined });
 
 export function useSession(): Session {
   const session = useContext(SessionContext);

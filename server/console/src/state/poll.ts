@@ -11,6 +11,8 @@ const REMEMBERED_MAX = 30;
 const IDLE_FACTOR = 50;
 const SLOWDOWN_MAX = 4;
 const RETRY_MS = 3_000;
+/** No answer, too many requests, and no majority. */
+const PASSING_CODES = ["08006", "53300", "57P03"];
 
 export interface Snapshot<T> {
   data?: T;
@@ -21,6 +23,8 @@ export interface Snapshot<T> {
 }
 
 export interface Polled<T> extends Snapshot<T> {
+  /** The first load since the mount or since `reload` is under way, so `data` may be from an earlier visit. */
+  isLoading: boolean;
   reload: () => void;
 }
 
@@ -47,7 +51,7 @@ export function forgetPolled(): void {
 
 function pauseMs<T>({ data, error }: Snapshot<T>, tookMs: number, options: PollOptions<T>): number | null {
   const everyMs = typeof options.everyMs === "function" ? options.everyMs(data) : options.everyMs;
-  if (error && [0, 429, 503].includes(error.status)) return Math.min(everyMs ?? RETRY_MS, RETRY_MS);
+  if (error && PASSING_CODES.includes(error.body.code)) return Math.min(everyMs ?? RETRY_MS, RETRY_MS);
   if (everyMs === undefined || error?.body.code === "42501") return null;
   return options.isSteady ? everyMs : Math.min(Math.max(everyMs, tookMs * IDLE_FACTOR), everyMs * SLOWDOWN_MAX);
 }
@@ -73,7 +77,7 @@ export function usePoll<T>(
   const name = JSON.stringify(key);
   const held = useMemo(() => ({ snapshot: (remembered.get(name) ?? {}) as Snapshot<T> }), [name]);
   const [round, setRound] = useState(0);
-  const [, setShown] = useState<Snapshot<T>>();
+  const [loaded, setLoaded] = useState<{ name: string; round: number }>();
   useEffect(() => {
     if (!key) return;
     const controller = new AbortController();
@@ -87,7 +91,8 @@ export function usePoll<T>(
         );
         if (signal.aborted) return;
         if (!snapshot.error) remember(name, snapshot);
-        setShown((held.snapshot = snapshot));
+        held.snapshot = snapshot;
+        setLoaded({ name, round });
         const ms = pauseMs(snapshot, performance.now() - began, options);
         if (ms === null) return;
         await pause(ms, signal);
@@ -95,5 +100,6 @@ export function usePoll<T>(
     })();
     return () => controller.abort();
   }, [name, round, options.reloadOn]);
-  return { ...held.snapshot, reload: () => setRound((last) => last + 1) };
+  const isLoading = key !== null && (loaded?.name !== name || loaded.round !== round);
+  return { ...held.snapshot, isLoading, reload: () => setRound((last) => last + 1) };
 }

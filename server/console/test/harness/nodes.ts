@@ -32,12 +32,9 @@ function isFree(port: number): Promise<boolean> {
 
 let nextPort = PORT_MIN + Math.floor(Math.random() * (PORT_MAX - PORT_MIN - 1_000));
 
-/** The first of three free ports in a row, since the further nodes of a demo take the following ones. */
-async function freePorts(): Promise<number> {
-  for (;;) {
-    const first = (nextPort += 3);
-    if ((await Promise.all([first, first + 1, first + 2].map(isFree))).every(Boolean)) return first;
-  }
+async function freePort(): Promise<number> {
+  while (!(await isFree((nextPort += 1))));
+  return nextPort;
 }
 
 async function command(...words: string[]): Promise<string> {
@@ -58,7 +55,7 @@ export class TestNode {
   }
 
   static async create(name: string): Promise<TestNode> {
-    return new TestNode(name, { sql: await freePorts(), rpc: await freePorts(), admin: await freePorts() });
+    return new TestNode(name, { sql: await freePort(), rpc: await freePort(), admin: await freePort() });
   }
 
   /** Runs `pontoon WORDS` on the node's ports. */

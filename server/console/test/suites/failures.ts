@@ -68,4 +68,20 @@ export async function failures({ stage, nodes: [n1, n2, n3], tab, sql }: Scene):
     await tab.sees("Edsger");
   };
   await stage.test("the pages show that their node hangs, and recover", ownNode, REFUSED);
+
+  const restarted = async () => {
+    await Promise.all([n1.kill(), n2.kill()]);
+    await tab.sees("n1 does not answer");
+    n1.start();
+    await tab.sees("The login has ended");
+    await tab.enter(await n1.link());
+    await tab.sees("The cluster has no majority");
+    await shoot(tab, "restarted-overview");
+    await tab.open("cluster");
+    await tab.sees("in this node's routing table");
+    await shoot(tab, "restarted-cluster");
+    await tab.open("data");
+    await tab.sees("The cluster cannot answer at the moment");
+  };
+  await stage.test("a link logs in to a node that has started without a majority", restarted, REFUSED);
 }

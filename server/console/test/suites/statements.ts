@@ -38,7 +38,8 @@ export async function statements({ stage, nodes, tab, sql }: Scene): Promise<voi
   await stage.test("frequent and slow statements have their plans as trees", async () => {
     for (let id = 1; id <= 12; id += 1) {
       await sql.run(
-        `SELECT name, sum(total) FROM orders JOIN customers USING (customer_id) WHERE order_id < ${id} GROUP BY name`,
+        `SELECT name, sum(total) FROM orders JOIN customers USING (customer_id) 
+        WHERE order_id < ${id} AND placed > date '2025-01-01' GROUP BY name`,
       );
     }
     await tab.open("statements?tab=slow");

@@ -24,7 +24,7 @@ export async function text({ stage, tab, sql }: Scene): Promise<void> {
   await stage.test("markup in names, values and statements stays text", async () => {
     await tab.open("data");
     await tab.button("Refresh").click();
-await page.getByLabel("Filter by name").fill("<img");
+    await page.getByLabel("Filter by name").fill("<img");
     await showsAsText(NAME);
     await page.getByRole("link", { name: NAME }).click();
     await showsAsText(SCRIPT);

@@ -41,7 +41,6 @@ function Ranges({ cluster }: { cluster: Cluster }) {
   const states = cluster.nodes.map(({ state }) => state).join();
   const list = usePoll(["ranges"], (signal) => get<RangeList>("/ranges", { signal }), {
     everyMs: rangesEveryMs,
-    isSteady: true,
     reloadOn: states,
   });
   const ranges = list.data?.ranges;
@@ -69,7 +68,12 @@ export function ClusterPage() {
     <>
       <PageHeading title="Cluster">
         {is_superuser && (
-          <button type="button" class="primary" onClick={() => openDialog(<JoinDialog />)}>
+          <button
+            type="button"
+            class="primary"
+            disabled={cluster.data?.has_majority === false}
+            onClick={() => openDialog(<JoinDialog />)}
+          >
             <Icon name="plus" /> Add a node
           </button>
         )}

@@ -40,7 +40,12 @@ export function NodeCard({ node }: { node: ClusterNode }) {
   const browserTime = useBrowserTime();
   const name = nodeName(node.node);
   const figures = { Replicas: count(node.replicas), Leads: count(node.leads), Data: bytes(node.data_bytes) };
-  const facts = [node.sql_address && `SQL ${node.sql_address}`, node.roles, node.locality, node.version];
+  const facts = [
+    node.sql_address && `SQL ${node.sql_address}`,
+    node.roles.replace(",", " and "),
+    node.locality,
+    node.version,
+  ];
   return (
     <section class={`card node ${node.state}`} aria-label={name}>
       <div class="node-heading">
@@ -77,6 +82,7 @@ export function NodeCard({ node }: { node: ClusterNode }) {
               type="button"
               class="small"
               aria-label={`${action} ${name}`}
+              disabled={!cluster.data?.has_majority}
               onClick={() => openDialog(<NodeActionDialog action={action} node={node.node} />)}
             >
               {action}

@@ -8,7 +8,10 @@ import { Empty } from "../../parts/states";
 import { type Column, Table } from "../../parts/Table";
 import { UNKNOWN, bytes, count, nodeName } from "../../text/format";
 
-export function tablesText({ tables, table_count }: KeyRange): string {
+const METADATA_RANGE = 1;
+
+export function tablesText({ range, tables, table_count }: KeyRange): string {
+  if (range === METADATA_RANGE && table_count === 0) return "the cluster's metadata";
   return tables.join(", ") + (table_count > tables.length ? ` and ${count(table_count - tables.length)} more` : "");
 }
 

@@ -72,7 +72,7 @@ export function Changes({ table, moment }: { table: TableStructure; moment: stri
     <Card
       title={moment === null ? "Changes" : `Changes since ${moment}`}
       note={diff.data?.note}
-      actions={moment !== null && <RefreshButton onClick={diff.reload} />}
+      actions={moment !== null && <RefreshButton of={[diff]} />}
     >
       <MomentForm label="Since" moment={moment} />
       {moment === null ? (

@@ -39,7 +39,7 @@ export function Databases() {
     { title: "Owner", cell: ({ owner }) => owner },
     { title: "Size", kind: "figure", cell: (row) => <Measured by={sizes}>{bytes(size(row))}</Measured>, order: size },
   ];
-  const refresh = <RefreshButton onClick={() => [databases, sizes].forEach(({ reload }) => reload())} />;
+  const refresh = <RefreshButton of={[databases, sizes]} />;
   return (
     <Card title="Databases" note="A size is that of one replica, with its history" actions={refresh}>
       <Loaded from={databases}>

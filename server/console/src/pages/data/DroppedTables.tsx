@@ -71,7 +71,7 @@ export function DroppedTables({ database }: { database: string }) {
   const actions = (
     <>
       <Filter label="Filter by name" value={filter} onChange={setFilter} />
-      <RefreshButton onClick={dropped.reload} />
+      <RefreshButton of={[dropped]} />
     </>
   );
   return (

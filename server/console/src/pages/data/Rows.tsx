@@ -31,7 +31,7 @@ export function Rows({ table, moment }: { table: TableStructure; moment: string 
     <Card
       title={moment === null ? "Rows now" : `Rows as of ${moment}`}
       note={note}
-      actions={<RefreshButton onClick={rows.reload} />}
+      actions={<RefreshButton of={[rows]} />}
     >
       <MomentForm label="As of" moment={moment} />
       <Loaded from={rows}>

@@ -72,7 +72,7 @@ export function TableList({ database }: { database: string }) {
   const actions = (
     <>
       <Filter label="Filter by name" value={filter} onChange={setFilter} />
-      <RefreshButton onClick={relations.reload} />
+      <RefreshButton of={[relations]} />
     </>
   );
   const note = relations.data && counted(relations.data.length, "table or view", "tables and views");

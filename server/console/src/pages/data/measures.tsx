@@ -21,7 +21,8 @@ export interface Measure {
 interface SizeRow {
   oid: string;
   size: string | null;
-  is_readable: string | null;
+  /** Not if the count would run the code of a policy. */
+  is_countable: string | null;
 }
 
 /** Counts nothing if a table is locked or has gone. */
@@ -38,12 +39,13 @@ async function countRows(database: string, tables: Relation[], signal: AbortSign
 /** The measures by OID. */
 export async function measure(database: string, tables: Relation[], signal: AbortSignal) {
   const sizes = await select<SizeRow>(
-    `SELECT oid, pg_total_relation_size(oid) AS size, has_table_privilege(oid, 'SELECT') AS is_readable
+    `SELECT oid, pg_total_relation_size(oid) AS size, 
+       has_table_privilege(oid, 'SELECT') AND NOT row_security_active(oid) AS is_countable
      FROM unnest($1::oid[]) AS shown (oid)`,
     { database, parameters: [`{${tables.map(({ oid }) => oid)}}`], rowsMax: tables.length, timeoutMs: 60_000, signal },
   );
   const measures = new Map<string, Measure>(sizes.map(({ oid, size }) => [oid, { bytes: size ? Number(size) : null }]));
-  const isSmall = ({ size, is_readable }: SizeRow) => is_readable === "t" && Number(size) <= COUNTED_BYTES_MAX;
+  const isSmall = ({ size, is_countable }: SizeRow) => is_countable === "t" && Number(size) <= COUNTED_BYTES_MAX;
   const small = new Set(sizes.filter(isSmall).map(({ oid }) => oid));
   const counted = tables.filter(({ oid, kind }) => kind === "table" && small.has(oid)).slice(0, COUNTED_TABLES_MAX);
   const counts = await countRows(database, counted, signal);

@@ -70,7 +70,9 @@ function Answer({ answer, errorPlace }: { answer: SqlAnswer; errorPlace?: string
       {error && (
         <ErrorNotice error={error}>
           {errorPlace && <p>At {errorPlace}.</p>}
-          {results.length > 0 && <p>Changes since the last COMMIT of this run are rolled back.</p>}
+          {results.some(({ tag }) => !tag.startsWith("SELECT")) && (
+            <p>Changes since the last COMMIT of this run are rolled back.</p>
+          )}
         </ErrorNotice>
       )}
       {is_rolled_back && !error && (

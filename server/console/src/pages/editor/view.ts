@@ -1,6 +1,6 @@
 // Sets up CodeMirror for SQL. Tab is not bound, so the keyboard can always leave the editor.
 
-import { autocompletion } from "@codemirror/autocomplete";
+import { autocompletion, closeCompletion } from "@codemirror/autocomplete";
 import { defaultKeymap, history, historyKeymap } from "@codemirror/commands";
 import { PostgreSQL } from "@codemirror/lang-sql";
 import { HighlightStyle, bracketMatching, syntaxHighlighting } from "@codemirror/language";
@@ -36,7 +36,8 @@ interface EditorHandlers {
 }
 
 export function createEditor(parent: HTMLElement, doc: string, { onRun, onChange }: EditorHandlers): EditorView {
-  const run = () => {
+  const run = (view: EditorView) => {
+    closeCompletion(view);
     onRun();
     return true;
   };

@@ -42,7 +42,8 @@ function MomentTile({ label, at, absent }: { label: string; at: number | null; a
   );
 }
 
-function BackupState({ backup }: { backup: Cluster["backup"] }) {
+/** The node learns of a new schedule after the list of jobs has it. */
+function BackupState({ backup, jobs }: { backup: Cluster["backup"]; jobs?: Job[] }) {
   const failing = backup.schedules.filter(({ error }) => error !== null);
   return (
     <>
@@ -53,7 +54,7 @@ function BackupState({ backup }: { backup: Cluster["backup"] }) {
           label="Schedules"
           note={failing.length > 0 ? `${failing.length} failing` : "A schedule records every change"}
         >
-          {backup.schedules.length}
+          {(jobs?.filter(isLiveSchedule) ?? backup.schedules).length}
         </Tile>
       </dl>
       {failing.map(({ job, error }) => (
@@ -111,7 +112,7 @@ export function JobsPage() {
         )}
       </PageHeading>
       {!is_monitor && <NeedsMonitor what="backups and jobs" />}
-      {cluster.data && <BackupState backup={cluster.data.backup} />}
+      {cluster.data && <BackupState backup={cluster.data.backup} jobs={jobs.data} />}
       {is_monitor && jobs.data && (
         <Card title="Schedules">{list("List of schedules", jobs.data.filter(isLiveSchedule), noSchedule)}</Card>
       )}

@@ -20,7 +20,7 @@ function chartsOf(history: History) {
     { title: "Errors", note: "a second", series: byNode("errors_per_second"), format: compact },
     { title: "Sessions", note: "open", series: byNode("sessions"), format: compact },
     { title: "Memory", note: "of the process", series: byNode("memory_bytes"), format: bytes },
-    { title: "Disk", note: "taken by rows", series: byNode("data_bytes"), format: bytes },
+    { title: "Disk", note: "taken by the store", series: byNode("data_bytes"), format: bytes },
   ];
 }
 

@@ -30,7 +30,7 @@ function Figures({ cluster: { nodes }, history }: { cluster: Cluster; history?: 
       <Tile label="Nodes answering" note={`${count(nodes.reduce((all, node) => all + node.replicas, 0))} replicas`}>
         {answering.length} <small>of {nodes.length}</small>
       </Tile>
-      <Tile label="Statements" note={`sessions: ${count(sum("sessions"))}`}>
+      <Tile label="Statements" note={`Open sessions: ${count(sum("sessions"))}`}>
         {count(sum("statements_per_second"))} <small>a second</small>
       </Tile>
       <Tile label="Median latency" note={`99th percentile: ${duration(worst("latency_p99_ms"))}`}>
@@ -57,8 +57,8 @@ function Overview({ seconds }: { seconds: number }) {
     <Loaded from={{ ...cluster, error: cluster.data ? undefined : cluster.error }}>
       {(data) => (
         <>
-          <Health cluster={data} isStale={cluster.error !== undefined} />
           <DemoPanel />
+          <Health cluster={data} isStale={cluster.error !== undefined} />
           <Figures cluster={data} history={history.data} />
           <Loaded from={history}>{(samples) => <Charts history={samples} />}</Loaded>
           {missing.length > 0 && <p class="note">No new samples from {missing.map(nodeName).join(", ")}.</p>}

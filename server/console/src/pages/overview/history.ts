@@ -4,7 +4,7 @@ import { get } from "../../api/client";
 import { FIGURES, type Figure, type History, type NodeHistory, type Samples } from "../../api/types";
 
 /** The shortest axis, in samples. */
-const SAMPLES_MIN = 30;
+const SAMPLES_MIN = 15;
 
 /** The samples of `node` from an earlier response, on the axis `times`. */
 function realigned(node: NodeHistory, from: number[], times: number[]): NodeHistory {

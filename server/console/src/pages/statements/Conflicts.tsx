@@ -34,7 +34,7 @@ export function Conflicts({ showsOwn }: { showsOwn: boolean }) {
     <Card
       title="Conflicting statements"
       note="A retry is a conflict that the node has resolved. After a failure the client must repeat its transaction."
-      actions={<RefreshButton onClick={conflicts.reload} />}
+      actions={<RefreshButton of={[conflicts]} />}
     >
       <Loaded from={conflicts}>
         {(rows) =>

@@ -91,7 +91,7 @@ export function Totals({ ranking, showsOwn }: { ranking: keyof typeof RANKINGS; 
   const actions = (
     <>
       <Filter label="Filter by text" value={filter} onChange={setFilter} />
-      <RefreshButton onClick={totals.reload} />
+      <RefreshButton of={[totals]} />
     </>
   );
   return (
