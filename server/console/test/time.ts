@@ -1,9 +1,13 @@
-// `scripts/console time LINK`: loads each page anew, and prints the milliseconds until it has all its data.
+// `scripts/console time LINK`: loads each page three times, each in a new document, and prints its milliseconds.
+//
+// A page is usable when it shows its lists, and complete when the sizes in them have arrived too.
 
-import { Tab, launchBrowser } from "./harness/browser";
+import { LOADING, Tab, launchBrowser } from "./harness/browser";
 import { FURTHER_VIEWS, PAGES } from "./harness/inspect";
 
 const ROUNDS = 3;
+
+type Times = [usable: number, complete: number];
 
 const link = process.argv[2];
 if (!link) throw new Error("give a link from `pontoon console`");
@@ -11,32 +15,38 @@ const browser = await launchBrowser();
 const tab = await Tab.create(browser, new URL(link).origin);
 const { page } = tab;
 
-async function report(name: string, measure: () => Promise<number>): Promise<void> {
-  const times = [];
-  for (let round = 0; round < ROUNDS; round += 1) times.push(Math.round(await measure()));
+async function report(name: string, measure: () => Promise<Times>): Promise<void> {
+  const rounds: Times[] = [];
+  for (let round = 0; round < ROUNDS; round += 1) rounds.push(await measure());
+  const column = (at: 0 | 1) => rounds.map((times) => times[at].toFixed(0).padStart(6)).join("");
   const failure = (await page.getByRole("alert").allInnerTexts()).join(" ");
-  console.log(name.padEnd(14), ...times.map((ms) => `${ms} ms`.padStart(9)), failure);
+  console.log(`${name.padEnd(12)}${column(0)}    ${column(1)}  ${failure}`.trimEnd());
   if (failure) process.exitCode = 1;
 }
 
 /** From the request for the document, so with the download and start of the script. */
-async function load(address: string): Promise<number> {
+async function load(address: string): Promise<Times> {
+  const now = () => page.evaluate(() => performance.now());
   await page.goto("about:blank");
-  await tab.open(address);
-  return page.evaluate(() => performance.now());
+  await tab.open(address, LOADING);
+  const usable = await now();
+  await tab.settle();
+  return [usable, await now()];
 }
 
-async function complete(): Promise<number> {
-  await page.goto("about:blank");
-  await tab.open("sql");
+/** From the key to the first list of names. */
+async function complete(): Promise<Times> {
+  await load("sql");
   await tab.write("SELECT * FROM ");
   const began = performance.now();
   await page.keyboard.press("Control+Space");
   await page.getByRole("listbox").waitFor();
-  return performance.now() - began;
+  const ms = performance.now() - began;
+  return [ms, ms];
 }
 
 await tab.enter(link);
+console.log(`${"page".padEnd(12)}${"usable, ms".padStart(18)}${"complete, ms".padStart(22)}`);
 for (const [name, address] of Object.entries({ ...PAGES, ...FURTHER_VIEWS })) await report(name, () => load(address));
 await tab.open("data");
 const tables = page.locator("main tbody a");

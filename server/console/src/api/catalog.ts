@@ -22,6 +22,11 @@ export interface TableColumn {
   default: string | null;
 }
 
+/** A view and a partitioned table have no rows of their own, and so neither a size nor changes. */
+export function isStored({ kind }: Relation): boolean {
+  return kind === KINDS.r || kind === KINDS.m;
+}
+
 async function relationsWhere(condition: string, parameters: string[], database: string, signal?: AbortSignal) {
   const { rows } = await execute(
     `SELECT c.oid, n.nspname, c.relname, c.relkind, c.reltuples

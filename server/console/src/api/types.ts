@@ -57,6 +57,7 @@ export interface Check {
 export interface ClusterNode {
   node: number;
   state: "alive" | "silent" | "draining" | "leaving";
+  is_leaving: boolean;
   silent_since: number | null;
   is_coordinator: boolean;
   roles: string;

@@ -115,7 +115,7 @@ export function Table<Row>({ label, columns, rows, rowKey, sortedBy, pageRows = 
           <thead>
             <tr>
               {columns.map((one) => (
-                <Heading key={one.title} column={one} sort={sort} onSort={onSort} />
+                <Heading column={one} sort={sort} onSort={onSort} />
               ))}
             </tr>
           </thead>
@@ -123,7 +123,7 @@ export function Table<Row>({ label, columns, rows, rowKey, sortedBy, pageRows = 
             {shown.map((row) => (
               <tr key={rowKey(row)}>
                 {columns.map(({ title, kind, cell }) => (
-                  <td key={title} class={kind} data-title={title}>
+                  <td class={kind} data-title={title}>
                     {cell(row)}
                   </td>
                 ))}

@@ -90,7 +90,7 @@ function outage({ status, body }: ApiError): string | null {
 function Failure({ error, retry }: { error: ApiError; retry: () => void }) {
   const hasBanner = useCluster().data?.has_majority === false;
   const isExplained = error.status === 0 || (outage(error) !== null && hasBanner);
-  const title = outage(error) ?? (error.body.code === "42501" ? "This role lacks a right" : "This has failed");
+  const title = outage(error) ?? (error.body.code === "42501" ? "This role lacks a right" : "This cannot be shown");
   return (
     <Empty icon={error.body.code === "42501" ? "lock" : "warning"} title={title}>
       {!isExplained && <p role="alert">{sentence(error.message)}</p>}

@@ -7,6 +7,11 @@ import { WAIT_MS } from "./runner";
 
 export const DESKTOP = { width: 1440, height: 900 };
 
+/** Matches what stands for the content of a view. */
+export const LOADING = ".state[aria-busy=true]";
+/** Also matches a reload, and a figure that arrives after its row. */
+const BUSY = "[aria-busy=true], .pending";
+
 export function launchBrowser(): Promise<Browser> {
   return chromium.launch({ executablePath: process.env.PONTOON_CHROMIUM, handleSIGINT: false, handleSIGTERM: false });
 }
@@ -57,21 +62,24 @@ export class Tab {
   }
 
   /** Shows a page, such as `data?table=orders`, and waits for its data. */
-  async open(address: string): Promise<void> {
+  async open(address: string, busy = BUSY): Promise<void> {
     await this.page.goto(`${this.origin}/console/#/${address}`);
-    await this.settle();
+    await this.settle(busy);
   }
 
   /** Waits until nothing has been loading for three frames. */
-  async settle(): Promise<void> {
-    await this.page.evaluate(async (waitMs) => {
-      const end = Date.now() + waitMs;
-      for (let calm = 0; calm < 3;) {
-        if (Date.now() > end) throw new Error("the page is still loading");
-        await new Promise(requestAnimationFrame);
-        calm = document.querySelector("main") && !document.querySelector("[aria-busy=true], .pending") ? calm + 1 : 0;
-      }
-    }, WAIT_MS);
+  async settle(busy = BUSY): Promise<void> {
+    await this.page.evaluate(
+      async ({ busy, waitMs }) => {
+        const end = Date.now() + waitMs;
+        for (let calm = 0; calm < 3;) {
+          if (Date.now() > end) throw new Error("the page is still loading");
+          await new Promise(requestAnimationFrame);
+          calm = document.querySelector("main") && !document.querySelector(busy) ? calm + 1 : 0;
+        }
+      },
+      { busy, waitMs: WAIT_MS },
+    );
   }
 
   button(name: string, within: Page | Locator = this.page): Locator {

@@ -58,21 +58,18 @@ export class TestNode {
     return new TestNode(name, { sql: await freePort(), rpc: await freePort(), admin: await freePort() });
   }
 
-  /** Runs `pontoon WORDS` on the node's ports. */
+  /** Runs `pontoon WORDS` on the node's ports and directory. */
   launch(...words: string[]): void {
     const addresses = Object.entries(this.ports).flatMap(([name, port]) => [`--listen-${name}`, `127.0.0.1:${port}`]);
     const log = openSync(`${this.folder}.log`, "a");
-    const child = spawn(BINARY, [...words, ...addresses], {
-      stdio: ["ignore", log, log],
-      env: { ...process.env, TMPDIR: scratch },
-    });
+    const child = spawn(BINARY, [...words, "--data-dir", this.folder, ...addresses], { stdio: ["ignore", log, log] });
     closeSync(log);
     child.on("exit", () => children.delete(child));
     children.add((this.child = child));
   }
 
   start(...flags: string[]): void {
-    this.launch("start", "--data-dir", this.folder, ...flags);
+    this.launch("start", ...flags);
   }
 
   output(): string {

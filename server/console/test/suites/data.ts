@@ -58,6 +58,10 @@ export async function data({ stage, tab, sql }: Scene): Promise<void> {
       ["insert", "4", 'a "b", {c}', "NULL"],
     ]);
     await inspect(tab, "loaded-changes");
+    await sql.run("ALTER TABLE accounts DROP COLUMN owner; ALTER TABLE accounts RENAME id TO account_id");
+    await page.reload();
+    await page.getByRole("link", { name: "Rows" }).click();
+    await tab.sees("Grace", page.locator(".grid"));
   });
 
   await stage.test("a dropped table is brought back", async () => {

@@ -1,5 +1,6 @@
 // One node: its state, what it holds, and the buttons that drain or remove it.
 
+import { isUnheard } from "../../api/nodes";
 import type { ClusterNode } from "../../api/types";
 import { openDialog } from "../../parts/Dialog";
 import { Badge, Bar, type Tone } from "../../parts/layout";
@@ -15,10 +16,9 @@ const TONES: Record<ClusterNode["state"], Tone> = {
   leaving: "warning",
 };
 
-/** A silent node may be leaving too, which its state does not tell. */
 const ACTIONS: Record<ClusterNode["state"], NodeAction[]> = {
   alive: ["Drain", "Decommission"],
-  silent: ["Recommission", "Decommission"],
+  silent: ["Decommission"],
   draining: ["Recommission", "Decommission"],
   leaving: ["Recommission"],
 };
@@ -34,10 +34,28 @@ function Disk({ node: { disk_bytes, free_bytes } }: { node: ClusterNode }) {
   );
 }
 
+function NodeState({ node }: { node: ClusterNode }) {
+  const { data: cluster, error } = useCluster();
+  const browserTime = useBrowserTime();
+  if (cluster && isUnheard(node, cluster)) return <Badge tone="neutral">unknown</Badge>;
+  return (
+    <Badge tone={error ? "neutral" : TONES[node.state]}>
+      {error && "was "}
+      {node.state}
+      {node.silent_since !== null && (
+        <>
+          {" for "}
+          <Age at={browserTime(node.silent_since)} />
+        </>
+      )}
+    </Badge>
+  );
+}
+
 export function NodeCard({ node }: { node: ClusterNode }) {
   const { is_superuser } = useSession();
   const cluster = useCluster();
-  const browserTime = useBrowserTime();
+
   const name = nodeName(node.node);
   const figures = { Replicas: count(node.replicas), Leads: count(node.leads), Data: bytes(node.data_bytes) };
   const facts = [
@@ -50,16 +68,8 @@ export function NodeCard({ node }: { node: ClusterNode }) {
     <section class={`card node ${node.state}`} aria-label={name}>
       <div class="node-heading">
         <h2>{name}</h2>
-        <Badge tone={cluster.error ? "neutral" : TONES[node.state]}>
-          {cluster.error && "was "}
-          {node.state}
-          {node.silent_since !== null && (
-            <>
-              {" for "}
-              <Age at={browserTime(node.silent_since)} />
-            </>
-          )}
-        </Badge>
+        <NodeState node={node} />
+        {node.is_leaving && node.state !== "leaving" && <Badge tone="warning">leaving</Badge>}
         {node.is_coordinator && node.state !== "silent" && cluster.data?.has_majority && (
           <Badge tone="info">coordinator</Badge>
         )}
@@ -76,7 +86,7 @@ export function NodeCard({ node }: { node: ClusterNode }) {
       <Disk node={node} />
       {is_superuser && (
         <div class="actions">
-          {ACTIONS[node.state].map((action) => (
+          {ACTIONS[node.is_leaving ? "leaving" : node.state].map((action) => (
             <button
               key={action}
               type="button"

@@ -5,7 +5,7 @@
 import { useMemo, useRef, useState } from "preact/hooks";
 import type { ClusterNode, KeyRange } from "../../api/types";
 import { useWidth } from "../../state/width";
-import { bytes, count, nodeName } from "../../text/format";
+import { bytes, counted, nodeName } from "../../text/format";
 import { KeySpan, RangeState, tablesText } from "./RangeTable";
 
 const LABEL_WIDTH = 44;
@@ -73,7 +73,7 @@ function RangeFacts({ range }: { range: KeyRange }) {
         {[
           tablesText(range),
           range.bytes !== null && bytes(range.bytes),
-          range.requests_per_second !== null && `${count(range.requests_per_second)} requests a second`,
+          range.requests_per_second !== null && `${counted(range.requests_per_second, "request")} a second`,
           range.leader !== null && `led by ${nodeName(range.leader)}`,
         ]
           .filter(Boolean)
@@ -125,6 +125,9 @@ export function RangeMap({ nodes, ranges }: { nodes: ClusterNode[]; ranges: KeyR
               {nodeName(node)}
             </text>
           ))}
+          {[...drawn].map(([kind, path]) => (
+            <path key={kind} class={kind} d={path} />
+          ))}
           {chosen && ranges.length > 1 && (
             <rect
               class="chosen"
@@ -132,12 +135,10 @@ export function RangeMap({ nodes, ranges }: { nodes: ClusterNode[]; ranges: KeyR
               width={step + (step > 16 ? 0 : 3)}
               y={-3}
               height={bottom + 2}
-              rx={5}
+              rx={step > 16 ? 6 : 1}
             />
           )}
-          {[...drawn].map(([kind, path]) => (
-            <path key={kind} class={kind} d={path} />
-          ))}
+
           {isNumbered &&
             ranges.map(({ range }, at) => (
               <text x={LABEL_WIDTH + (at + 0.5) * step - 2} y={bottom + 13} text-anchor="middle">

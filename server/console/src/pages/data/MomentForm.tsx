@@ -59,7 +59,7 @@ export function MomentForm({ label, moment }: { label: string; moment: string | 
           </button>
         )}
       </div>
-      {error && <ErrorNotice error={error.body} />}
+      {error && <ErrorNotice error={{ ...error.body, context: null }} />}
     </form>
   );
 }

@@ -1,6 +1,8 @@
 // The rows of a table in key order, a page at a time, now or at an earlier time.
 
 import { useEffect, useState } from "preact/hooks";
+import { isStored } from "../../api/catalog";
+import { asApiError } from "../../api/client";
 import { execute } from "../../api/sql";
 import { RefreshButton } from "../../parts/fields";
 import { Grid, gridPageRows } from "../../parts/Grid";
@@ -14,19 +16,29 @@ import { MomentForm } from "./MomentForm";
 import type { TableStructure } from "./structure";
 
 const PAGE_ROWS_MAX = 50;
+const UNDEFINED_COLUMN = "42703";
+
+/** A prepared statement has today's columns, so the past needs a simple query. Its key may have had other names. */
+async function loadRows(table: TableStructure, moment: string | null, limit: string, signal: AbortSignal) {
+  const source = `SELECT * FROM ${qualified(table)} ${moment === null ? "" : `AS OF SYSTEM TIME ${literal(moment)}`}`;
+  const order = table.key.length === 0 ? "" : `ORDER BY ${table.key.map(identifier).join(", ")}`;
+  const options = { database: table.database, isSimple: moment !== null, signal };
+  try {
+    return await execute(`${source} ${order} ${limit}`, options);
+  } catch (error) {
+    if (asApiError(error).body.code !== UNDEFINED_COLUMN) throw error;
+    return execute(`${source} ${limit}`, options);
+  }
+}
 
 export function Rows({ table, moment }: { table: TableStructure; moment: string | null }) {
   const [page, setPage] = useState(0);
   useEffect(() => setPage(0), [moment]);
   const pageRows = Math.min(PAGE_ROWS_MAX, gridPageRows(table.columns.length));
-  const sql = [
-    `SELECT * FROM ${qualified(table)}`,
-    moment === null ? "" : `AS OF SYSTEM TIME ${literal(moment)}`,
-    table.key.length === 0 ? "" : `ORDER BY ${table.key.map(identifier).join(", ")}`,
-    `LIMIT ${pageRows + 1} OFFSET ${page * pageRows}`,
-  ].join(" ");
-  const rows = usePoll(["rows", table.database, sql], (signal) => execute(sql, { database: table.database, signal }));
-  const note = moment !== null && <a href={hrefWith({ tab: "changes" })}>What has changed since?</a>;
+  const rows = usePoll(["rows", table.database, table.oid, moment, page], (signal) =>
+    loadRows(table, moment, `LIMIT ${pageRows + 1} OFFSET ${page * pageRows}`, signal),
+  );
+  const note = moment !== null && isStored(table) && <a href={hrefWith({ tab: "changes" })}>What has changed since?</a>;
   return (
     <Card
       title={moment === null ? "Rows now" : `Rows as of ${moment}`}

@@ -1,7 +1,7 @@
 // The tables and views of a database. The list is loaded once, and filtered and paged in the browser.
 
 import { useMemo, useState } from "preact/hooks";
-import { type Relation, listRelations } from "../../api/catalog";
+import { type Relation, isStored, listRelations } from "../../api/catalog";
 import { Filter, RefreshButton } from "../../parts/fields";
 import { Card } from "../../parts/layout";
 import { Empty, Loaded } from "../../parts/states";
@@ -25,7 +25,7 @@ function Relations({ database, rows, loadedAt }: { database: string; rows: Relat
   );
   const columns = useMemo((): Column<Relation>[] => {
     const measured = ({ oid }: Relation) => measures.data?.get(oid);
-    const size = (table: Relation) => (table.kind === "view" ? UNKNOWN : bytes(measured(table)?.bytes));
+    const size = (table: Relation) => (isStored(table) ? bytes(measured(table)?.bytes) : UNKNOWN);
     const isWhole = wanted.length === rows.length;
     return [
       {

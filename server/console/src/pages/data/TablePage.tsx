@@ -1,5 +1,6 @@
 // One table: its rows now or at an earlier time, its changes since that time, its columns and its indexes.
 
+import { isStored } from "../../api/catalog";
 import { PageHeading, Tabs, useTab } from "../../parts/layout";
 import { Empty, Loaded } from "../../parts/states";
 import { usePoll } from "../../state/poll";
@@ -22,14 +23,27 @@ function Summary({ table }: { table: TableStructure }) {
     table.kind,
     counted(table.columns.length, "column"),
     rows !== null && `${rowsText(table, measured)} ${rows === 1 ? "row" : "rows"}`,
-    measured && table.kind !== "view" && bytes(measured.bytes),
+    measured && isStored(table) && bytes(measured.bytes),
   ];
   return <p class="note">{facts.filter(Boolean).join(" · ")}</p>;
 }
 
-export function TablePage({ database, schema, name }: { database: string; schema: string; name: string }) {
-  const tab = useTab(TABS);
+function Views({ table }: { table: TableStructure }) {
+  const tabs = Object.fromEntries(Object.entries(TABS).filter(([key]) => key !== "changes" || isStored(table)));
+  const tab = useTab(tabs);
   const moment = useRoute().query.get("at");
+  return (
+    <>
+      <Tabs tabs={tabs} />
+      {tab === "rows" && <Rows table={table} moment={moment} />}
+      {tab === "changes" && <Changes table={table} moment={moment} />}
+      {tab === "columns" && <Columns table={table} />}
+      {tab === "indexes" && <Indexes table={table} />}
+    </>
+  );
+}
+
+export function TablePage({ database, schema, name }: { database: string; schema: string; name: string }) {
   const structure = usePoll(["table", database, schema, name], (signal) =>
     loadStructure(database, schema, name, signal),
   );
@@ -48,13 +62,7 @@ export function TablePage({ database, schema, name }: { database: string; schema
               It may be among the <a href={href("data", { database, tab: "dropped" })}>dropped tables</a>.
             </Empty>
           ) : (
-            <>
-              <Tabs tabs={TABS} />
-              {tab === "rows" && <Rows table={table} moment={moment} />}
-              {tab === "changes" && <Changes table={table} moment={moment} />}
-              {tab === "columns" && <Columns table={table} />}
-              {tab === "indexes" && <Indexes table={table} />}
-            </>
+            <Views table={table} />
           )
         }
       </Loaded>

@@ -1,7 +1,7 @@
 // The sizes and row counts of tables. They are loaded after the names, and only for the tables that are shown.
 
 import type { ComponentChildren } from "preact";
-import type { Relation } from "../../api/catalog";
+import { type Relation, isStored } from "../../api/catalog";
 import { execute, select } from "../../api/sql";
 import type { Polled } from "../../state/poll";
 import { UNKNOWN, count } from "../../text/format";
@@ -47,7 +47,7 @@ export async function measure(database: string, tables: Relation[], signal: Abor
   const measures = new Map<string, Measure>(sizes.map(({ oid, size }) => [oid, { bytes: size ? Number(size) : null }]));
   const isSmall = ({ size, is_countable }: SizeRow) => is_countable === "t" && Number(size) <= COUNTED_BYTES_MAX;
   const small = new Set(sizes.filter(isSmall).map(({ oid }) => oid));
-  const counted = tables.filter(({ oid, kind }) => kind === "table" && small.has(oid)).slice(0, COUNTED_TABLES_MAX);
+  const counted = tables.filter((table) => isStored(table) && small.has(table.oid)).slice(0, COUNTED_TABLES_MAX);
   const counts = await countRows(database, counted, signal);
   counted.forEach(({ oid }, at) => {
     const [known, rows] = [measures.get(oid), counts[at]];

@@ -4,6 +4,7 @@ import { useMemo } from "preact/hooks";
 import type { Figure, History } from "../../api/types";
 import { Chart, type Series } from "../../parts/Chart";
 import { Card } from "../../parts/layout";
+import { Empty } from "../../parts/states";
 import { bytes, compact, duration, nodeName } from "../../text/format";
 import { highest } from "./history";
 
@@ -27,6 +28,15 @@ function chartsOf(history: History) {
 export function Charts({ history }: { history: History }) {
   const x = useMemo(() => history.times.map((ms) => ms / 1_000), [history]);
   const charts = useMemo(() => chartsOf(history), [history]);
+  if (history.nodes.every((node) => node.memory_bytes.every((value) => value === null))) {
+    return (
+      <div class="card">
+        <Empty icon="overview" title="There are no samples yet">
+          A node that serves takes one every {duration(history.step_ms)} for this period.
+        </Empty>
+      </div>
+    );
+  }
   return (
     <div class="charts">
       {charts.map(({ title, note, series, format }) => (

@@ -1,12 +1,13 @@
 // The first page: the health of the cluster, its main figures, and their charts over up to a day.
 
+import { isUnheard } from "../../api/nodes";
 import type { Cluster, History } from "../../api/types";
 import { PageHeading, Segments, Tile } from "../../parts/layout";
 import { Loaded, NeedsMonitor } from "../../parts/states";
 import { useCluster, useSession } from "../../state/context";
 import { usePoll } from "../../state/poll";
 import { hrefWith, navigate, useRoute } from "../../state/route";
-import { bytes, count, duration, nodeName } from "../../text/format";
+import { bytes, count, counted, duration, nodeName } from "../../text/format";
 import { DemoPanel } from "../demo/DemoPanel";
 import { Charts } from "./Charts";
 import { Health } from "./Health";
@@ -20,14 +21,21 @@ const PERIODS: [seconds: number, title: string][] = [
   [86_400, "1 day"],
 ];
 
-function Figures({ cluster: { nodes }, history }: { cluster: Cluster; history?: History }) {
-  const answering = nodes.filter(({ state }) => state !== "silent");
+function Figures({ cluster, history }: { cluster: Cluster; history?: History }) {
+  const { nodes } = cluster;
+  const answering = nodes.filter((node) => node.state !== "silent" && !isUnheard(node, cluster));
   const free = answering.flatMap((node) => node.free_bytes ?? []);
   const sum = (figure: "statements_per_second" | "sessions") => history && latest(total(history, figure));
   const worst = (figure: "latency_p50_ms" | "latency_p99_ms") => history && latest(highest(history, figure));
   return (
     <dl class="tiles">
-      <Tile label="Nodes answering" note={`${count(nodes.reduce((all, node) => all + node.replicas, 0))} replicas`}>
+      <Tile
+        label="Nodes answering"
+        note={counted(
+          nodes.reduce((all, node) => all + node.replicas, 0),
+          "replica",
+        )}
+      >
         {answering.length} <small>of {nodes.length}</small>
       </Tile>
       <Tile label="Statements" note={`Open sessions: ${count(sum("sessions"))}`}>
