@@ -41,9 +41,9 @@ impl Counter {
 }
 
 /// Upper bounds of the buckets of a [`Histogram`], in microseconds.
-const BOUNDS_US: [u64; 12] = [
-    100, 250, 1_000, 2_500, 10_000, 25_000, 100_000, 250_000, 1_000_000, 2_500_000, 10_000_000,
-    60_000_000,
+const BOUNDS_US: [u64; 18] = [
+    100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000,
+    1_000_000, 2_500_000, 5_000_000, 10_000_000, 25_000_000, 60_000_000,
 ];
 
 /// A histogram of durations with fixed buckets.
