@@ -13,6 +13,7 @@ use super::contact::print_flushed;
 use crate::console::{ConsoleFolder, DemoMembers, MemberStart};
 use crate::node::{BoundNode, Failure, Node, NodeConfig, PeerMode, RunMode};
 
+pub(super) const NODES_MAX: u16 = 9;
 /// With fewer nodes, stopping one shows no failover.
 const FAILOVER_NODES_MIN: u16 = 3;
 
@@ -77,12 +78,20 @@ pub(super) fn default_dir() -> Result<PathBuf, Failure> {
         })
 }
 
+fn member_dir(data_dir: &Path, number: u16) -> PathBuf {
+    data_dir.join(format!("node{number}"))
+}
+
 /// Runs a demo of `nodes` nodes until its shutdown. The first is in this process.
 pub(super) async fn serve(
     mut config: NodeConfig,
     data_dir: &Path,
     nodes: u16,
 ) -> Result<(), Failure> {
+    // A first node cannot serve without those of its earlier runs.
+    let has_run = |number: &u16| member_dir(data_dir, *number).exists();
+    let earlier = (2..=NODES_MAX).rfind(has_run).filter(|_| nodes == 1);
+    let nodes = earlier.unwrap_or(nodes);
     config.peers = match nodes {
         1 if !config.insecure => PeerMode::Alone,
         _ => PeerMode::Insecure,
@@ -132,7 +141,7 @@ pub(super) async fn serve_member(
         join: vec![member.first.to_string()],
         ..first
     };
-    let data_dir = data_dir.join(format!("node{}", member.number));
+    let data_dir = member_dir(data_dir, member.number);
     let node = Node::start(BoundNode::bind(config, &data_dir, true).await?).await?;
     MemberStart::report_ready(node.id(), node.sql_address());
     node.run_until_signal(RunMode::Demo(None)).await

@@ -54,7 +54,7 @@ pub(super) fn all(
     version: ClusterVersion,
 ) -> Vec<Check> {
     let verdicts = [
-        ("Nodes", Some(nodes(diagnosis))),
+        ("Nodes", Some(nodes(diagnosis, has_majority))),
         ("Replication", Some(replication(diagnosis, has_majority))),
         ("Disks", Some(disks(diagnosis))),
         ("Backups", backups.map(backup)),
@@ -80,8 +80,12 @@ fn names<'a>(nodes: impl Iterator<Item = &'a NodeStatus>) -> String {
     )
 }
 
-fn nodes(diagnosis: &Diagnosis) -> Verdict {
+fn nodes(diagnosis: &Diagnosis, has_majority: bool) -> Verdict {
     let (all, silent) = (members(diagnosis).count(), diagnosis.silent_since.len());
+    // A node that has just started has not asked the others yet.
+    if silent == 0 && !has_majority {
+        return (CheckStatus::Warning, "not known yet".to_owned(), None);
+    }
     if silent == 0 {
         return (CheckStatus::Ok, format!("{all} of {all} answering"), None);
     }

@@ -97,9 +97,11 @@ fn routed<'a>(range: RangeVoters) -> (Span, ListedRange<'a>) {
 }
 
 fn bound_text(key: &Key, name: Option<&String>) -> String {
-    match key == keys::USER_MIN {
-        true => "catalog".to_owned(),
-        false => name.cloned().unwrap_or_else(|| hex_key(key)),
+    match &key[..] {
+        keys::SYSTEM_MIN => "start".to_owned(),
+        keys::USER_MIN => "catalog".to_owned(),
+        keys::END => "end".to_owned(),
+        _ => name.cloned().unwrap_or_else(|| hex_key(key)),
     }
 }
 

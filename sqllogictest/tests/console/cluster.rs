@@ -156,14 +156,14 @@ fn an_operator_gets_in_without_a_majority() {
     assert!(api.get("/cluster").ok()["as_of"].is_null());
 }
 
-/// `pontoon demo --nodes 3`, which is killed when this is dropped.
+/// `pontoon demo`, which is killed when this is dropped.
 struct Demo(Child);
 
 impl Demo {
-    fn start(folder: &Path) -> (Self, Api) {
+    fn start(folder: &Path, nodes: &str) -> (Self, Api) {
         let mut command = Command::new(pontoon_binary());
         command
-            .args(["demo", "--nodes", "3", "--data-dir"])
+            .args(["demo", "--nodes", nodes, "--data-dir"])
             .arg(folder.join("data"));
         command.args(["sql", "rpc", "admin"].map(|port| format!("--listen-{port}=127.0.0.1:0")));
         let demo = Self(
@@ -196,7 +196,10 @@ impl Drop for Demo {
 #[test]
 fn the_load_of_the_demo_survives_its_buttons_and_no_node_outlives_it() {
     let folder = tempfile::tempdir().unwrap();
-    let (demo, api) = Demo::start(folder.path());
+    let (alone, api) = Demo::start(folder.path(), "1");
+    assert_eq!(api.get("/demo").status, 404);
+    drop(alone);
+    let (demo, api) = Demo::start(folder.path(), "3");
     wait_for_three_voters(&api);
     let set_running = |node: u8, is_running: bool| {
         api.post(
@@ -238,7 +241,7 @@ fn the_load_of_the_demo_survives_its_buttons_and_no_node_outlives_it() {
     wait_until("the members have ended", || {
         ["node2", "node3"].iter().all(is_free)
     });
-    let (mut demo, api) = Demo::start(folder.path());
+    let (mut demo, api) = Demo::start(folder.path(), "1");
     assert_eq!(
         api.rows("SELECT count(*), sum(balance) FROM demo_accounts"),
         json!([["600", "600000"]])
