@@ -145,6 +145,12 @@ impl Session {
         parsed: Arc<Parsed>,
         types: &[Oid],
     ) -> Result<Prepared, SqlError> {
+        if let Some(when) = &parsed.as_of
+            && let Some((runner, catalog)) = Box::pin(self.past_for_prepare(when)).await
+        {
+            let types = Self::declared_param_types(types);
+            return Prepared::query_or_dml(parsed, None, &types, &runner, &catalog);
+        }
         // The runner holds the settings and the transaction of this statement.
         let (mut runner, mut catalog) = self.catalog_for_lookup().await?;
         if self

@@ -174,6 +174,20 @@ impl Session {
         Ok(())
     }
 
+    /// The runner and catalog that describe a query with an AS OF clause at Parse. `None` if its time is a
+    /// parameter, or cannot be read: Execute then reports that.
+    pub(super) async fn past_for_prepare(
+        &mut self,
+        when: &Expr,
+    ) -> Option<(Runner, Arc<CatalogSnapshot>)> {
+        if self.in_block() || when.to_string().contains('$') {
+            return None;
+        }
+        let at = self.eval_as_of(when, &[], &[]).await.ok()?;
+        let (runner, _) = self.catalog_for_lookup().await.ok()?;
+        runner.as_of(at).await.ok()
+    }
+
     /// Evaluates an AS OF expression to a timestamp.
     async fn eval_as_of(
         &mut self,

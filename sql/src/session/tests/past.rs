@@ -90,6 +90,34 @@ async fn execute_honours_as_of_system_time_in_a_prepared_statement() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_prepared_query_of_the_past_has_the_columns_of_its_time() {
+    let engine = engine().await;
+    let mut client = connect(&engine);
+    client
+        .sql("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 10)")
+        .await;
+    let then = a_quiet_moment(&mut client).await;
+    for change in [
+        "ALTER TABLE t ADD note text",
+        "ALTER TABLE t ALTER id TYPE text",
+        "ALTER TABLE t DROP n",
+        "DROP TABLE t",
+    ] {
+        client.sql(change).await;
+        let sql = format!("SELECT *, n FROM t AS OF SYSTEM TIME '{then}' WHERE id = $1");
+        assert_eq!(
+            client.prepared(&sql, &["1"]).await.unwrap(),
+            ["1|10|10", "SELECT 1"],
+            "{change}"
+        );
+    }
+    let future = client
+        .prepared("SELECT 1 FROM pg_class AS OF SYSTEM TIME '1 day'", &[])
+        .await;
+    assert_eq!(future.unwrap_err().state.code(), "22023");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn as_of_system_time_refuses_writes_and_invalid_uses() {
     let engine = engine().await;
     let mut client = connect(&engine);
