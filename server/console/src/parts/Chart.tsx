@@ -96,7 +96,8 @@ function plotOptions(props: ChartProps, width: number, onCursor: (index: number 
       {
         ...axis,
         size: 58,
-        space: 22,
+        // The axis of a chart of zeros ends at 1, and needs no ticks in between.
+        space: (_, _axis, _min, max, height) => (max === 1 ? height * 0.6 : 22),
         grid: { stroke: themed("--line"), width: 1 },
         values: (_, ticks) => ticks.map((tick) => (tick === 0 ? "0" : props.format(tick))),
       },
