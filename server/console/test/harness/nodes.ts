@@ -2,7 +2,7 @@
 
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
+import { closeSync, existsSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -55,6 +55,7 @@ export class TestNode {
   }
 
   static async create(name: string): Promise<TestNode> {
+    if (!existsSync(BINARY)) throw new Error(`there is no ${BINARY}: build it, or set PONTOON_BIN`);
     return new TestNode(name, { sql: await freePort(), rpc: await freePort(), admin: await freePort() });
   }
 
