@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { FURTHER_VIEWS, PAGES, inspectAll } from "../harness/inspect";
+import { eventually } from "../harness/runner";
 import type { Scene } from "../harness/stage";
 
 export async function empty({ stage, tab }: Scene): Promise<void> {
@@ -20,7 +21,8 @@ export async function empty({ stage, tab }: Scene): Promise<void> {
     }
     await tab.open("overview");
     assert.equal(await tab.region("Demo").count(), 0);
-    assert.equal(await tab.page.locator(".plot canvas").count(), 6);
+    // A new node has no sample for its first seconds.
+    await eventually("the charts are drawn", async () => (await tab.page.locator(".plot canvas").count()) === 6);
   });
 
   await stage.test("the pages of an empty cluster are accessible", async () => {
