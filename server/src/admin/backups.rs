@@ -48,7 +48,7 @@ impl BackupHealth {
     }
 
     /// Whether there is a backup, and every schedule keeps up.
-    pub(crate) fn is_good(&self) -> bool {
+    pub(super) fn is_good(&self) -> bool {
         self.status.restorable_until_ms.is_some() && self.problems().next().is_none()
     }
 
@@ -61,7 +61,7 @@ impl BackupHealth {
     }
 
     /// The age, and a line for each problem; nothing for a cluster that has never had a backup or a schedule.
-    pub(crate) fn lines(&self) -> String {
+    pub(super) fn lines(&self) -> String {
         if self.status == BackupStatus::default() {
             return String::new();
         }
@@ -72,7 +72,7 @@ impl BackupHealth {
             .collect()
     }
 
-    pub(crate) fn metrics(&self, to: &mut String) {
+    pub(super) fn metrics(&self, to: &mut String) {
         let status = &self.status;
         let age = |at: Option<u64>| at.map(|at| self.age_s(at));
         #[rustfmt::skip]

@@ -7,7 +7,7 @@
 //!
 //! The port speaks both HTTP and HTTPS, which the first byte tells apart.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -28,12 +28,11 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use crate::pgwire::startup::TLS_HANDSHAKE;
 use crate::pgwire::tls::{TlsFiles, encryption};
 
 /// The pause after `accept` fails, as it does without free file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
-/// First byte of a TLS handshake.
-const TLS_HANDSHAKE: u8 = 0x16;
 
 /// The certificate for HTTPS, once the node has one.
 pub(crate) type HttpsSlot = watch::Receiver<Option<Arc<TlsFiles>>>;
@@ -113,6 +112,17 @@ impl HttpLimits {
     };
 }
 
+/// The address at which a command on this machine reaches a port that listens on `address`.
+pub(crate) fn as_reached_locally(mut address: SocketAddr) -> SocketAddr {
+    if address.ip().is_unspecified() {
+        address.set_ip(match address {
+            SocketAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
+            SocketAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
+        });
+    }
+    address
+}
+
 /// Serves `router` until shutdown, which closes the port. Connections that have a slot still get their response.
 pub(crate) async fn serve(
     listener: TcpListener,
@@ -187,9 +197,11 @@ impl HttpConnection {
         let task = tokio::spawn(async move {
             let mut serving = Box::pin(serve_socket(socket, router, limits, tls, &shared));
             let deadline = || shared.since() + limits.connection_time_max;
-            // A failed connection concerns only its client.
-            while timeout_at(deadline(), &mut serving).await.is_err() && Instant::now() < deadline()
-            {
+            // A hold moves the deadline. A failed connection concerns only its client.
+            while Instant::now() < deadline() {
+                if timeout_at(deadline(), &mut serving).await.is_ok() {
+                    break;
+                }
             }
         });
         Self { task, activity }

@@ -12,5 +12,5 @@ pub(crate) mod ranges;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use listener::{HttpClient, HttpLimits, serve};
+pub(crate) use listener::{HttpClient, HttpLimits, as_reached_locally, serve};
 pub(crate) use phase::StartupPhase;

@@ -76,7 +76,8 @@ pub(crate) enum Command {
 /// Flags of the demo.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct DemoArguments {
-    /// Number of nodes, each in a process of its own. With three or more, the console can stop and start them. With 1, the nodes of an earlier run start too.
+    /// Number of nodes, each in a process of its own. With three or more, the console can stop and start them.
+    /// With 1, the nodes of an earlier run start too.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=i64::from(super::demo::NODES_MAX)))]
     pub(crate) nodes: u16,
     /// The flags of the first node.

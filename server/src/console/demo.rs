@@ -1,6 +1,6 @@
 //! The routes of `pontoon demo --nodes 3`, which start a load and stop or start a node.
 //!
-//! Only the start of the load needs a majority: a newcomer who has stopped two nodes must be able to start them.
+//! Only the start of the load needs a majority: the route that starts a node must work while two are stopped.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -13,12 +13,13 @@
 
 use std::fs::{self, Permissions};
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::tokens::{digest_of, new_secret};
+use crate::admin::as_reached_locally;
 
 /// How long a link can be used.
 const LINK_LIFETIME: Duration = Duration::from_secs(3_600);
@@ -39,13 +40,8 @@ impl ConsoleFolder {
     }
 
     /// Creates the folder, records the address of the admin port, and removes expired links.
-    pub(super) fn prepare(&self, mut address: SocketAddr) -> io::Result<()> {
-        if address.ip().is_unspecified() {
-            address.set_ip(match address {
-                SocketAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
-                SocketAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
-            });
-        }
+    pub(super) fn prepare(&self, address: SocketAddr) -> io::Result<()> {
+        let address = as_reached_locally(address);
         fs::DirBuilder::new()
             .recursive(true)
             .mode(0o700)

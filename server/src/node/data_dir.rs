@@ -6,10 +6,11 @@
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Write};
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use super::Failure;
+use crate::admin::as_reached_locally;
 
 /// The contents of `FORMAT`. The store has a format of its own, which follows the cluster version.
 const FORMAT: &str = "pontoon data format 2\n";
@@ -115,13 +116,8 @@ pub(super) fn check_format(path: &Path) -> Result<(), String> {
 }
 
 /// Records the RPC address of the directory's node, as this machine reaches it.
-pub(super) fn record_address(path: &Path, mut address: SocketAddr) {
-    if address.ip().is_unspecified() {
-        address.set_ip(match address {
-            SocketAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
-            SocketAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
-        });
-    }
+pub(super) fn record_address(path: &Path, address: SocketAddr) {
+    let address = as_reached_locally(address);
     // A node must start on a full disk.
     if let Err(error) = fs::write(path.join("ADDRESS"), format!("{address}\n")) {
         tracing::warn!("could not record the node's address, so commands need --host: {error}");

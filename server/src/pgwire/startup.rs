@@ -40,7 +40,7 @@ const PACKET_BYTES_MAX: usize = 10_000;
 /// Minor version of protocol 3 that we speak at most.
 const MINOR_MAX: u16 = 2;
 /// First byte of a TLS handshake.
-const TLS_HANDSHAKE: u8 = 0x16;
+pub(crate) const TLS_HANDSHAKE: u8 = 0x16;
 
 /// Serves a connection from its first byte to its last.
 pub(crate) async fn serve(mut socket: Socket, slot: StartupSlot, sql_listener: &SqlListener) {

@@ -1,4 +1,4 @@
-// Runs the console's own statements. Each is marked and has a time limit. It is prepared unless `isSimple` is set, so
+// Runs the console's own statements. Each is marked and has a time limit. It is prepared, so
 // the node refuses a text that holds a second statement.
 
 import { ApiError, post } from "./client";
@@ -15,8 +15,6 @@ const MARGIN_MS = 10_000;
 export interface QueryOptions {
   database?: string;
   parameters?: Value[];
-  /** Sends a simple query. Only for a text whose names and values the console has quoted itself. */
-  isSimple?: boolean;
   rowsMax?: number;
   timeoutMs?: number;
   signal?: AbortSignal;
@@ -39,8 +37,7 @@ async function inTurn<T>(work: () => Promise<T>): Promise<T> {
 
 /** The result of one statement. Throws its error. */
 export async function execute(sql: string, options: QueryOptions = {}): Promise<SqlResult> {
-  const { database, rowsMax, timeoutMs = TIMEOUT_MS_DEFAULT, signal } = options;
-  const parameters = options.isSimple ? undefined : (options.parameters ?? []);
+  const { database, parameters = [], rowsMax, timeoutMs = TIMEOUT_MS_DEFAULT, signal } = options;
   const marked = sql.replace(/^\w+/, `$& ${MARK}`);
   const body = { sql: marked, database, parameters, rows_max: rowsMax, timeout_ms: timeoutMs };
   const answer = await inTurn(() => post<SqlAnswer>("/sql", body, { signal, waitMs: timeoutMs + MARGIN_MS }));

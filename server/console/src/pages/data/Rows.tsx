@@ -18,11 +18,11 @@ import type { TableStructure } from "./structure";
 const PAGE_ROWS_MAX = 50;
 const UNDEFINED_COLUMN = "42703";
 
-/** A prepared statement has today's columns, so the past needs a simple query. Its key may have had other names. */
+/** The time is in the text, so the statement has the columns of that time. The key may have had other names. */
 async function loadRows(table: TableStructure, moment: string | null, limit: string, signal: AbortSignal) {
   const source = `SELECT * FROM ${qualified(table)} ${moment === null ? "" : `AS OF SYSTEM TIME ${literal(moment)}`}`;
   const order = table.key.length === 0 ? "" : `ORDER BY ${table.key.map(identifier).join(", ")}`;
-  const options = { database: table.database, isSimple: moment !== null, signal };
+  const options = { database: table.database, signal };
   try {
     return await execute(`${source} ${order} ${limit}`, options);
   } catch (error) {
