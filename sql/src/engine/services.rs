@@ -328,6 +328,8 @@ impl ClusterAccess for StatementContext {
     }
 
     fn statement_conflicts(&self) -> Result<Vec<StatementConflicts>, SqlError> {
+        // A replay counts as a retry, and so changes these rows.
+        self.shared.prevent_replay();
         wait_blocking(self.interrupts.run(self.shared.conflicts().map(Ok)))
     }
 

@@ -216,4 +216,6 @@ fn conflicts_are_counted_for_their_statement() {
         json!([["UPDATE t SET n = n + $1 WHERE id = $2", "1"]])
     );
     assert_eq!(Api::as_role(&node, "ann").rows(list), json!([]));
+    let replayed = format!("SET pontoon.force_replay = on; BEGIN; {list}; TABLE t; COMMIT");
+    second.query_all(&replayed).unwrap();
 }
