@@ -8,6 +8,7 @@
 //! * `cluster`: the types of the cluster metadata. `metadata`: delivers its changes to the nodes.
 //! * `coordinator`: tracks node liveness and moves replicas.
 //! * `placement`: plans those moves. `requests`: the requests to a range. `routing`: sends them to its leader.
+//! * `events`: the cluster's log of what an operator must know afterwards.
 //! * `shell`: the interface to the operating system and the async runtime.
 //! * `fault`: injected bugs that the simulator (`sim`) must detect.
 //! * `Watch`: records the keys written in a span, for cache invalidation.
@@ -40,6 +41,7 @@ pub mod coordinator;
 pub mod counter;
 pub mod db;
 pub mod error;
+pub mod events;
 mod fault;
 pub mod keys;
 pub mod metadata;
@@ -61,6 +63,7 @@ pub use concurrency::{LockMode, LockStrength, LockWait};
 pub use config::DbConfig;
 pub use db::{DataStats, Db};
 pub use error::{ConflictReason, Error};
+pub use events::EventKind;
 pub use keys::{Key, Span, Value};
 pub use mvcc::WrittenVersion;
 pub use pontoon_kv_api::timestamp::{self, Timestamp};

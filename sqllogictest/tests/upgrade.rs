@@ -1,5 +1,5 @@
 //! Upgrades clusters of the previous release, whose executable `PONTOON_OLD_BIN` names, node by node.
-//! Without that variable the tests are skipped.
+//! `PONTOON_VERSION_2_BIN` names a release of cluster version 2. Without its variable a test is skipped.
 
 #![cfg(test)]
 
@@ -42,8 +42,13 @@ struct MixedCluster {
 
 impl MixedCluster {
     fn start_old() -> Option<Self> {
-        let Some(old) = env::var_os("PONTOON_OLD_BIN") else {
-            report_skip("PONTOON_OLD_BIN is not set");
+        Self::start("PONTOON_OLD_BIN")
+    }
+
+    /// Starts one node with the executable that a variable names.
+    fn start(variable: &str) -> Option<Self> {
+        let Some(old) = env::var_os(variable) else {
+            report_skip(&format!("{variable} is not set"));
             return None;
         };
         let mut cluster = Self {
@@ -232,21 +237,21 @@ fn three_nodes_are_upgraded_under_load_and_then_refuse_the_old_release() {
     for node in [0, 1] {
         cluster.upgrade(node);
         load.check(&cluster.nodes);
-        assert!(cluster.is_at_version(node, 2));
+        assert!(cluster.is_at_version(node, 3));
     }
-    cluster.wait_for_status("cluster version 2; version 3 waits for n3 ");
+    cluster.wait_for_status("cluster version 3; version 4 waits for n3 ");
     cluster.nodes[2].kill9().unwrap();
     cluster.upgrade(2);
-    wait_until("version 3", || {
-        (0..3).all(|node| cluster.is_at_version(node, 3))
+    wait_until("version 4", || {
+        (0..3).all(|node| cluster.is_at_version(node, 4))
     });
-    cluster.wait_for_status("cluster version 3\n");
+    cluster.wait_for_status("cluster version 4\n");
     load.check(&cluster.nodes);
 
-    assert_refused(cluster.add_old(&[]), ["version 3", "version 2"]);
+    assert_refused(cluster.add_old(&[]), ["version 4", "version 3"]);
     assert_refused(
         cluster.downgrade(1).start_again(),
-        ["pontoon 3", "pontoon 2"],
+        ["pontoon 4", "pontoon 3"],
     );
     cluster.upgrade(1);
     load.check(&cluster.nodes);
@@ -265,9 +270,9 @@ fn a_dead_node_holds_the_version_back_until_it_is_removed() {
     cluster.add_old(&["--role", "query"]).unwrap();
     cluster.nodes[1].kill9().unwrap();
     cluster.upgrade(0);
-    cluster.wait_for_status("cluster version 2; version 3 waits for n2 ");
+    cluster.wait_for_status("cluster version 3; version 4 waits for n2 ");
     cluster.command(&["decommission", "n2"]);
-    cluster.wait_for_status("cluster version 3\n");
+    cluster.wait_for_status("cluster version 4\n");
     assert_refused(cluster.nodes[1].start_again(), ["n2", "was removed"]);
 }
 
@@ -284,19 +289,14 @@ fn the_old_release_cannot_connect_from_an_earlier_copy_of_its_directory() {
     assert!(copied.unwrap().success());
     cluster.upgrade(0);
     cluster.upgrade(1);
-    wait_until("version 3", || cluster.is_at_version(0, 3));
+    wait_until("version 4", || cluster.is_at_version(0, 4));
 
     let stale = cluster.downgrade(1);
     fs::remove_dir_all(&data).unwrap();
     fs::rename(copy, data).unwrap();
     stale.spawn_again().unwrap();
-    let refusals = [
-        "at version 3, and refuses a release that supports only version 2",
-        "protocol 6, the caller 7",
-    ];
-    for (node, refusal) in cluster.nodes.iter().zip(refusals) {
-        wait_until(refusal, || node.whole_log().contains(refusal));
-    }
+    let refusal = "at version 4, and refuses a release that supports only version 3";
+    wait_until(refusal, || cluster.nodes[0].whole_log().contains(refusal));
     assert!(ask(&cluster.nodes[1].address(), "SELECT 1").is_err());
 }
 
@@ -306,12 +306,12 @@ fn a_single_node_has_the_new_version_before_its_first_statement() {
         return;
     };
     cluster.upgrade(0);
-    assert!(cluster.is_at_version(0, 3));
+    assert!(cluster.is_at_version(0, 4));
 }
 
 #[test]
 fn definitions_keep_their_names_until_the_version_rises_and_are_then_migrated() {
-    let Some(mut cluster) = MixedCluster::start_old() else {
+    let Some(mut cluster) = MixedCluster::start("PONTOON_VERSION_2_BIN") else {
         return;
     };
     cluster.add_old(&["--role", "query"]).unwrap();

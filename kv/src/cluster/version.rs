@@ -18,7 +18,7 @@ impl ClusterVersion {
     /// The version of a cluster that stores none, and of a node that announces none.
     pub const IMPLICIT: Self = Self(2);
     /// The latest version that this release supports.
-    pub const LATEST: Self = Self(3);
+    pub const LATEST: Self = Self(4);
     /// The name of the cluster setting that holds the version, in decimal digits.
     pub const SETTING: &str = "cluster_version";
 
@@ -34,6 +34,7 @@ impl ClusterVersion {
             | Feature::Announcements
             | Feature::Stages
             | Feature::Jobs => Self(3),
+            Feature::Events => Self(4),
         }
     }
 
@@ -99,6 +100,8 @@ pub enum Feature {
     Stages,
     /// Long work is stored as jobs, which any node continues. Ranges list their changes for backups.
     Jobs,
+    /// The system range holds the event log.
+    Events,
 }
 
 impl NodeRow {

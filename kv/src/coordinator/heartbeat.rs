@@ -155,6 +155,7 @@ impl Coordinator {
         match response {
             Ok(view) => {
                 self.txn_context.renew_lease(sent_at);
+                *self.heartbeat_answered_at.lock() = self.runtime.monotonic();
                 self.learn(view).await;
             }
             Err(refusal) => {

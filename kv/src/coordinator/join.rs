@@ -13,6 +13,7 @@ use crate::cluster::{
 use crate::coordinator::Coordinator;
 use crate::coordinator::token::use_token;
 use crate::error::{Error, shutting_down};
+use crate::events::EventKind;
 use crate::keys;
 use crate::range::Refusal;
 use crate::txn::{ScanOptions, Txn, TxnOptions};
@@ -39,6 +40,25 @@ impl Coordinator {
         txn.commit().await.map(|_| ())
     }
 
+    /// Writes a node's row with another lifecycle state, and records that as an event.
+    pub(super) async fn write_state(&self, row: NodeRow, state: NodeState) -> Result<(), Error> {
+        let txn = self.txn_context.internal_txn(TxnOptions::default()).await?;
+        let txn = txn.ok_or_else(shutting_down)?;
+        let (node, address) = (row.node_store.node, &row.rpc);
+        let (kind, what) = match state {
+            NodeState::Active => (EventKind::NodeLeaving, "stays: its removal is cancelled"),
+            NodeState::Leaving => (EventKind::NodeLeaving, "is being removed from the cluster"),
+            NodeState::Gone => (EventKind::NodeRemoved, "is removed from the cluster"),
+        };
+        if state != row.state {
+            let message = format!("{node} at {address} {what}");
+            txn.record_event(kind, None, &message).await?;
+        }
+        let encoded = encode_row(&NodeRow { state, ..row })?;
+        txn.put(keys::node_key(node.0).into(), encoded)?;
+        txn.commit().await.map(drop)
+    }
+
     /// Stores what a node has reported of itself, but keeps its stored state, which an operator may just
     /// have set.
     pub(super) async fn write_reported_row(&self, mut row: NodeRow) -> Result<(), Error> {
@@ -46,7 +66,13 @@ impl Coordinator {
         let txn = txn.ok_or_else(shutting_down)?;
         let key = keys::node_key(row.node_store.node.0);
         if let Some(stored) = txn.get(&key).await? {
-            row.state = decode_row::<NodeRow>(&stored)?.state;
+            let stored: NodeRow = decode_row(&stored)?;
+            row.state = stored.state;
+            if stored.version != row.version {
+                let (node, from, to) = (row.node_store.node, &stored.version, &row.version);
+                let message = format!("{node} runs release {to} in place of {from}");
+                txn.record_event(EventKind::Upgrade, None, &message).await?;
+            }
         }
         txn.put(key.into(), encode_row(&row)?)?;
         txn.commit().await.map(drop)
@@ -97,6 +123,10 @@ impl Coordinator {
             if is_new {
                 let key = keys::node_key(row.node_store.node.0);
                 txn.put(key.into(), encode_row(&row)?)?;
+                let (node, address) = (row.node_store.node, &row.rpc);
+                let message = format!("{node} at {address} has joined the cluster");
+                txn.record_event(EventKind::NodeJoined, None, &message)
+                    .await?;
             }
             if txn.has_writes() {
                 match txn.commit().await {
@@ -106,13 +136,6 @@ impl Coordinator {
                 }
             } else {
                 txn.rollback();
-            }
-            if is_new {
-                tracing::info!(
-                    "{} at {} has joined the cluster",
-                    row.node_store.node,
-                    row.rpc
-                );
             }
             return self.join_response(row).map(CallAnswer::Joined);
         }

@@ -7,10 +7,12 @@
 //!   the range changes in progress.
 //! * `operator`: handles an administrator's requests to move a replica, transfer leadership or merge ranges.
 //! * `load_history`: keeps a range's load statistics across leader changes.
+//! * `liveness_events`: records lost nodes and a lost majority in the event log.
 //! * `token`: stores join tokens and the certificate authority.
 
 mod heartbeat;
 mod join;
+mod liveness_events;
 mod load_history;
 mod operator;
 mod reports;
@@ -20,6 +22,7 @@ mod token;
 
 pub(crate) use heartbeat::send_heartbeats;
 pub(crate) use join::{read_cluster_version, read_node_rows};
+pub(crate) use liveness_events::{record_lost_majority, record_lost_nodes};
 pub(crate) use reports::TermState;
 pub(crate) use rounds::coordinate;
 pub use state::Coordinator;

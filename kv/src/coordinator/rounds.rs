@@ -9,7 +9,7 @@ use std::time::Duration;
 use pontoon_raft::NodeId;
 
 use crate::cluster::{
-    Call, CallAnswer, ChangeKind, NodeRow, NodeState, OpenReplica, Overview, RangeReport, Report,
+    Call, CallAnswer, ChangeKind, NodeState, OpenReplica, Overview, RangeReport, Report,
     RunningChange, View,
 };
 use crate::coordinator::Coordinator;
@@ -247,7 +247,7 @@ impl Coordinator {
                 message: format!("there is no {node} in the cluster"),
             });
         };
-        self.write_rows(&[NodeRow { state, ..row }]).await?;
+        self.write_state(row, state).await?;
         if (node, state) == (self.router.id(), NodeState::Active) {
             // This also cancels a drain.
             self.router.stopping.store(false, Ordering::Relaxed);

@@ -4,6 +4,8 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
+
 use crate::coordinator::TermState;
 use crate::metadata::MetadataService;
 use crate::range::{Refusal, Replica};
@@ -26,6 +28,8 @@ pub struct Coordinator {
     /// The cluster id; 0 until it is assigned.
     pub(crate) cluster: AtomicU64,
     pub(crate) term_state: TermState,
+    /// When a heartbeat of this node was last answered, or else when the node started; on the monotonic clock.
+    pub(super) heartbeat_answered_at: Mutex<Duration>,
 }
 
 /// This node's leadership of the system range at one moment.
@@ -48,6 +52,7 @@ impl Coordinator {
             store: Arc::clone(store),
             cluster: AtomicU64::new(cluster),
             term_state: TermState::default(),
+            heartbeat_answered_at: Mutex::new(store.runtime.monotonic()),
         })
     }
 

@@ -15,6 +15,7 @@
 //! * `NodeParts`: a node's dependencies. `Bootstrap`: whether the node creates the initial ranges, waits
 //!   to be one of their replicas, or joins later.
 //! * `discard`: erases all versions of a span at once, to free disk space.
+//! * `events`: writes the node's events to the cluster.
 //! * `migrate`: brings a store of an earlier data format up to date.
 //! * `ranges`: explicit splits and merges.
 //! * `salvage`: builds the store of a new cluster from the stores of surviving nodes.
@@ -25,6 +26,7 @@
 
 mod discard;
 mod dispatch;
+mod events;
 mod handle;
 mod migrate;
 mod node;

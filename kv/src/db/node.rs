@@ -4,12 +4,12 @@ use std::sync::{Arc, Weak};
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use pontoon_raft::NodeId;
+use pontoon_raft::{Clock, NodeId};
 use tokio::task::JoinHandle;
 
 use crate::cluster::ClusterVersion;
 use crate::coordinator::{self, Coordinator};
-use crate::db::{NodeParts, upgrade};
+use crate::db::{NodeParts, events, upgrade};
 use crate::error::Error;
 use crate::metadata::{self, MetadataService};
 use crate::mvcc::LoadCommits;
@@ -36,7 +36,8 @@ pub struct Node {
     /// Requests to ranges and nodes.
     pub router: Arc<Router>,
     /// The data directory, until the node has reached its latest cluster version.
-    pub(super) pending_upgrade: tokio::sync::Mutex<Option<Arc<DataDirectory>>>,
+    pub(super) pending_upgrade: tokio::sync::Mutex<Option<upgrade::PendingUpgrade>>,
+    pub(super) clock: Arc<dyn Clock>,
     /// Dropped last: it holds the lock on the data directory, which also contains the log.
     pub(crate) engine: Arc<dyn Engine>,
 }
@@ -80,6 +81,7 @@ impl Node {
             store,
             router,
             pending_upgrade: tokio::sync::Mutex::default(),
+            clock: parts.clock,
             engine: parts.engine,
             cluster: parts.cluster,
         });
@@ -97,6 +99,7 @@ impl Node {
             runtime.spawn(coordinator::coordinate(Arc::downgrade(&node.coordinator))),
             runtime.spawn(metadata::follow(Arc::downgrade(&node.metadata))),
         ]);
+        tasks.extend(node.start_event_tasks());
         *node.tasks.lock() = tasks;
         node.store.finish_removals(&removed_ranges).await?;
         if let Some((volume, _)) = parts.disk {
@@ -106,6 +109,19 @@ impl Node {
         Ok(node)
     }
 
+    fn start_event_tasks(&self) -> Vec<JoinHandle<()>> {
+        let (runtime, queue) = (&self.router.runtime, Arc::clone(&self.router.event_queue));
+        let writer =
+            events::write_queued(Arc::downgrade(&self.txn_context), queue, runtime.clone());
+        let mut tasks = vec![runtime.spawn(writer)];
+        if self.router.peers.is_some() {
+            let weak = || Arc::downgrade(&self.coordinator);
+            tasks.push(runtime.spawn(coordinator::record_lost_nodes(weak())));
+            tasks.push(runtime.spawn(coordinator::record_lost_majority(weak())));
+        }
+        tasks
+    }
+
     /// Starts the task that raises the cluster version, unless that is the latest. A new cluster has the
     /// latest version on return, before another node can join it.
     pub(super) async fn start_upgrade(
@@ -113,10 +129,15 @@ impl Node {
         directory: Arc<DataDirectory>,
         is_new_cluster: bool,
     ) -> Result<(), Error> {
-        if self.router.view_cache.cluster_version() >= ClusterVersion::LATEST {
+        let reached = self.router.view_cache.cluster_version();
+        if reached >= ClusterVersion::LATEST {
             return Ok(());
         }
-        *self.pending_upgrade.lock().await = Some(directory);
+        *self.pending_upgrade.lock().await = Some(upgrade::PendingUpgrade {
+            directory,
+            reached,
+            is_new_cluster,
+        });
         if is_new_cluster {
             self.try_upgrade().await?;
         }
@@ -174,6 +195,9 @@ impl Node {
                 .runtime
                 .run(async move { host.shutdown().await })
                 .await;
+            if let Err(error) = self.save_events().await {
+                tracing::debug!(%error, "could not save the queued events");
+            }
             let persisted = self.store.persist().await;
             if persisted.is_ok() && !self.store.disk_budget.stats().refuses {
                 let engine = Arc::clone(&self.engine);

@@ -31,7 +31,7 @@ use pontoon_raft::{
 };
 
 use crate::cluster::{
-    ClusterVersion, JoinClient, JoinRequest, Joined, NodeRow, NotJoined, Peers, ViewCache,
+    ClusterVersion, Feature, JoinClient, JoinRequest, Joined, NodeRow, NotJoined, Peers, ViewCache,
     decode_row, encode_row,
 };
 use crate::config::DbConfig;
@@ -490,6 +490,8 @@ pub(super) fn open(
             disk: Some((volume, reserve)),
         };
         let node = Node::start(parts).await?;
+        let version = node.router.view_cache.cluster_version();
+        node.record_start(version.supports(Feature::Events)).await?;
         let is_new_cluster = is_new && identity.creates_cluster;
         node.start_upgrade(directory, is_new_cluster).await?;
         Ok(node)

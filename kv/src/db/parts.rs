@@ -13,6 +13,7 @@ use tokio::sync::mpsc::Sender;
 use crate::cluster::{CoordinatorHint, NodeRow, Peers, ViewCache};
 use crate::config::DbConfig;
 use crate::error::Error;
+use crate::events::EventQueue;
 use crate::fault::Planted;
 use crate::metadata::MetadataService;
 use crate::oracle::TimestampSource;
@@ -168,6 +169,7 @@ impl NodeParts {
             view_cache: Arc::clone(&self.view_cache),
             coordinator_hint,
             timestamps,
+            event_queue: Arc::new(EventQueue::new(self.me.node_store.node, runtime.clone())),
             planted: Planted::default(),
         })
     }

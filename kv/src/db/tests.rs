@@ -67,7 +67,7 @@ async fn open_with(path: &Path, config: DbConfig) -> Result<Db, Error> {
     }
 }
 
-async fn open(path: &Path) -> Result<Db, Error> {
+pub(super) async fn open(path: &Path) -> Result<Db, Error> {
     open_with(path, DbConfig::default()).await
 }
 
@@ -356,6 +356,47 @@ async fn the_unresolved_intents_of_format_1_keep_their_commit() {
         assert_eq!(left.unwrap(), None);
     }
     assert_eq!(std::fs::read_to_string(version).unwrap(), "pontoon 2\n");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_version_and_the_format_rise_as_far_as_all_members_support() {
+    use crate::cluster::{ClusterVersion, NodeRow, encode_row};
+    let directory = tempfile::tempdir().unwrap();
+    let db = open(directory.path()).await.unwrap();
+    let format = directory.path().join("VERSION");
+    assert_eq!(std::fs::read_to_string(&format).unwrap(), "pontoon 4\n");
+    // Another member announces a version and has marked its directory for it.
+    let announce = async |db: &Db, version: u32| {
+        let mut row = NodeRow::default();
+        row.node_store.node.0 = 2;
+        row.version = ClusterVersion(version).announced_by("0.3.0");
+        let txn = db.begin(TxnOptions::default()).await.unwrap();
+        let (node, mark) = (keys::node_key(2), keys::upgrade_mark_key(2));
+        txn.put(node.into(), encode_row(&row).unwrap()).unwrap();
+        txn.put(mark.into(), version.to_string().into()).unwrap();
+        txn.commit().await.unwrap();
+    };
+    announce(&db, 2).await;
+    let txn = db.begin(TxnOptions::default()).await.unwrap();
+    let setting = keys::setting_key(ClusterVersion::SETTING);
+    txn.delete(setting.into()).unwrap();
+    txn.commit().await.unwrap();
+    let mut batch = WriteBatch::default();
+    batch.remove(Space::Meta, keys::meta::CLUSTER_VERSION);
+    db.node().store.engine.write(batch).unwrap();
+    db.shutdown().await.unwrap();
+    drop((txn, db));
+    std::fs::write(&format, "pontoon 2\n").unwrap();
+    for version in 2..=4 {
+        let db = open(directory.path()).await.unwrap();
+        assert_eq!(db.cluster_version().0, 2.max(version - 1));
+        announce(&db, version).await;
+        db.refresh_cluster_version().await.unwrap();
+        assert_eq!(db.cluster_version().0, version);
+        let found = std::fs::read_to_string(&format).unwrap();
+        assert_eq!(found, format!("pontoon {version}\n"));
+        db.shutdown().await.unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,8 +1,8 @@
 //! Raises the [`ClusterVersion`]. Each node takes these steps until it has reached its latest version:
 //!
 //! 1. It announces that version in its node row.
-//! 2. When all members announce it, the node marks its data directory, which earlier releases then refuse,
-//!    and writes its *upgrade mark* to the system range.
+//! 2. When all members announce a version above the cluster's, the node marks its data directory for the lowest of
+//!    them. Earlier releases then refuse the directory. The node also writes its *upgrade mark* to the system range.
 //! 3. The transaction that finds the marks of all members writes the version. The other nodes read it.
 //!
 //! Invariant: the version rises only when no member can run an earlier release on its directory. A join reads
@@ -21,6 +21,7 @@ use crate::cluster::{ClusterVersion, Feature, NodeState};
 use crate::coordinator::{read_cluster_version, read_node_rows};
 use crate::db::{Db, Node};
 use crate::error::Error;
+use crate::events::EventKind;
 use crate::keys::{self, meta};
 use crate::shell::DataDirectory;
 use crate::storage::{Space, WriteBatch};
@@ -31,6 +32,15 @@ const LATEST: ClusterVersion = ClusterVersion::LATEST;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The maximum number of immediate retries after a conflict.
 const CONFLICTS_MAX: usize = 16;
+
+/// The state of a node that has not reached its latest version.
+pub(super) struct PendingUpgrade {
+    pub(super) directory: Arc<DataDirectory>,
+    /// The version that the directory is marked for and has stored.
+    pub(super) reached: ClusterVersion,
+    /// The node creates the cluster, so the first version is no upgrade.
+    pub(super) is_new_cluster: bool,
+}
 
 impl Db {
     /// The cluster version as this node knows it. It never falls, and may lag behind that of other nodes.
@@ -73,7 +83,7 @@ impl Node {
     pub(super) fn try_upgrade(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
             let mut pending = self.pending_upgrade.lock().await;
-            let Some(directory) = pending.clone() else {
+            let Some(upgrade) = pending.as_mut() else {
                 return Ok(());
             };
             for _ in 0..CONFLICTS_MAX {
@@ -81,59 +91,65 @@ impl Node {
                 let stored = read_cluster_version(&txn).await?;
                 stored.admit(LATEST)?;
                 self.router.view_cache.learn_cluster_version(stored);
-                match self.upgrade_from(stored, txn, &directory).await {
-                    Ok(true) => *pending = None,
-                    Ok(false) => {}
+                match self.upgrade_from(stored, txn, upgrade).await {
+                    Ok(reached) => upgrade.reached = reached,
                     Err(error) if error.is_retryable() => continue,
                     Err(error) => tracing::debug!(%error, "could not upgrade, will retry"),
                 }
                 break;
             }
+            pending.take_if(|upgrade| upgrade.reached >= LATEST);
             Ok(())
         })
     }
 
-    /// Steps 2 and 3, in the transaction that has read `stored`. Returns whether the upgrade is complete.
+    /// Steps 2 and 3, in the transaction that has read `stored`. Returns the version that this node has reached.
     async fn upgrade_from(
         &self,
         stored: ClusterVersion,
         txn: Txn,
-        directory: &Arc<DataDirectory>,
-    ) -> Result<bool, Error> {
+        pending: &PendingUpgrade,
+    ) -> Result<ClusterVersion, Error> {
         let others = self.other_members(&txn).await?;
-        if stored < LATEST && others.values().any(|supported| *supported < LATEST) {
-            return Ok(false);
+        let target = others.values().copied().fold(LATEST, Ord::min).max(stored);
+        if target <= pending.reached {
+            return Ok(pending.reached);
         }
-        let directory = Arc::clone(directory);
-        let mark = move || directory.mark_latest_format();
+        let directory = Arc::clone(&pending.directory);
+        let mark = move || directory.mark_format(target.0);
         self.router.runtime.try_blocking(mark).await?;
-        if stored < LATEST {
+        if stored < target {
             let mut all_are_marked = true;
             for node in others.keys() {
-                all_are_marked &= is_marked(&txn, *node).await?;
+                all_are_marked &= is_marked(&txn, *node, target).await?;
             }
             if all_are_marked {
                 let key = keys::setting_key(ClusterVersion::SETTING);
-                txn.put(key.into(), LATEST.to_string().into())?;
-            } else if !is_marked(&txn, self.id()).await? {
+                txn.put(key.into(), target.to_string().into())?;
+                if !pending.is_new_cluster {
+                    let message =
+                        format!("the cluster version has risen from {stored} to {target}");
+                    txn.record_event(EventKind::Upgrade, None, &message).await?;
+                }
+            } else if !is_marked(&txn, self.id(), target).await? {
                 let key = keys::upgrade_mark_key(self.id().0);
-                txn.put(key.into(), LATEST.to_string().into())?;
+                txn.put(key.into(), target.to_string().into())?;
             }
             txn.commit().await?;
             if !all_are_marked {
-                return Ok(false);
+                return Ok(pending.reached);
             }
         }
-        self.router.view_cache.learn_cluster_version(LATEST);
+        self.router.view_cache.learn_cluster_version(target);
         let mut batch = WriteBatch::default();
-        let encoded = LATEST.to_string().into_bytes();
+        let encoded = target.to_string().into_bytes();
         batch.put(Space::Meta, meta::CLUSTER_VERSION, encoded);
         // Needs no sync: a start that finds an earlier version reads the system range again.
         self.store.write_engine(batch).await?;
         if !others.is_empty() {
-            tracing::info!("the cluster is at version {LATEST}");
+            tracing::info!("the cluster is at version {target}");
         }
-        Ok(true)
+        Ok(target)
     }
 
     /// The latest version that each other member supports.
@@ -152,7 +168,7 @@ impl Node {
     }
 }
 
-async fn is_marked(txn: &Txn, node: NodeId) -> Result<bool, Error> {
+async fn is_marked(txn: &Txn, node: NodeId, version: ClusterVersion) -> Result<bool, Error> {
     let mark = txn.get(&keys::upgrade_mark_key(node.0)).await?;
-    Ok(ClusterVersion::decode(mark.as_deref())? >= LATEST)
+    Ok(ClusterVersion::decode(mark.as_deref())? >= version)
 }

@@ -12,6 +12,7 @@
 //! n                     cached cluster view: the nodes, and the members of the system range (range 1)
 //! o                     the node's entry in the node list (addresses, locality, roles) at its last start
 //! v                     the cluster version, as last learned
+//! e                     the events that were queued at the last shutdown; absent while the node runs
 //! x                     never has a value
 //! r ‖ range id (8) ‖ a  applied position and membership of the replica
 //! r ‖ range id (8) ‖ d  descriptor of the range as applied
@@ -138,6 +139,9 @@ pub const OWN_ROW: &[u8] = b"o";
 
 /// The cluster version that this node has last learned.
 pub const CLUSTER_VERSION: &[u8] = b"v";
+
+/// The events that were queued when the node shut down.
+pub const SAVED_EVENTS: &[u8] = b"e";
 
 /// The *kind*, or last byte, of the per-range key that holds the applied position.
 pub const APPLIED: u8 = b'a';

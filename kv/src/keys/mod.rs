@@ -15,6 +15,9 @@
 //!  0x0a    key                                        1      range boundary of SPLIT AT, which no merge removes
 //!  0x0b    table id (4)                               1      placement rule
 //!  0x0c    node id (8) ‖ slot (4)                     1      notifications of one transaction
+//!  0x0d    node id (8)                                1      upgrade mark
+//!  0x0e    'e' ‖ kind ‖ 0 ‖ timestamp (8) ‖ n (4)     1      event
+//!  0x0e    'n' ‖ node id (8)                          1      node that the event log calls lost
 //!  0x10    'v'                                        2      version of the catalog
 //!  0x10    else chosen by the SQL layer               2..    catalog rows
 //!  0x11    chosen by the SQL layer                    2..    jobs
@@ -74,7 +77,10 @@ pub use space::{
     session_lock_span, setting_key, setting_span, sql_state_prefix, system_span, table_prefix,
     table_span, used_token_key, used_token_span, user_span,
 };
-pub(crate) use space::{is_watched, upgrade_mark_key};
+pub(crate) use space::{
+    absent_node_key, absent_node_span, event_key, event_kind_span, event_order, event_span,
+    is_watched, upgrade_mark_key,
+};
 pub(crate) use span::after;
 pub use span::{Key, Span, Value};
 

@@ -1,6 +1,7 @@
 //! Prefixes of the keyspace and the functions that write them.
 
 use crate::keys::{Malformed, Span};
+use crate::timestamp::Timestamp;
 
 /// Id counters.
 pub const COUNTER: u8 = 0x01;
@@ -26,6 +27,12 @@ pub const PLACEMENT_RULE: u8 = 0x0b;
 pub const NOTIFICATION: u8 = 0x0c;
 /// Upgrade marks: the cluster version for which each node has marked its data directory.
 const UPGRADE_MARK: u8 = 0x0d;
+/// The event log, and the nodes that it calls lost.
+const EVENT: u8 = 0x0e;
+/// After [`EVENT`]: an event.
+const EVENT_ROW: u8 = b'e';
+/// After [`EVENT`]: a lost node.
+const EVENT_ABSENT_NODE: u8 = b'n';
 /// Catalog rows.
 pub const CATALOG: u8 = 0x10;
 /// The SQL layer's pending background work: markers of dropped tables and indexes whose rows are
@@ -158,6 +165,39 @@ pub fn node_key(node: u64) -> Vec<u8> {
 /// The upgrade mark of a node.
 pub(crate) fn upgrade_mark_key(node: u64) -> Vec<u8> {
     with_id(UPGRADE_MARK, node)
+}
+
+/// An event. `written` is a timestamp of its writer alone, and `position` tells that writer's events apart.
+pub(crate) fn event_key(kind: &str, written: Timestamp, position: u32) -> Vec<u8> {
+    let mut key = event_kind_span(kind).start.to_vec();
+    key.extend_from_slice(&written.0.to_be_bytes());
+    key.extend_from_slice(&position.to_be_bytes());
+    key
+}
+
+/// The end of an [`event_key`], which sorts events of all kinds in the order of their writing.
+pub(crate) fn event_order(key: &[u8]) -> &[u8] {
+    key.last_chunk::<12>().map_or(key, |order| order)
+}
+
+/// The events of one kind.
+pub(crate) fn event_kind_span(kind: &str) -> Span {
+    Span::prefix(&[&[EVENT, EVENT_ROW], kind.as_bytes(), &[0]].concat())
+}
+
+/// All events.
+pub(crate) fn event_span() -> Span {
+    Span::prefix(&[EVENT, EVENT_ROW])
+}
+
+/// Marks a node that the event log calls lost.
+pub(crate) fn absent_node_key(node: u64) -> Vec<u8> {
+    [&[EVENT, EVENT_ABSENT_NODE][..], &node.to_be_bytes()].concat()
+}
+
+/// The span of every [`absent_node_key`].
+pub(crate) fn absent_node_span() -> Span {
+    Span::prefix(&[EVENT, EVENT_ABSENT_NODE])
 }
 
 /// The row that a node writes to check that writes succeed.

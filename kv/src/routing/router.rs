@@ -9,6 +9,7 @@ use pontoon_raft::{NodeId, Peer};
 
 use crate::cluster::{CoordinatorHint, NodeRow, Peers, Roles, View, ViewCache};
 use crate::config::DbConfig;
+use crate::events::{EventKind, EventQueue};
 use crate::fault::Planted;
 use crate::oracle::TimestampSource;
 use crate::range::{LocalReplicas, Replica, SYSTEM_RANGE};
@@ -40,6 +41,8 @@ pub struct Router {
     /// Which node to try next as the coordinator.
     pub(crate) coordinator_hint: Arc<CoordinatorHint>,
     pub(crate) timestamps: Arc<dyn TimestampSource>,
+    /// The events that this node has yet to write to the cluster.
+    pub(crate) event_queue: Arc<EventQueue>,
     /// The bug that a test has injected, if any.
     pub(crate) planted: Planted,
 }
@@ -51,6 +54,11 @@ impl Router {
     /// The node id.
     pub fn id(&self) -> NodeId {
         self.me.node_store.node
+    }
+
+    /// Logs an event and queues it for the cluster's [event log](crate::events). Never blocks and never fails.
+    pub fn record_event(&self, kind: EventKind, message: impl AsRef<str>) {
+        self.event_queue.record(kind, message.as_ref());
     }
 
     /// This node's roles.

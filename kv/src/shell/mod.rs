@@ -222,12 +222,20 @@ pub(crate) fn abort(message: &str) -> ! {
     std::process::abort()
 }
 
-/// The format of a data directory that may hold the forms of the latest cluster version.
-const FORMAT: &str = "pontoon 3";
-/// The format of a directory whose cluster still admits the previous release.
-const FORMAT_2: &str = "pontoon 2";
-/// The format before it, which opening the store migrates.
-const FORMAT_1: &str = "pontoon 1";
+/// The latest format of a data directory. One of format N may hold the forms of cluster version N.
+const FORMAT: u32 = 4;
+/// The format to which opening the store migrates format 1.
+const FORMAT_MIGRATED: u32 = 2;
+
+/// The line of the file `VERSION` that names a format.
+fn format_line(format: u32) -> String {
+    format!("pontoon {format}")
+}
+
+/// The format that the content of `VERSION` names, if this release reads it.
+fn known_format(found: &str) -> Option<u32> {
+    (1..=FORMAT).find(|format| found.trim() == format_line(*format))
+}
 
 /// A data directory that this process has locked exclusively.
 #[derive(Debug)]
@@ -254,13 +262,15 @@ impl DataDirectory {
         let lock = lock(path)?;
         let version = path.join("VERSION");
         match fs::read_to_string(&version) {
-            Ok(found) if [FORMAT, FORMAT_2].contains(&found.trim()) => {}
+            Ok(found) if known_format(&found) >= Some(FORMAT_MIGRATED) => {}
             // Marked before the first change, so that an older release never opens a migrated store.
-            Ok(found) if found.trim() == FORMAT_1 => write_durably(path, &version, FORMAT_2)?,
+            Ok(found) if known_format(&found).is_some() => {
+                write_durably(path, &version, &format_line(FORMAT_MIGRATED))?;
+            }
             Ok(found) => {
                 let message = format!(
                     "data directory {} was written by another version: its format is \"{}\", \
-                     this program reads \"{FORMAT}\"; start the version that wrote it",
+                     this program reads \"pontoon {FORMAT}\"; start the version that wrote it",
                     path.display(),
                     found.trim().chars().take(40).collect::<String>()
                 );
@@ -268,7 +278,7 @@ impl DataDirectory {
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 refuse_foreign(path)?;
-                write_durably(path, &version, FORMAT)?;
+                write_durably(path, &version, &format_line(FORMAT))?;
             }
             Err(error) => return Err(cannot("read", &version, &error)),
         }
@@ -278,11 +288,11 @@ impl DataDirectory {
         })
     }
 
-    /// Makes earlier releases refuse the directory. Blocks on the disk.
-    pub(crate) fn mark_latest_format(&self) -> Result<(), Error> {
+    /// Makes the releases before `format` refuse the directory. The format never falls. Blocks on the disk.
+    pub(crate) fn mark_format(&self, format: u32) -> Result<(), Error> {
         let version = self.join("VERSION");
-        if !fs::read_to_string(&version).is_ok_and(|found| found.trim() == FORMAT) {
-            return write_durably(&self.path, &version, FORMAT);
+        if !fs::read_to_string(&version).is_ok_and(|found| known_format(&found) >= Some(format)) {
+            return write_durably(&self.path, &version, &format_line(format));
         }
         // An earlier attempt may have ended between its rename and its sync.
         let synced = File::open(&self.path).and_then(|directory| directory.sync_all());

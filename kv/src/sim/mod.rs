@@ -33,6 +33,7 @@
 //! * `table_locks` tests that a migration under a table lock loses no row, and `loads` that loads are atomic.
 //! * `watcher` checks metadata watches, which deliver the changes of the cluster metadata.
 //! * `written` copies a table by listing the versions that commits have written.
+//! * `events` tests the event log.
 //! * `cached_span` checks span watches, which record the keys written in a span.
 //! * `deadline` tests that a request's retries share one deadline, and `session_locks` advisory locks.
 
@@ -47,6 +48,7 @@ mod check;
 mod clients;
 mod cluster;
 mod deadline;
+mod events;
 mod invariants;
 mod loads;
 mod locks;

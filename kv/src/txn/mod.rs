@@ -24,6 +24,7 @@
 //! * `LongWait`: a long lock wait, reported to a `WaitObserver`.
 //! * `LeaderSpan`: the part of a span that lies in one range.
 //! * `large`: commits transactions that are too large for memory or for one Raft command.
+//! * `events`: events that are recorded if the transaction commits.
 //! * `prefetch`: reads and locks the rows of the next statements in one request.
 //! * `WrittenScan`: lists the versions that were written since a timestamp, for backups.
 //! * `sweep_abandoned`: the task that cleans up abandoned intents and row locks.
@@ -41,6 +42,7 @@ mod catalog_dependencies;
 mod commit;
 mod context;
 mod deadlock;
+mod events;
 mod feature;
 mod large;
 mod lock;

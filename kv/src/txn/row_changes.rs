@@ -81,9 +81,14 @@ impl Txn {
             .any(|(known, _)| *known == table)
     }
 
-    /// Adds the changes of this transaction, which has committed, to the node's.
+    /// Adds the changes of this transaction, which has committed, to the node's, and logs its events.
     pub(super) fn publish_row_changes(&self) {
-        for (table, changes) in std::mem::take(&mut self.inner.state.lock().row_changes) {
+        let mut state = self.inner.state.lock();
+        let events = std::mem::take(&mut state.events);
+        let row_changes = std::mem::take(&mut state.row_changes);
+        drop(state);
+        self.publish_events(events);
+        for (table, changes) in row_changes {
             let mut tables = self.inner.txn_context.row_changes.0.lock();
             if tables.len() > TABLES_MAX {
                 tables.pop_first();

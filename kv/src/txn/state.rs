@@ -20,6 +20,7 @@ use crate::txn::absent::AbsentKeys;
 use crate::txn::api::TxnOptions;
 use crate::txn::buffer::{WriteBuffer, WriteView};
 use crate::txn::catalog_dependencies::CatalogDependencies;
+use crate::txn::events::UncommittedEvent;
 use crate::txn::long_wait::WaitObserver;
 use crate::txn::object_locks::LockedTableReads;
 use crate::txn::prefetch::Prefetched;
@@ -69,6 +70,8 @@ pub(super) struct State {
     pub(super) provisional_reads: Option<Box<ReadSet>>,
     /// The rows that it has changed, by table.
     pub(super) row_changes: SmallVec<[(u32, RowChanges); 2]>,
+    /// The events that it has recorded.
+    pub(super) events: Vec<UncommittedEvent>,
     pub(super) locked_table_reads: LockedTableReads,
     /// Keys locked at local leaders, in order of acquisition.
     pub(super) locks: Vec<Bytes>,

@@ -180,6 +180,7 @@ impl Txn {
             reads: ReadSet::of_first_statement(),
             provisional_reads: None,
             row_changes: SmallVec::new(),
+            events: Vec::new(),
             locked_table_reads: LockedTableReads::default(),
             locks: Vec::new(),
             has_compressed_locks: false,
@@ -530,6 +531,7 @@ impl Txn {
         state.announced.clear();
         state.locked_table_reads.roll_back_to(savepoint);
         let released = state.locks.split_off(saved.locks.min(state.locks.len()));
+        state.undo_events(savepoint);
         drop(guard);
         self.inner.release(&released);
         Ok(())
@@ -550,6 +552,7 @@ impl Txn {
         state.writes.restore(&saved.writes);
         state.private.restore(&saved.private);
         state.referenced.clear();
+        state.undo_events(savepoint);
         Ok(())
     }
 

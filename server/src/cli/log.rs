@@ -28,7 +28,7 @@ const REMEMBERED_MAX: usize = 4_096;
 const HEALTH: &str = "pontoon::health";
 
 /// Module path prefixes, each with the component name that its log lines show. The first match counts.
-const COMPONENTS: [(&str, &str); 25] = [
+const COMPONENTS: [(&str, &str); 26] = [
     (HEALTH, "cluster"),
     ("pontoon::rpc", "network"),
     ("pontoon::certs", "certificates"),
@@ -39,6 +39,7 @@ const COMPONENTS: [(&str, &str); 25] = [
     ("pontoon_sql", "sql"),
     ("pontoon_exec", "sql"),
     ("pontoon_base", "sql"),
+    ("pontoon_kv::events", "events"),
     ("pontoon_kv::coordinator", "cluster"),
     ("pontoon_kv::metadata", "cluster"),
     ("pontoon_kv::store::drain", "cluster"),

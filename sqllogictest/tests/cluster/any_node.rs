@@ -5,7 +5,7 @@ use super::{Cluster, wait_for};
 #[test]
 fn a_joined_node_has_the_cluster_version_and_no_page_shows_key_values() {
     let cluster = Cluster::start(2);
-    assert_eq!(cluster.metric_of(1, "pontoon_cluster_version"), 3);
+    assert_eq!(cluster.metric_of(1, "pontoon_cluster_version"), 4);
     let mut client = cluster.client(0);
     client.query("CREATE TABLE t (k text PRIMARY KEY)").unwrap();
     client

@@ -34,6 +34,7 @@ fn kept_spans() -> Vec<Span> {
         keys::setting_span(),
         keys::pinned_split_span(),
         keys::placement_rule_span(),
+        keys::event_span(),
     ]);
     kept
 }
