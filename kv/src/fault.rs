@@ -30,6 +30,8 @@ pub(crate) enum Fault {
     /// The session locks (advisory locks) of an unresponsive node are taken over before that node's liveness lease
     /// expires.
     EarlyLockTakeover,
+    /// A commit checks its session locks only before it is sent.
+    UnfencedCommit,
     /// A late intent is written despite a rollback record.
     IntentAfterRollback,
     /// A large transaction takes its commit timestamp while its primary intent is still marked open, which

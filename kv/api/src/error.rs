@@ -103,6 +103,9 @@ pub enum Error {
         /// The id of the node with the full disk.
         node: u64,
     },
+    /// A session lock that fences the commit may have passed to another session. Nothing was committed (57P01).
+    #[error("could not commit because the advisory locks of this session were lost")]
+    SessionLockLost,
 }
 
 /// The kind of conflict between two transactions.

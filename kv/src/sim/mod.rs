@@ -36,6 +36,7 @@
 //! * `events` tests the event log.
 //! * `cached_span` checks span watches, which record the keys written in a span.
 //! * `deadline` tests that a request's retries share one deadline, and `session_locks` advisory locks.
+//! * `fence` tests that no write commits after its session's lock has passed to another session.
 
 #![expect(
     clippy::disallowed_methods,
@@ -49,6 +50,7 @@ mod clients;
 mod cluster;
 mod deadline;
 mod events;
+mod fence;
 mod invariants;
 mod loads;
 mod locks;

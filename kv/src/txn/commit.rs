@@ -1,11 +1,14 @@
 //! Commit and rollback. A transaction within one range commits with one Raft command. One that spans ranges
 //! first writes intents ([`multi_range`]); a large one does so too, in batches read from its spill files.
+//! So does one that session locks fence: its gateway has to check them after it takes the commit timestamp.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 
 use crate::error::Error;
+use crate::fault::Fault;
 use crate::keys;
 use crate::range::{COMMAND_BYTES_MAX, CommitRequest, ReadEntry, Refusal};
 use crate::routing::{Deadline, PushPolicy, Route};
@@ -15,6 +18,7 @@ use crate::txn::api::CommitInfo;
 use crate::txn::buffer::WriteBuffer;
 use crate::txn::catalog_dependencies::CatalogDependencies;
 use crate::txn::multi_range::{self, WriteSet};
+use crate::txn::session_lock::{SessionLock, check_held};
 use crate::txn::state::{HeldLocks, State};
 use crate::txn::transaction::Txn;
 
@@ -91,9 +95,19 @@ impl Drop for CommitTimer<'_> {
 impl Txn {
     /// Makes all writes visible at one timestamp, durably, or none. After a conflict the locks stay, for
     /// [`Self::begin_retry`], until the transaction is dropped or rolled back.
-    pub async fn commit(&self) -> Result<CommitInfo, Error> {
+    pub fn commit(&self) -> impl Future<Output = Result<CommitInfo, Error>> {
+        self.commit_under(&[])
+    }
+
+    /// [`Self::commit`] for a session that holds the locks of `fence`. The writes commit before any of them
+    /// passes to another session, or never. That also holds if the outcome is unknown and the caller then
+    /// releases the locks.
+    ///
+    /// # Errors
+    /// Also [`Error::SessionLockLost`].
+    pub async fn commit_under(&self, fence: &[Arc<SessionLock>]) -> Result<CommitInfo, Error> {
         let mut locks = HeldLocks::none(&self.inner);
-        let committed = self.commit_with_locks(&mut locks).await;
+        let committed = self.commit_with_locks(&mut locks, fence).await;
         if let Err(Error::Conflict { .. }) = committed {
             locks.put_into(&mut self.inner.state.lock());
         } else if committed.is_ok() {
@@ -105,6 +119,7 @@ impl Txn {
     async fn commit_with_locks<'a>(
         &'a self,
         locks: &mut HeldLocks<'a>,
+        fence: &[Arc<SessionLock>],
     ) -> Result<CommitInfo, Error> {
         if self.would_block_others() {
             // If spilling fails for lack of space, the writes stay in memory; one command may still be
@@ -130,7 +145,7 @@ impl Txn {
         };
         let Some(((request, dependencies), read)) = taken else {
             let _timer = CommitTimer::start(&self.inner.txn_context);
-            return self.commit_large(locks).await;
+            return self.commit_large(locks, fence).await;
         };
         if request.writes.is_empty() {
             return Ok(CommitInfo { timestamp: read });
@@ -138,7 +153,8 @@ impl Txn {
         let _timer = CommitTimer::start(&self.inner.txn_context);
         let router = &self.inner.txn_context.router;
         let deadline = &router.deadline();
-        let timestamp = match self.sole_range(&request)? {
+        let fence = self.needed_fence(fence)?;
+        let timestamp = match self.sole_range(&request)?.filter(|_| fence.is_empty()) {
             Some(route) => match router.commit(&route, &request, deadline).await {
                 Ok(committed) => {
                     if committed.unlocked {
@@ -152,9 +168,21 @@ impl Txn {
                         .await?
                 }
             },
-            None => self.commit_multi_range(request, dependencies).await?,
+            None => self.commit_multi_range(request, dependencies, fence).await?,
         };
         Ok(CommitInfo { timestamp })
+    }
+
+    /// The locks that the commit has to check; fails early if one is lost. A standalone node needs no fence: it
+    /// loses no lock, and takes the commit timestamp under latches within the caller's future.
+    fn needed_fence<'a>(
+        &self,
+        fence: &'a [Arc<SessionLock>],
+    ) -> Result<&'a [Arc<SessionLock>], Error> {
+        check_held(fence)?;
+        let router = &self.inner.txn_context.router;
+        let is_needed = router.peers.is_some() && !router.planted.has(Fault::UnfencedCommit);
+        Ok(if is_needed { fence } else { &[] })
     }
 
     /// Whether to commit in batches although the writes fit into one command: they are large, and would
@@ -195,6 +223,7 @@ impl Txn {
     fn commit_large<'a: 'b, 'b>(
         &'a self,
         locks: &'b mut HeldLocks<'a>,
+        fence: &'b [Arc<SessionLock>],
     ) -> BoxFuture<'b, Result<CommitInfo, Error>> {
         Box::pin(async move {
             self.spill_to_disk().await?;
@@ -210,8 +239,9 @@ impl Txn {
             };
             let (txn_context, start) = (&self.inner.txn_context, self.inner.start);
             let written = WriteSet::Large(writes);
+            let fence = self.needed_fence(fence)?;
             let timestamp =
-                multi_range::commit(txn_context, start, &written, &reads, dependencies).await?;
+                multi_range::commit(txn_context, start, &written, &reads, dependencies, fence).await?;
             Ok(CommitInfo { timestamp })
         })
     }
@@ -250,7 +280,7 @@ impl Txn {
                     }
                 }
                 let Some(route) = self.sole_range(&request)? else {
-                    return self.commit_multi_range(request, dependencies).await;
+                    return self.commit_multi_range(request, dependencies, &[]).await;
                 };
                 match txn_context.router.commit(&route, &request, deadline).await {
                     Ok(committed) => return Ok(committed.timestamp),
@@ -260,11 +290,12 @@ impl Txn {
         })
     }
 
-    fn commit_multi_range(
-        &self,
+    fn commit_multi_range<'a>(
+        &'a self,
         request: CommitRequest,
         dependencies: Option<CatalogDependencies>,
-    ) -> BoxFuture<'_, Result<Timestamp, Error>> {
+        fence: &'a [Arc<SessionLock>],
+    ) -> BoxFuture<'a, Result<Timestamp, Error>> {
         Box::pin(async move {
             let CommitRequest {
                 start,
@@ -279,6 +310,7 @@ impl Txn {
                 &written,
                 &reads,
                 dependencies,
+                fence,
             )
             .await
         })

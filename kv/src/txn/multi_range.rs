@@ -6,6 +6,7 @@
 //!  1 prewrite   intents in all written ranges, in parallel, each naming the primary key
 //!  2 timestamp  take the commit timestamp c once all intents are written
 //!  3 validate   no read span has a newer version up to c, or another transaction's intent
+//!               and the session's advisory locks, its *fence*, are still held at c
 //!  4 decide     write the record at the primary key; that range's intents become versions at c
 //!  5 resolve    the other intents, after the acknowledgement; then remove the record
 //! ```
@@ -47,6 +48,7 @@ use crate::txn::TxnContext;
 use crate::txn::buffer::WriteView;
 use crate::txn::catalog_dependencies::CatalogDependencies;
 use crate::txn::large::in_order;
+use crate::txn::session_lock::{SessionLock, check_held_at};
 
 /// Keys that an async commit writes, at most: the intent at its primary key names them all.
 const ASYNC_KEYS_MAX: usize = 256;
@@ -130,8 +132,8 @@ pub(super) struct Commit {
     unrecorded: bool,
 }
 
-/// Commits a transaction whose reads and writes span several ranges, or whose writes have spilled, and
-/// returns its commit timestamp. `start` is its start timestamp.
+/// Commits a transaction whose reads and writes span several ranges, whose writes have spilled, or that has a
+/// `fence`, and returns its commit timestamp. `start` is its start timestamp.
 ///
 /// # Errors
 /// [`Error::Conflict`] on a conflict with another transaction; [`Error::Ambiguous`] when the decision was
@@ -142,6 +144,7 @@ pub(super) async fn commit(
     written: &WriteSet,
     reads: &[ReadEntry],
     dependencies: Option<CatalogDependencies>,
+    fence: &[Arc<SessionLock>],
 ) -> Result<Timestamp, Error> {
     let mut commit = Commit {
         txn_context: Arc::clone(txn_context),
@@ -152,7 +155,7 @@ pub(super) async fn commit(
         known_outcome: None,
         unrecorded: false,
     };
-    commit.run(written, reads, dependencies).await
+    commit.run(written, reads, dependencies, fence).await
 }
 
 /// Groups writes by range.
@@ -191,6 +194,7 @@ impl Commit {
         written: &WriteSet,
         reads: &[ReadEntry],
         dependencies: Option<CatalogDependencies>,
+        fence: &[Arc<SessionLock>],
     ) -> Result<Timestamp, Error> {
         let changes_catalog = written.changes_catalog()?;
         // A known catalog change needs validation, which rules out an async commit. A change that this node
@@ -199,7 +203,8 @@ impl Commit {
         let is_catalog_unchanged = dependencies
             .as_ref()
             .is_none_or(|dependencies| catalog_changed_at <= dependencies.at);
-        let async_writes = match reads.is_empty() && !changes_catalog && is_catalog_unchanged {
+        let validates = !reads.is_empty() || !fence.is_empty();
+        let async_writes = match !validates && !changes_catalog && is_catalog_unchanged {
             true => written.async_writes(),
             false => None,
         };
@@ -212,7 +217,7 @@ impl Commit {
                     Some(writes) => self.commit_async(writes, dependencies).await,
                     None => {
                         let dependencies = dependencies.as_ref();
-                        let decided = self.prewrite_and_decide(written, reads, dependencies);
+                        let decided = self.prewrite_and_decide(written, reads, dependencies, fence);
                         decided.await
                     }
                 }
@@ -267,6 +272,7 @@ impl Commit {
         written: &WriteSet,
         reads: &[ReadEntry],
         dependencies: Option<&CatalogDependencies>,
+        fence: &[Arc<SessionLock>],
     ) -> Result<Outcome, Error> {
         let router = &self.txn_context.router;
         let early = match router.planted.has(Fault::EarlyTimestamps) {
@@ -299,6 +305,10 @@ impl Commit {
             let reads = dependencies.reads();
             let valid = router.validate(&reads, self.start, commit, true).await;
             valid.map_err(unambiguous)?;
+        }
+        if !fence.is_empty() {
+            let held = check_held_at(&self.txn_context, fence, commit).await;
+            held.map_err(unambiguous)?;
         }
         #[cfg(test)]
         if let late_ms @ 1.. = router.planted.decides_late_ms.load(Ordering::Relaxed) {

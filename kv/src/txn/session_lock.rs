@@ -12,6 +12,12 @@
 //! has ended or its node is considered dead. By then that node knows that its lease has expired
 //! ([`SessionLock::is_held`]). This holds because each entry is written by a serializable transaction that
 //! reads all others and queries their nodes.
+//!
+//! A commit is *fenced* by the locks of its session ([`Txn::commit_under`]).
+//!
+//! Invariant: a fenced transaction commits only if the entry of each lock exists at its commit timestamp, and all
+//! its intents are written before that timestamp is taken. So the next holder reads above it, and meets its
+//! intents or versions, however late the decision arrives.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -76,6 +82,8 @@ pub struct SessionLock {
     held: Mutex<Option<HeldMode>>,
     /// A holder entry may have been written, so dropping the lock queues its removal.
     may_have_entry: AtomicBool,
+    /// A commit has found that another session removed the entry.
+    is_taken_over: AtomicBool,
 }
 
 impl SessionLock {
@@ -96,6 +104,7 @@ impl SessionLock {
             key: keys::session_lock_key(name).into(),
             held: Mutex::default(),
             may_have_entry: AtomicBool::default(),
+            is_taken_over: AtomicBool::default(),
         })
     }
 
@@ -110,11 +119,13 @@ impl SessionLock {
     /// Cancellation: a previously held mode stays held.
     ///
     /// # Errors
-    /// [`Error::LockNotAvailable`] on timeout, [`Error::Deadlock`].
+    /// [`Error::LockNotAvailable`] on timeout, [`Error::Deadlock`], [`Error::SessionLockLost`] if the mode
+    /// that it upgrades was lost.
     pub fn take(&self, exclusive: bool, wait: LockWait) -> BoxFuture<'_, Result<bool, Error>> {
         Box::pin(async move {
             let enough = |held: HeldMode| held.exclusive || !exclusive;
-            if self.held.lock().is_some_and(enough) {
+            let before = *self.held.lock();
+            if before.is_some_and(enough) {
                 return Ok(true);
             }
             let txn_context = self.txn.txn_context();
@@ -132,8 +143,17 @@ impl SessionLock {
             let mut timer = self.txn.time_wait(&self.key, strength(exclusive));
             loop {
                 let lease_epoch = txn_context.wait_for_lease().await?;
+                // A new entry would hide that other sessions may have held the lock meanwhile.
+                if before.is_some_and(|held| held.lease_epoch != lease_epoch) {
+                    return Err(Error::SessionLockLost);
+                }
                 self.may_have_entry.store(true, Ordering::Relaxed);
-                let others = add_holder(txn_context, &self.key, me).boxed().await?;
+                let others = add_holder(txn_context, &self.key, me, before.is_some());
+                let others = others.boxed().await.inspect_err(|error| {
+                    if matches!(error, Error::SessionLockLost) {
+                        self.is_taken_over.store(true, Ordering::Relaxed);
+                    }
+                })?;
                 if others.is_empty() {
                     *self.held.lock() = Some(HeldMode {
                         exclusive,
@@ -168,9 +188,9 @@ impl SessionLock {
     /// hold it.
     pub fn is_held(&self) -> bool {
         let lease_epoch = self.txn.txn_context().valid_lease();
-        self.held
-            .lock()
-            .is_some_and(|held| lease_epoch == Some(held.lease_epoch))
+        let held = *self.held.lock();
+        held.is_some_and(|held| lease_epoch == Some(held.lease_epoch))
+            && !self.is_taken_over.load(Ordering::Relaxed)
     }
 
     /// Releases the row lock at a remote leader and drops this handle. The session lock is free on return
@@ -200,6 +220,34 @@ impl Drop for SessionLock {
     }
 }
 
+/// Fails with [`Error::SessionLockLost`] if this node knows that one of the locks is lost.
+pub(super) fn check_held(locks: &[Arc<SessionLock>]) -> Result<(), Error> {
+    match locks.iter().all(|lock| lock.is_held()) {
+        true => Ok(()),
+        false => Err(Error::SessionLockLost),
+    }
+}
+
+/// Fails with [`Error::SessionLockLost`] unless every lock has its entry at `commit`. No clock decides that.
+pub(super) fn check_held_at<'a>(
+    txn_context: &'a Arc<TxnContext>,
+    locks: &'a [Arc<SessionLock>],
+    commit: Timestamp,
+) -> BoxFuture<'a, Result<(), Error>> {
+    Box::pin(async move {
+        let keys = Vec::from_iter(locks.iter().map(|lock| lock.key.clone()));
+        let reader = Txn::begin_at(txn_context, commit, false);
+        for (lock, stored) in locks.iter().zip(reader.multi_get(&keys).await?) {
+            let holders: Vec<Holder> = stored.map_or(Ok(Vec::new()), |row| decode_row(&row))?;
+            let own = lock.txn.start_timestamp();
+            if holders.iter().all(|holder| holder.owner.txn != own) {
+                lock.is_taken_over.store(true, Ordering::Relaxed);
+            }
+        }
+        check_held(locks)
+    })
+}
+
 async fn holders(txn: &Txn, key: &[u8]) -> Result<Vec<Holder>, Error> {
     match txn.get(key).await? {
         Some(stored) => decode_row(&stored),
@@ -215,16 +263,21 @@ fn store(txn: &Txn, key: Key, holders: &[Holder]) -> Result<(), Error> {
     }
 }
 
-/// Writes a holder entry and returns an empty list, or returns the conflicting holders.
+/// Writes a holder entry and returns an empty list, or returns the conflicting holders. An upgrade requires the
+/// entry that it replaces.
 async fn add_holder(
     txn_context: &Arc<TxnContext>,
     key: &Key,
     me: Holder,
+    is_upgrade: bool,
 ) -> Result<Vec<Owner>, Error> {
     let mut attempt = 0;
     loop {
         let txn = Txn::begin(txn_context, TxnOptions::default()).await?;
         let mut all = holders(&txn, key).await?;
+        if is_upgrade && all.iter().all(|holder| holder.owner.txn != me.owner.txn) {
+            return Err(Error::SessionLockLost);
+        }
         all.retain(|holder| holder.owner.txn != me.owner.txn);
         let is_compatible = |holder: &Holder| !(me.exclusive || holder.exclusive);
         let (mut compatible, conflicting): (Vec<_>, Vec<_>) =

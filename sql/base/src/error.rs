@@ -444,6 +444,7 @@ impl From<pontoon_kv_api::Error> for SqlError {
             Kv::LowDiskSpace { .. } | Kv::ReplicaFull { .. } | Kv::DiskFull => SqlState::DISK_FULL,
             Kv::Storage { .. } | Kv::NotAdmitted { .. } => SqlState::IO_ERROR,
             Kv::Cancelled => SqlState::QUERY_CANCELED,
+            Kv::SessionLockLost => SqlState::ADMIN_SHUTDOWN,
             Kv::KeyTooLong { .. } | Kv::ValueTooLong { .. } => SqlState::PROGRAM_LIMIT_EXCEEDED,
         };
         let error = Self::new(state, e.to_string());
@@ -457,6 +458,9 @@ impl From<pontoon_kv_api::Error> for SqlError {
                     format!("history before {from} is no longer retained"),
                 )
             }
+            Kv::SessionLockLost => error
+                .with_detail("The node had no contact with the others for several seconds.")
+                .with_hint("Connect again, and take the locks again."),
             Kv::Deadlock { detail } => error
                 .with_detail(detail)
                 .with_hint("See server log for query details."),

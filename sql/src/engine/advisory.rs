@@ -6,6 +6,8 @@
 //! After a conflict the session may rerun a statement, or all statements of the transaction (a *replay*). The
 //! first attempt's lock and unlock calls stay in effect and must not count twice. The transaction's calls are
 //! therefore recorded with their results, and a repeated call returns the recorded result.
+//!
+//! The locks fence the session's commits ([`AdvisoryLocks::fence`]).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -15,7 +17,7 @@ use futures::FutureExt;
 use parking_lot::Mutex;
 use pontoon_base::error::{Severity, SqlError, SqlState};
 use pontoon_catalog::advisory::name;
-use pontoon_kv::{LockWait, SessionLock};
+use pontoon_kv::{LockWait, SessionLock, Txn};
 use pontoon_types::context::advisory::{AdvisoryCall, AdvisoryLock};
 
 use super::lock_log::LockLog;
@@ -69,13 +71,17 @@ struct State {
     previous_calls: VecDeque<(AdvisoryCall, bool)>,
     /// A lock was acquired after the transaction took its read timestamp.
     snapshot_stale: bool,
+    /// A lock was lost before its release, so what the session did under it was not protected.
+    has_released_lost_lock: bool,
 }
 
 impl State {
     /// Removes and returns a lock if no holds remain.
     fn take_free(&mut self, lock: &AdvisoryLock) -> Option<Arc<SessionLock>> {
         self.held.get(lock).filter(|held| held.is_free())?;
-        self.held.remove(lock).map(|held| held.lock)
+        let free = self.held.remove(lock)?.lock;
+        self.has_released_lost_lock |= !free.is_held();
+        Some(free)
     }
 
     /// Drops the transaction-level holds from index `from` on; returns the locks to release.
@@ -298,8 +304,32 @@ impl AdvisoryLocks {
 
     /// Whether a lock was lost because this node's lease lapsed, so that another session may hold it.
     pub(crate) fn has_lost_lock(&self) -> bool {
-        self.state()
-            .is_some_and(|state| state.held.values().any(|held| !held.lock.is_held()))
+        self.state().is_some_and(|state| {
+            state.has_released_lost_lock || state.held.values().any(|held| !held.lock.is_held())
+        })
+    }
+
+    /// The locks under which the session commits a write ([`Txn::commit_under`]).
+    ///
+    /// # Errors
+    /// `57P01` if the session has released a lock that it had lost.
+    pub(crate) fn fence(&self) -> Result<Vec<Arc<SessionLock>>, SqlError> {
+        let Some(state) = self.state() else {
+            return Ok(Vec::new());
+        };
+        if state.has_released_lost_lock {
+            return Err(pontoon_kv::Error::SessionLockLost.into());
+        }
+        let held = state.held.values();
+        Ok(held.map(|held| Arc::clone(&held.lock)).collect())
+    }
+
+    /// [`Self::fence`], which is empty for a transaction that only reads.
+    pub(crate) fn fence_of(&self, txn: &Txn) -> Result<Vec<Arc<SessionLock>>, SqlError> {
+        match self.used.load(Ordering::Acquire) && txn.has_writes() {
+            true => self.fence(),
+            false => Ok(Vec::new()),
+        }
     }
 }
 

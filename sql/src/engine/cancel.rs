@@ -11,17 +11,19 @@ use std::thread::{self, Thread};
 use pontoon_base::error::SqlError;
 use pontoon_base::interrupt::Interrupts;
 use pontoon_base::scheduling;
+use pontoon_kv::SessionLock;
 
-/// Commits, and reports an unknown outcome if `statement_timeout` expires first. As in PostgreSQL, a
-/// cancel request does not interrupt a commit.
+/// Commits under the session's `fence`, and reports an unknown outcome if `statement_timeout` expires first. As
+/// in PostgreSQL, a cancel request does not interrupt a commit.
 pub(crate) async fn await_commit(
     interrupts: &Interrupts,
     txn: &pontoon_kv::Txn,
+    fence: &[Arc<SessionLock>],
 ) -> Result<pontoon_kv::Timestamp, SqlError> {
     let committed = match interrupts.deadline {
-        None => txn.commit().await,
+        None => txn.commit_under(fence).await,
         Some(deadline) => {
-            let committed = tokio::time::timeout_at(deadline.into(), txn.commit()).await;
+            let committed = tokio::time::timeout_at(deadline.into(), txn.commit_under(fence)).await;
             committed.map_err(|_| ambiguous_commit_error())?
         }
     };

@@ -260,14 +260,15 @@ impl SharedSession {
             !batch.messages.is_empty() && txn.has_writes() && !txn.options().read_only
         });
         if let (Some(txn), None) = (txn, carrier) {
-            await_commit(interrupts, txn).await?;
+            await_commit(interrupts, txn, &self.advisory.fence_of(txn)?).await?;
         }
+        let (notifier, fence) = (&channels.notifier, || self.advisory.fence());
         let commit = match carrier {
             _ if batch.messages.is_empty() => None,
-            Some(txn) => Some(channels.notifier.commit(txn, &batch, interrupts).await?),
+            Some(txn) => Some(notifier.commit(txn, &batch, interrupts, &fence()?).await?),
             None => {
                 let txn = self.engine.db.begin(TxnOptions::default()).await?;
-                Some(channels.notifier.commit(&txn, &batch, interrupts).await?)
+                Some(notifier.commit(&txn, &batch, interrupts, &fence()?).await?)
             }
         };
         channels.apply_changes();

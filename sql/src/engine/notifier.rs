@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::interrupt::Interrupts;
 use pontoon_kv::cluster::{Topic, WatchResponse, WatchedKind};
-use pontoon_kv::{Db, Timestamp, Txn, keys};
+use pontoon_kv::{Db, SessionLock, Timestamp, Txn, keys};
 use pontoon_plan::result::Notification;
 use pontoon_types::Oid;
 use serde::{Deserialize, Serialize};
@@ -140,6 +140,7 @@ impl Notifier {
         txn: &Txn,
         batch: &NotificationBatch,
         interrupts: &Interrupts,
+        fence: &[Arc<SessionLock>],
     ) -> Result<Timestamp, SqlError> {
         let value = postcard::to_extend(batch, Vec::new()).map_err(SqlError::internal)?;
         let (written, slot) = self.take_slot(txn.read_timestamp());
@@ -147,7 +148,7 @@ impl Notifier {
             keys::notification_key(self.db.node().id().0, slot).into(),
             value.into(),
         )?;
-        let committed = await_commit(interrupts, txn).await;
+        let committed = await_commit(interrupts, txn, fence).await;
         let written = match &committed {
             Ok(commit) => Some(*commit),
             // The slot may still be written, so it stays out of use.

@@ -18,7 +18,7 @@ use pontoon_catalog::desc::SequenceDesc;
 use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_catalog::store::rows::{self, RowKind};
 use pontoon_catalog::store::uncommitted::schema_conflict;
-use pontoon_kv::{Db, Timestamp, Txn, TxnOptions};
+use pontoon_kv::{SessionLock, Db, Timestamp, Txn, TxnOptions};
 use pontoon_types::Oid;
 
 use super::cancel::wait_blocking;
@@ -181,6 +181,7 @@ impl Sequences {
         database: Oid,
         sequence: &SequenceDesc,
         position: Position,
+        fence: &[Arc<SessionLock>],
     ) -> Result<(), SqlError> {
         if !(sequence.min..=sequence.max).contains(&position.last) {
             return Err(SqlError::new(
@@ -199,7 +200,7 @@ impl Sequences {
                 size,
                 ..ReservedValues::default()
             };
-            update_position(db, Some(database), &block, sequence, |_| Ok((position, ())))
+            update_position(db, Some(database), &block, sequence, fence, |_| Ok((position, ())))
                 .await
                 .map(drop)
         })
@@ -233,7 +234,7 @@ impl Sequences {
         let _refill = block.refill.lock().await;
         let key = rows::sequence_key(sequence.storage);
         let reserved = std::mem::take(&mut *block.ready.lock());
-        let (position, at) = update_position(db, None, &block, sequence, |stored| {
+        let (position, at) = update_position(db, None, &block, sequence, &[], |stored| {
             let position = reserved.exact_position(stored, sequence);
             Ok((position, position))
         })
@@ -253,7 +254,7 @@ impl Sequences {
         position: Position,
     ) -> Result<(), SqlError> {
         let block = self.block(sequence.storage);
-        update_position(db, None, &block, sequence, |_| Ok((position, ())))
+        update_position(db, None, &block, sequence, &[], |_| Ok((position, ())))
             .await
             .map(drop)
     }
@@ -302,7 +303,7 @@ async fn refill(
         size.clamp(BLOCK_MIN, BLOCK_MAX).max(sequence.cache)
     };
     let ((first, count, end), _) =
-        update_position(db, Some(database), block, sequence, |position| {
+        update_position(db, Some(database), block, sequence, &[], |position| {
             let (first, count, after) = Position::take(position, sequence, wanted)?;
             Ok((after, (first, count, after)))
         })
@@ -353,6 +354,7 @@ async fn update_position<T>(
     database: Option<Oid>,
     block: &Block,
     sequence: &SequenceDesc,
+    fence: &[Arc<SessionLock>],
     change: impl Fn(Option<Position>) -> Result<(Position, T), SqlError>,
 ) -> Result<(T, Option<Timestamp>), SqlError> {
     if sequence.schema == TEMPORARY {
@@ -373,7 +375,7 @@ async fn update_position<T>(
         }
         let (after, result) = change(before)?;
         txn.put(key.clone(), after.encode())?;
-        match txn.commit().await {
+        match txn.commit_under(fence).await {
             Ok(commit) => return Ok((result, Some(commit.timestamp))),
             // After an ambiguous commit, any values it allocated are skipped.
             Err(e) if (e.is_retryable() || e.is_ambiguous()) && attempt < ATTEMPTS_MAX => {
@@ -435,6 +437,7 @@ mod tests {
                     last: 5,
                     called: false,
                 },
+&[],
             )
             .unwrap();
         assert_eq!(sequences.next(&db, POSTGRES_DATABASE, &s).unwrap(), 5);
@@ -447,7 +450,8 @@ mod tests {
                     Position {
                         last: 0,
                         called: true
-                    }
+                    },
+&[],
                 )
                 .is_err()
         );

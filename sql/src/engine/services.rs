@@ -254,6 +254,7 @@ impl SequenceAccess for StatementContext {
                 self.catalog.database,
                 &desc,
                 position,
+                &shared.advisory.fence()?,
             )?;
             if desc.schema != TEMPORARY {
                 let storage = desc.storage;

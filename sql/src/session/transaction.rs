@@ -433,7 +433,8 @@ impl Session {
         let interrupts = self.interrupts();
         match txn {
             Some(txn) if !self.shared.channels.is_used() => {
-                await_commit(&interrupts, txn).await.map(drop)
+                let fence = self.shared.advisory.fence_of(txn)?;
+                await_commit(&interrupts, txn, &fence).await.map(drop)
             }
             _ => {
                 self.shared

@@ -408,3 +408,36 @@ fn faults_cause_bounded_outages_and_lose_no_write() {
     bed.failures.extend(load.violations());
     assert!(bed.failures.is_empty(), "{:#?}", bed.failures);
 }
+
+#[test]
+fn a_write_that_waits_behind_a_cut_link_does_not_commit_after_its_lock_has_passed() {
+    if let Some(reason) = Lab::unavailable_reason() {
+        return report_skip(&reason);
+    }
+    let bed = Testbed::start();
+    let mut next = bed.cluster.client(0);
+    next.query("INSERT INTO kept VALUES (1, 0)").unwrap();
+    for lock in ["SELECT pg_advisory_lock(1)", "BEGIN; SELECT pg_advisory_xact_lock(1)"] {
+        let mut first = bed.cluster.client(2);
+        super::retry(|| first.query("SELECT FROM kept"));
+        first.query(lock).unwrap();
+        for other in [0, 1] {
+            bed.lab.cut(2, other);
+            bed.lab.cut(other, 2);
+        }
+        let outcome = thread::scope(|scope| {
+            let late = scope.spawn(move || {
+                // Within the lease, and late enough to be still retrying when the link heals.
+                thread::sleep(Duration::from_secs(5));
+                first.query("UPDATE kept SET other = -1 WHERE id = 1; COMMIT")
+            });
+            let write = "SELECT pg_advisory_xact_lock(1); UPDATE kept SET other = 2 WHERE id = 1";
+            super::retry(|| next.query(write));
+            bed.lab.heal();
+            late.join().unwrap().map(drop)
+        });
+        println!("{lock}: {outcome:?}");
+        let value = super::retry(|| next.scalar("SELECT other FROM kept WHERE id = 1"));
+        assert_eq!((outcome.is_ok(), value.as_deref()), (false, Some("2")));
+    }
+}

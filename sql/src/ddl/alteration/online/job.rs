@@ -114,7 +114,7 @@ pub(crate) async fn start(
     let job = engine
         .create_job(&txn, (KIND, description), owner, &work)
         .await?;
-    txn.commit().await?;
+    txn.commit_under(&session.advisory.fence()?).await?;
     Ok(Some(engine.start_job(job).await))
 }
 
