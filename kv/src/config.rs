@@ -24,6 +24,8 @@ pub struct DbConfig {
     pub retention_ms: u64,
     /// The interval between garbage collection passes.
     pub gc_interval_ms: u64,
+    /// How often the nodes compare their clocks; 0 disables that, and with it the timeline.
+    pub clock_interval_ms: u64,
     /// How often applied data is made durable, so that log can be purged.
     pub persist_interval_ms: u64,
     /// How long an operation waits for a leader.
@@ -103,6 +105,7 @@ impl Default for DbConfig {
             txn_bytes_max: 256 << 20,
             retention_ms: 24 * 3_600 * 1_000,
             gc_interval_ms: 60_000,
+            clock_interval_ms: 1_000,
             persist_interval_ms: 1_000,
             request_timeout_ms: 10_000,
             log_bytes_kept: 256 << 20,

@@ -25,6 +25,12 @@ pub(crate) enum Fault {
     CommitsAgain,
     /// A transaction refreshes its read timestamp without validating its reads.
     UnvalidatedRefresh,
+    /// The oracle follows every jump of its wall clock.
+    FollowsClockJump,
+    /// A coordinator that has just started takes the time from its wall clock alone.
+    TrustsOwnClock,
+    /// The age of history is a difference of timestamps, even across a stop of all nodes.
+    AgesByTimestamps,
     /// Garbage collection removes versions that are still readable.
     CollectsEarly,
     /// The session locks (advisory locks) of an unresponsive node are taken over before that node's liveness lease

@@ -62,6 +62,8 @@ mod statistics;
 mod triggers;
 #[path = "cluster/verify.rs"]
 mod verify;
+#[path = "cluster/wrong_clocks.rs"]
+mod wrong_clocks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Stdio};

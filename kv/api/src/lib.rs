@@ -3,6 +3,7 @@
 //! `pontoon-kv` re-exports all of them. They have their own crate so that SQL's parser, types and functions
 //! compile without the store.
 
+pub mod clock;
 mod error;
 mod stored;
 mod strength;

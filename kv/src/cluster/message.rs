@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::{NodeRow, NodeState, Report, View, WatchRequest, WatchResponse};
 use crate::concurrency::{LockInfo, MovedLocks, Owner};
 use crate::keys::{self, Span};
-use crate::oracle::OracleReading;
+use crate::oracle::{ClockChange, ClockReport, OracleReading};
 use crate::range::{Descriptor, FrozenRange, RequestSource};
 use crate::requests::{Request, Response};
 use crate::timestamp::Timestamp;
@@ -128,6 +128,10 @@ pub enum Call {
     DiskFull(NodeId),
     /// Like [`Self::DiskFull`], but the reserve is used up too: the node's replicas accept no log entries.
     ReserveExhausted(NodeId),
+    /// Requests the node's wall clock, and cluster time as it knows it.
+    Clock,
+    /// Changes cluster time; other nodes forward this to the coordinator.
+    ChangeClock(ClockChange),
 }
 
 /// SHA-256 of the secret of a join token.
@@ -369,6 +373,8 @@ pub enum CallAnswer {
     Spans(Vec<Span>),
     /// To [`Call::Discard`]: whether the node has finished erasing the span.
     DiscardComplete(bool),
+    /// To [`Call::Clock`] and [`Call::ChangeClock`].
+    Clock(ClockReport),
 }
 
 /// A session that waits for a row lock.

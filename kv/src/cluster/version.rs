@@ -35,6 +35,7 @@ impl ClusterVersion {
             | Feature::Stages
             | Feature::Jobs => Self(3),
             Feature::Events => Self(4),
+            Feature::Clocks => Self(4),
         }
     }
 
@@ -102,6 +103,8 @@ pub enum Feature {
     Jobs,
     /// The system range holds the event log.
     Events,
+    /// Nodes compare their clocks, and the system range holds the timeline of the timestamps.
+    Clocks,
 }
 
 impl NodeRow {

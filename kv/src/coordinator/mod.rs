@@ -8,8 +8,10 @@
 //! * `operator`: handles an administrator's requests to move a replica, transfer leadership or merge ranges.
 //! * `load_history`: keeps a range's load statistics across leader changes.
 //! * `liveness_events`: records lost nodes and a lost majority in the event log.
+//! * `clocks`, `compare_clocks`: compares the nodes' clocks, and keeps cluster time.
 //! * `token`: stores join tokens and the certificate authority.
 
+mod clocks;
 mod heartbeat;
 mod join;
 mod liveness_events;
@@ -20,6 +22,7 @@ mod rounds;
 mod state;
 mod token;
 
+pub(crate) use clocks::compare_clocks;
 pub(crate) use heartbeat::send_heartbeats;
 pub(crate) use join::{read_cluster_version, read_node_rows};
 pub(crate) use liveness_events::{record_lost_majority, record_lost_nodes};

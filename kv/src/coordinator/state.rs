@@ -30,6 +30,8 @@ pub struct Coordinator {
     pub(crate) term_state: TermState,
     /// When a heartbeat of this node was last answered, or else when the node started; on the monotonic clock.
     pub(super) heartbeat_answered_at: Mutex<Duration>,
+    /// Serializes the changes of cluster time.
+    pub(super) clock_turn: tokio::sync::Mutex<()>,
 }
 
 /// This node's leadership of the system range at one moment.
@@ -53,6 +55,7 @@ impl Coordinator {
             cluster: AtomicU64::new(cluster),
             term_state: TermState::default(),
             heartbeat_answered_at: Mutex::new(store.runtime.monotonic()),
+            clock_turn: tokio::sync::Mutex::default(),
         })
     }
 

@@ -23,6 +23,7 @@ impl Node {
         Box::pin(self.dispatch(call))
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each request")]
     async fn dispatch(&self, call: Call) -> Result<CallAnswer, Refusal> {
         match call {
             Call::Range {
@@ -113,6 +114,10 @@ impl Node {
                 self.store
                     .note_full(node, matches!(call, Call::ReserveExhausted(_)));
                 Ok(CallAnswer::Done)
+            }
+            Call::Clock => Ok(CallAnswer::Clock(self.store.oracle.clock.report())),
+            Call::ChangeClock(to) => {
+                Ok(CallAnswer::Clock(self.coordinator.change_clock(to).await?))
             }
             Call::Locks => Ok(CallAnswer::Locks(self.txn_context.local_locks())),
             Call::TransferLocks { range, locks } => {

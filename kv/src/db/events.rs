@@ -18,6 +18,7 @@ use crate::events::{EVENTS_PER_KIND_MAX, Event, EventKind, EventQueue, QueuedEve
 use crate::keys::{self, meta};
 use crate::shell::Runtime;
 use crate::storage::{Space, WriteBatch};
+use crate::timestamp::Timestamp;
 use crate::txn::{IsolationLevel, ScanOptions, Txn, TxnContext, TxnOptions};
 
 /// The pause after each attempt to write, which gathers a burst of events into few commits.
@@ -50,7 +51,15 @@ impl Db {
             read_only: true,
             ..TxnOptions::default()
         };
-        Box::pin(async move { self.begin(options).await?.events().await })
+        Box::pin(async move {
+            let mut events = self.begin(options).await?.events().await?;
+            let timeline = self.timeline().await?;
+            for event in &mut events {
+                let time_ms = timeline.time_of(Timestamp::from_millis(event.at_ms));
+                event.at_ms = time_ms.max(0).cast_unsigned();
+            }
+            Ok(events)
+        })
     }
 
     /// The events of this node that the cluster does not have yet, oldest first. Needs no majority.

@@ -14,6 +14,7 @@
 //!
 //! * `NodeParts`: a node's dependencies. `Bootstrap`: whether the node creates the initial ranges, waits
 //!   to be one of their replicas, or joins later.
+//! * `clock`: the real times and the ages of timestamps.
 //! * `discard`: erases all versions of a span at once, to free disk space.
 //! * `events`: writes the node's events to the cluster.
 //! * `migrate`: brings a store of an earlier data format up to date.
@@ -24,6 +25,7 @@
 //! * `dispatch`: passes each request from another node to its component.
 //! * `DataStats`: the metrics of a node's key-value layer.
 
+mod clock;
 mod discard;
 mod dispatch;
 mod events;

@@ -13,8 +13,8 @@ use crate::db::{NodeParts, events, upgrade};
 use crate::error::Error;
 use crate::metadata::{self, MetadataService};
 use crate::mvcc::LoadCommits;
-use crate::range::{REPLICA_EVENTS_MAX, SYSTEM_RANGE};
-use crate::routing::{OracleService, Router};
+use crate::range::REPLICA_EVENTS_MAX;
+use crate::routing::Router;
 use crate::shell::{DataDirectory, Runtime};
 use crate::storage::{Engine, RowCache};
 use crate::store::Store;
@@ -70,7 +70,7 @@ impl Node {
         let (ranges, removed_ranges) = opener
             .open_stored(&*parts.log, parts.initial_ranges())
             .await?;
-        let oracle = OracleService::new(ranges.of(SYSTEM_RANGE), Arc::clone(&parts.clock));
+        let oracle = parts.oracle(&runtime, &ranges);
         let router = parts.router(&runtime, ranges, &oracle);
         let store = parts.store(&router, opener, oracle);
         let node = Arc::new(Self {
@@ -100,6 +100,10 @@ impl Node {
             runtime.spawn(metadata::follow(Arc::downgrade(&node.metadata))),
         ]);
         tasks.extend(node.start_event_tasks());
+        if parts.config.clock_interval_ms > 0 {
+            let coordinator = Arc::downgrade(&node.coordinator);
+            tasks.push(runtime.spawn(coordinator::compare_clocks(coordinator)));
+        }
         *node.tasks.lock() = tasks;
         node.store.finish_removals(&removed_ranges).await?;
         if let Some((volume, _)) = parts.disk {

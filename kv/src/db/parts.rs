@@ -17,7 +17,9 @@ use crate::events::EventQueue;
 use crate::fault::Planted;
 use crate::metadata::MetadataService;
 use crate::oracle::TimestampSource;
-use crate::range::{COMMAND_BYTES_MAX, Descriptor, LocalReplicas, ReplicaEvent, finish_installing};
+use crate::range::{
+    COMMAND_BYTES_MAX, Descriptor, LocalReplicas, ReplicaEvent, SYSTEM_RANGE, finish_installing,
+};
 use crate::routing::{ClusterTimestamps, OracleService, RangeCache, Router};
 use crate::shell::{Runtime, Scratch, Volume};
 use crate::storage::{DiskBudget, Engine, Reserve};
@@ -131,6 +133,12 @@ impl NodeParts {
             Bootstrap::Nothing => Vec::new(),
             Bootstrap::NewCluster(_) | Bootstrap::Member => self.config.initial_ranges(),
         }
+    }
+
+    pub(super) fn oracle(&self, runtime: &Runtime, ranges: &LocalReplicas) -> Arc<OracleService> {
+        let view_cache = (self.config.clock_interval_ms > 0).then(|| Arc::clone(&self.view_cache));
+        let (system, clock) = (ranges.of(SYSTEM_RANGE), Arc::clone(&self.clock));
+        OracleService::new(system, clock, view_cache, runtime.clone())
     }
 
     pub(super) fn router(

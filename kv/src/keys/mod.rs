@@ -18,6 +18,7 @@
 //!  0x0d    node id (8)                                1      upgrade mark
 //!  0x0e    'e' ‖ kind ‖ 0 ‖ timestamp (8) ‖ n (4)     1      event
 //!  0x0e    'n' ‖ node id (8)                          1      node that the event log calls lost
+//!  0x0f                                               1      timeline of the timestamps
 //!  0x10    'v'                                        2      version of the catalog
 //!  0x10    else chosen by the SQL layer               2..    catalog rows
 //!  0x11    chosen by the SQL layer                    2..    jobs
@@ -79,7 +80,7 @@ pub use space::{
 };
 pub(crate) use space::{
     absent_node_key, absent_node_span, event_key, event_kind_span, event_order, event_span,
-    is_watched, upgrade_mark_key,
+    is_watched, timeline_key, upgrade_mark_key,
 };
 pub(crate) use span::after;
 pub use span::{Key, Span, Value};

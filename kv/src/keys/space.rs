@@ -33,6 +33,8 @@ const EVENT: u8 = 0x0e;
 const EVENT_ROW: u8 = b'e';
 /// After [`EVENT`]: a lost node.
 const EVENT_ABSENT_NODE: u8 = b'n';
+/// The timeline, which relates timestamps to real time.
+const TIMELINE: u8 = 0x0f;
 /// Catalog rows.
 pub const CATALOG: u8 = 0x10;
 /// The SQL layer's pending background work: markers of dropped tables and indexes whose rows are
@@ -160,6 +162,11 @@ pub fn next_node_key() -> Vec<u8> {
 /// A node.
 pub fn node_key(node: u64) -> Vec<u8> {
     with_id(NODE, node)
+}
+
+/// The timeline of the cluster.
+pub(crate) fn timeline_key() -> Vec<u8> {
+    vec![TIMELINE]
 }
 
 /// The upgrade mark of a node.

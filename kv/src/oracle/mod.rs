@@ -1,4 +1,4 @@
-//! Timestamps: strictly increasing, never behind wall time, from windows whose upper bound is
+//! Timestamps: strictly increasing, never behind cluster time, from windows whose upper bound is
 //! replicated before use.
 //!
 //! ```text
@@ -19,9 +19,21 @@
 //! timestamp whether its cached catalog is current, without an extra request.
 //!
 //! Invariant: every timestamp above a catalog change reports that commit or a later one.
+//!
+//! *Cluster time* follows the wall clocks, but not their jumps (`clock`). The [`Timeline`] relates it to real time.
+//! The order of timestamps depends on neither.
 
+mod clock;
+mod timeline;
+#[cfg(test)]
+mod timeline_tests;
 mod window;
 
+pub use clock::{ClockChange, ClockReport, ClockStatus};
+pub(crate) use clock::{ClusterClock, WALL_MAX_MS};
+pub use pontoon_kv_api::clock::{UnknownTime, duration_text, skew_text};
+pub(crate) use timeline::{CATCH_UP_MAX_MS, medians, millis_of};
+pub use timeline::{SKEW_MAX_MS, Timeline};
 pub use window::{WINDOW_MS, Window};
 
 use futures::FutureExt;

@@ -128,6 +128,11 @@ impl Window {
         self.term.load(Ordering::SeqCst) != term || left < Timestamp::from_millis(WINDOW_MS / 2).0
     }
 
+    /// Whether `term` has opened the window.
+    pub(crate) fn is_open_in(&self, term: u64) -> bool {
+        self.term.load(Ordering::SeqCst) == term
+    }
+
     /// The last timestamp handed out here.
     pub fn last(&self) -> Timestamp {
         Timestamp(self.last.load(Ordering::SeqCst))

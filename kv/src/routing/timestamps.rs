@@ -5,8 +5,8 @@
 //! the next leader can start above it. A *reading* is a timestamp together with that of the last catalog
 //! change, which tells the receiver whether its cached catalog is stale.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -15,16 +15,21 @@ use parking_lot::RwLock;
 use pontoon_raft::{Clock, NodeId};
 use tokio::sync::{Mutex, Notify, oneshot};
 
-use crate::cluster::{Call, CallAnswer, CoordinatorHint, PeerError, Peers, Recipient, ViewCache};
+use crate::cluster::{
+    Call, CallAnswer, CoordinatorHint, Feature, PeerError, Peers, Recipient, ViewCache,
+};
 use crate::error::Error;
 use crate::fault::{Fault, Planted};
-use crate::oracle::{OracleReading, TimestampSource, Window};
+use crate::oracle::{ClockStatus, ClusterClock, OracleReading, TimestampSource, Window, millis_of};
 use crate::range::{Body, Refusal, Replica, into_error};
 use crate::shell::Runtime;
 use crate::timestamp::Timestamp;
 
 /// The maximum number of attempts per request across leader changes.
 const ATTEMPTS_MAX: usize = 8;
+/// How long a node that has just started waits to learn cluster time, and how often it looks.
+const CLOCK_WAIT_MAX: Duration = Duration::from_secs(10);
+const CLOCK_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 fn leader_changes_error() -> Error {
     Error::Unavailable {
@@ -37,7 +42,12 @@ pub struct OracleService {
     /// The replica of range 1 on this node, if there is one.
     replica: RwLock<Option<Arc<Replica>>>,
     window: Window,
-    clock: Arc<dyn Clock>,
+    pub(crate) clock: Arc<ClusterClock>,
+    /// Has the cluster version; `None` if the nodes never compare their clocks.
+    view_cache: Option<Arc<ViewCache>>,
+    /// Where earlier timestamps ended when this process issued its first, minus the monotonic time of that.
+    pub(crate) first_bound_origin_ms: OnceLock<i64>,
+    runtime: Runtime,
     /// Serializes refills. A refill extends the window by replicating a new upper bound.
     refilling: Mutex<()>,
     /// The background task was asked to refill.
@@ -49,11 +59,19 @@ pub struct OracleService {
 
 impl OracleService {
     /// A service over the replica of range 1 on this node, if there is one.
-    pub fn new(replica: Option<Arc<Replica>>, clock: Arc<dyn Clock>) -> Arc<Self> {
+    pub fn new(
+        replica: Option<Arc<Replica>>,
+        clock: Arc<dyn Clock>,
+        view_cache: Option<Arc<ViewCache>>,
+        runtime: Runtime,
+    ) -> Arc<Self> {
         Arc::new(Self {
             replica: RwLock::new(replica),
             window: Window::default(),
-            clock,
+            clock: Arc::new(ClusterClock::new(clock)),
+            view_cache,
+            first_bound_origin_ms: OnceLock::new(),
+            runtime,
             refilling: Mutex::default(),
             refill_requested: AtomicBool::new(false),
             refill_wake: Notify::new(),
@@ -64,6 +82,50 @@ impl OracleService {
     #[cfg(test)]
     pub(crate) fn window(&self) -> &Window {
         &self.window
+    }
+
+    /// Whether the nodes compare their clocks and keep a timeline. Otherwise each coordinator begins at its wall
+    /// clock.
+    pub(crate) fn compares_clocks(&self) -> bool {
+        let version = self.view_cache.as_ref().map(|view| view.cluster_version());
+        version.is_some_and(|version| version.supports(Feature::Clocks))
+    }
+
+    /// The status of the clocks, once this node has learned it; `None` if they are not compared.
+    pub(crate) async fn await_clock_status(&self) -> Result<Option<ClockStatus>, Error> {
+        let mut status = self.clock.status();
+        if status.is_some() || !self.compares_clocks() {
+            return Ok(status);
+        }
+        self.clock.wanted.notify_one();
+        let until = self.runtime.monotonic() + CLOCK_WAIT_MAX;
+        while status.is_none() {
+            if self.runtime.monotonic() >= until {
+                let message = "this node has not learned the cluster's time yet".into();
+                return Err(Error::Unavailable { message });
+            }
+            self.runtime.sleep(CLOCK_POLL_INTERVAL).await;
+            status = self.clock.status();
+        }
+        Ok(status)
+    }
+
+    /// The timestamp below which all commits are at least `age_ms` old in real time. `now` is a recent timestamp.
+    pub(crate) fn aged(&self, now: Timestamp, age_ms: u64) -> Timestamp {
+        if !self.compares_clocks() || self.planted.has(Fault::AgesByTimestamps) {
+            return Timestamp::from_millis(now.millis().saturating_sub(age_ms));
+        }
+        let status = self.clock.status();
+        status.map_or(Timestamp::ZERO, |status| status.timeline.aged(now, age_ms))
+    }
+
+    /// Cluster time.
+    fn now_ms(&self) -> u64 {
+        let now_ms = match self.planted.has(Fault::FollowsClockJump) {
+            true => self.clock.wall_ms(),
+            false => self.clock.now_ms(),
+        };
+        now_ms.max(0).cast_unsigned()
     }
 
     /// Replaces the local replica of range 1.
@@ -104,13 +166,13 @@ impl OracleService {
         self.try_take(|window, term, wall_ms| window.take_block(term, wall_ms, count))
     }
 
-    /// Calls `take` with the window, the term and the wall clock in ms, and requests a refill if one is due.
+    /// Calls `take` with the window, the term and cluster time in ms, and requests a refill if one is due.
     /// `None` if this node does not lead range 1 or `take` finds no timestamp.
     fn try_take<T>(&self, take: impl FnOnce(&Window, u64, u64) -> Option<T>) -> Option<T> {
         // `leadership` checks the leader's lease, after the request has arrived. A pause after the check is
         // harmless: the window ends below the next leader's first timestamp.
         let term = self.replica.read().as_ref()?.leadership()?.term;
-        let wall_ms = self.clock.wall_ms();
+        let wall_ms = self.now_ms();
         let taken = take(&self.window, term, wall_ms)?;
         if self.window.wants_refill(term, wall_ms)
             && !self.refill_requested.swap(true, Ordering::Relaxed)
@@ -177,11 +239,20 @@ impl OracleService {
         let _guard = self.refilling.lock().await;
         let replica = self.replica()?;
         let term = replica.await_leadership().await.map_err(into_error)?.term;
-        let wall_ms = self.clock.wall_ms();
+        if self.await_clock_status().await?.is_none() {
+            self.clock.follow_own_clock(!self.window.is_open_in(term));
+        }
+        let wall_ms = self.now_ms();
         if !self.window.wants_refill(term, wall_ms) {
             return Ok(());
         }
         let previous_bound = replica.state().window.load(Ordering::Acquire);
+        let bound_ms = match previous_bound {
+            0 => wall_ms.cast_signed(),
+            bound => millis_of(Timestamp(bound)),
+        };
+        self.first_bound_origin_ms
+            .get_or_init(|| bound_ms - self.clock.monotonic_ms());
         let catalog_changed_at = match replica.state().catalog_changed_at.load(Ordering::Acquire) {
             // No change is recorded, so the last one may lie anywhere below the previous bound.
             0 => previous_bound,

@@ -28,6 +28,7 @@ use crate::fault::Fault;
 use crate::keys::Key;
 use crate::placement::PlacementConfig;
 use crate::sim::clients::initial_split_keys;
+use crate::sim::clocks::{self, WallClocks};
 use crate::storage::{MemoryEngine, MemoryScratch};
 
 /// Under `Stress::Large`, the delay between taking a commit timestamp and writing the transaction record:
@@ -80,6 +81,8 @@ pub(super) enum Stress {
     LossyNetwork,
     /// Writes of registers commit as large transactions, and commits pause for [`DECIDES_LATE_MS`].
     Large,
+    /// Wall clocks jump, and the nodes compare them.
+    Clocks,
 }
 
 impl Shape {
@@ -122,6 +125,8 @@ struct Inner {
     failures: Mutex<Vec<String>>,
     /// The number of completed merges.
     merged: AtomicUsize,
+    /// The wall clocks under `Stress::Clocks`.
+    clocks: WallClocks,
 }
 
 /// The ids of the node at index `node`: indexes start at 0, ids at 1.
@@ -163,6 +168,7 @@ fn view_cache(shape: Shape) -> Arc<ViewCache> {
 }
 
 fn config(shape: Shape) -> DbConfig {
+    let has_clocks = shape.stress == Stress::Clocks;
     DbConfig {
         placement: PlacementConfig {
             replicas: shape.initial_members(),
@@ -177,7 +183,12 @@ fn config(shape: Shape) -> DbConfig {
         },
         timing: Timing::fast(),
         quiesce_after_ms: 200,
-        retention_ms: 3_000,
+        retention_ms: if has_clocks {
+            clocks::RETENTION_MS
+        } else {
+            3_000
+        },
+        clock_interval_ms: if has_clocks { 300 } else { 0 },
         gc_interval_ms: 1_100,
         persist_interval_ms: 300,
         request_timeout_ms: 400,
@@ -298,6 +309,7 @@ impl Cluster {
             rng: Mutex::new(SmallRng::seed_from_u64(seed ^ 0xc10c)),
             failures: Mutex::default(),
             merged: AtomicUsize::default(),
+            clocks: WallClocks::default(),
         };
         Self {
             inner: Arc::new(inner),
@@ -379,6 +391,11 @@ impl Cluster {
     /// The number of completed merges.
     pub(super) fn merged(&self) -> usize {
         self.inner.merged.load(Ordering::Relaxed)
+    }
+
+    /// The wall clocks under `Stress::Clocks`.
+    pub(super) fn clocks(&self) -> &WallClocks {
+        &self.inner.clocks
     }
 
     /// The dominant kind of fault.
@@ -590,7 +607,10 @@ impl Cluster {
             // A snapshot is installed in one step here: no crash comes between.
             spool: Arc::new(MemorySpool::default()),
             transport: Arc::clone(&self.inner.network) as Arc<_>,
-            clock: SimClock::new(1_700_000_000_000 + incarnation * 7_000 + self.draw(0..2_000)),
+            clock: match self.stress() {
+                Stress::Clocks => self.clocks().start(node),
+                _ => SimClock::new(1_700_000_000_000 + incarnation * 7_000 + self.draw(0..2_000)),
+            },
             events: Arc::new(events),
             seed: self
                 .inner

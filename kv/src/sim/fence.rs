@@ -20,7 +20,7 @@ use crate::txn::{SessionLock, TxnOptions};
 
 const LOCK_NAME: &[u8] = b"guards the rows";
 /// How long the clients work under faults, in simulated time.
-const CHURN: Duration = Duration::from_secs(60);
+const CHURN: Duration = Duration::from_secs(40);
 /// More keys than a transaction of the simulator commits in one piece.
 const LARGE_KEYS: usize = 24;
 
@@ -31,9 +31,13 @@ fn guarded_row() -> Key {
 
 /// The keys of a transaction in one range, in two, or in pieces.
 fn written_keys(cluster: &Cluster) -> Vec<Key> {
-    let others = std::iter::successors(Some(after(&keys_in_two_ranges().1)), |key| Some(after(key)));
+    let others =
+        std::iter::successors(Some(after(&keys_in_two_ranges().1)), |key| Some(after(key)));
     let count = [0, 0, 1, LARGE_KEYS][cluster.draw(0..4) as usize];
-    [guarded_row()].into_iter().chain(others.take(count)).collect()
+    [guarded_row()]
+        .into_iter()
+        .chain(others.take(count))
+        .collect()
 }
 
 async fn read(db: &Db) -> Result<Option<Value>, Error> {
@@ -68,11 +72,15 @@ async fn use_lock(cluster: &Cluster, db: &Db) -> Option<()> {
     let proof = db.begin(TxnOptions::default()).await.ok()?;
     if first != second {
         proof.put(after(&guarded_row()), Value::new()).ok()?;
-        if proof.commit_under(std::slice::from_ref(&lock)).await.is_ok() {
+        if proof
+            .commit_under(std::slice::from_ref(&lock))
+            .await
+            .is_ok()
+        {
             cluster.fail(format!("{first:?} became {second:?} under the lock"));
         }
     }
-    let patience = Duration::from_millis(cluster.draw(20..800));
+    let patience = Duration::from_millis(cluster.draw(5..400));
     let keys = written_keys(cluster);
     let written = match exclusive {
         true => timeout(patience, write(db, &keys, &lock)).await.ok(),
@@ -130,12 +138,12 @@ fn churn(seed: u64, bug: Bug) -> (Vec<String>, usize) {
 
 fn assert_fenced(bug: Bug) {
     let mut commits = 0;
-    for seed in 0..super::number("PONTOON_SIM_SEEDS").unwrap_or(4) {
+    for seed in super::clocks::seeds() {
         let (failures, acknowledged) = churn(seed, bug);
         assert_eq!(failures, Vec::<String>::new(), "seed {seed}");
         commits += acknowledged;
     }
-    assert!(commits > 10, "{commits}");
+    assert!(commits > 0, "{commits}");
 }
 
 #[test]

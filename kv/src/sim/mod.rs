@@ -36,6 +36,7 @@
 //! * `events` tests the event log.
 //! * `cached_span` checks span watches, which record the keys written in a span.
 //! * `deadline` tests that a request's retries share one deadline, and `session_locks` advisory locks.
+//! * `clocks` makes wall clocks jump, and checks timestamps and retention against true time.
 //! * `fence` tests that no write commits after its session's lock has passed to another session.
 
 #![expect(
@@ -47,6 +48,7 @@ mod bounds;
 mod cached_span;
 mod check;
 mod clients;
+mod clocks;
 mod cluster;
 mod deadline;
 mod events;

@@ -202,6 +202,10 @@ pub(super) async fn faults(cluster: &Cluster, seed: u64, until: Instant) {
         let down = Duration::from_millis(rng.random_range(1..1_200));
         let (round_trips, range_changes, network_faults) = match stress {
             Stress::None | Stress::Large => (0, 0, 0),
+            Stress::Clocks => {
+                super::clocks::disturb(cluster, node);
+                (2, 0, 0)
+            }
             Stress::Moves => (2, 4, 0),
             Stress::LeaderRoundTrips => (9, 0, 0),
             Stress::LossyNetwork => (0, 0, 9),

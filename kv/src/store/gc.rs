@@ -3,7 +3,7 @@
 //! merge, and pauses while disk space is tight.
 //!
 //! A range's *safe point* is the timestamp below which its history may be gone. The task advances it at most
-//! to one *retention period* before the present.
+//! to one *retention period* before the present, which the cluster's timeline measures.
 //!
 //! Versions that an open transaction on any node may read are kept, however old it is: before it advances a
 //! safe point, a pass asks the other nodes for their oldest read timestamp. Unresponsive nodes are ignored;
@@ -21,6 +21,7 @@ use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys::{self, Span};
 use crate::mvcc;
+use crate::oracle::SKEW_MAX_MS;
 use crate::range::{Body, RangeState, Replica, into_error};
 use crate::store::Store;
 use crate::timestamp::Timestamp;
@@ -214,10 +215,9 @@ impl Store {
             let retention_ms = self
                 .metadata
                 .retention_ms(&replica.state().descriptor().span);
-            let retained_from_ms = now.millis().saturating_sub(retention_ms);
             // Invariant: the safe point never passes an active read timestamp.
             let oldest = oldest.unwrap_or(now).min(oldest_remote_read);
-            let safe_point = Timestamp::from_millis(retained_from_ms).min(oldest);
+            let safe_point = self.oracle.aged(now, retention_ms).min(oldest);
             if safe_point > replica.state().safe_point() {
                 let proposed = replica.propose(Body::SafePoint(safe_point)).await;
                 proposed.map_err(into_error)?;
@@ -237,7 +237,11 @@ impl Store {
         let safe_ms = state.safe_point().millis();
         if lead_ms > 0 && safe_ms > 0 && state.descriptor().span.contains(&span.start) {
             // No rule covers the span, so its safe point is at least the default retention behind the present.
-            let expired = Timestamp::from_millis(safe_ms + lead_ms);
+            // Its timestamps are closer than that if a confirmed jump of the clocks has used up their lead.
+            let age_ms = self.router.config.retention_ms.saturating_sub(lead_ms);
+            let aged_ms = self.oracle.aged(Timestamp::MAX, age_ms).millis();
+            let expired_ms = (safe_ms + lead_ms).min(aged_ms + SKEW_MAX_MS.unsigned_abs());
+            let expired = Timestamp::from_millis(expired_ms);
             self.remove_garbage(replica, Some((span, expired))).await?;
         }
         Ok(())

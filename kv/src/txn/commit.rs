@@ -168,7 +168,10 @@ impl Txn {
                         .await?
                 }
             },
-            None => self.commit_multi_range(request, dependencies, fence).await?,
+            None => {
+                self.commit_multi_range(request, dependencies, fence)
+                    .await?
+            }
         };
         Ok(CommitInfo { timestamp })
     }
@@ -241,7 +244,8 @@ impl Txn {
             let written = WriteSet::Large(writes);
             let fence = self.needed_fence(fence)?;
             let timestamp =
-                multi_range::commit(txn_context, start, &written, &reads, dependencies, fence).await?;
+                multi_range::commit(txn_context, start, &written, &reads, dependencies, fence)
+                    .await?;
             Ok(CommitInfo { timestamp })
         })
     }

@@ -399,7 +399,8 @@ async fn retrying_a_complete_async_commit_returns_its_commit_timestamp() {
         }
         let writes = ["a", "x"].map(|name| (key(name), intent_based_on(start)));
         let written = WriteSet::Small(Arc::new(Writes::from_unsorted(writes.into())));
-        let again = multi_range::commit(&db.node().txn_context, start, &written, &[], None, &[]).await;
+        let again =
+            multi_range::commit(&db.node().txn_context, start, &written, &[], None, &[]).await;
         assert_eq!(again.unwrap(), last);
         await_cleanup(&db).await;
     }

@@ -24,7 +24,7 @@ pub(crate) fn page(monitor: &Monitor) -> String {
     }
     format!(
         "{}\n{}\n{}\nRanges that {} leads\n\n{}",
-        diagnosis.lines(),
+        diagnosis.lines() + &super::clocks::lines(monitor.db()),
         nodes(&diagnosis.view),
         version(monitor.db().cluster_version(), &diagnosis.view),
         node.id(),
@@ -302,6 +302,12 @@ pub(crate) fn metrics(monitor: &Monitor, network: Option<&Network>, to: &mut Str
         "gauge",
         "The cluster version as this node knows it.",
         u64::from(monitor.db().cluster_version().0),
+    )]);
+    let figures = figures.chain([(
+        "clocks_wrong",
+        "gauge",
+        "Nodes whose clocks are over five seconds from the cluster's time.",
+        super::clocks::wrong_count(monitor.db()),
     )]);
     for (name, kind, help, value) in figures.chain(health_metrics(&monitor.diagnosis())) {
         let _ = write!(

@@ -1,9 +1,10 @@
 //! The admin HTTP endpoint: health checks, metrics and status pages.
 //!
 //! `listener` serves the axum router of `pages`, whose contents depend on the node's `StartupPhase`.
-//! `cluster` and `ranges` render the state of the cluster and its ranges as text, which the CLI prints too.
+//! `cluster`, `ranges` and `clocks` render the state of the cluster as text, which the CLI prints too.
 
 pub(crate) mod backups;
+pub(crate) mod clocks;
 pub(crate) mod cluster;
 mod listener;
 pub(crate) mod pages;

@@ -175,7 +175,7 @@ async fn health(query: &str, sources: &PageSources) -> Page {
     let problem = match diagnosis.is_healthy() {
         true => String::new(),
         false => diagnosis.lines(),
-    };
+    } + &super::clocks::lines(monitor.db());
     let mut parts = query.split('&');
     let scope = parts.find_map(|part| part.strip_prefix("scope="));
     let scope = scope.unwrap_or("node");
@@ -264,7 +264,8 @@ fn status_page(sources: &PageSources) -> String {
     for (name, value) in rows {
         table.push_str(&format!("<tr><th>{name}<td>{}", escape(&value)));
     }
-    let health = escape(&sources.monitor.diagnosis().lines()).replace('\n', "<br>");
+    let health = sources.monitor.diagnosis().lines() + &super::clocks::lines(db);
+    let health = escape(&health).replace('\n', "<br>");
     format!(
         "<!doctype html><html lang=en><meta charset=utf-8><title>Pontoon {node}</title>\
          <style>body{{font:16px system-ui;margin:3em auto;max-width:40em}}\

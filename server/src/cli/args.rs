@@ -39,6 +39,8 @@ pub(crate) enum Command {
     Demo(DemoArguments),
     /// Inspect, add, drain and remove the nodes of a cluster.
     Node(NodeCommand),
+    /// Compare the clocks of the nodes with the cluster's time, or confirm that they are right.
+    Clock(super::clock::ClockCommand),
     /// Inspect, split, merge and move the ranges of a cluster.
     Range(RangeCommand),
     /// Print nodes, ranges, settings, requested split keys or placement rules, and then follow their changes.

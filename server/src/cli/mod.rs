@@ -6,12 +6,14 @@
 //! * `sql_connection`: the flags of the commands that are SQL clients. `files`: `import` and `export`.
 //! * `console`: prints a one-time link. `bundle`: `debug bundle`. `manual`: manual pages and completions.
 //! * `log`: logging setup. `units`: parses sizes and durations.
+//! * `clock`: shows and confirms the nodes' clocks.
 //! * `salvage`: founds a new cluster from surviving data directories, offline.
 //! * `watch`: streams changes of the cluster metadata. `verify`: checks for isolation anomalies.
 
 mod args;
 mod backup;
 mod bundle;
+mod clock;
 mod config;
 mod config_file;
 mod console;

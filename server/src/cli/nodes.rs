@@ -7,10 +7,10 @@
 
 use std::time::Duration;
 
-use pontoon_kv::Timestamp;
 use pontoon_kv::cluster::{
     Call, CallAnswer, ClusterVersion, NodeState, NodeStatus, Overview, Topic, WatchRequest,
 };
+use pontoon_kv::{Feature, Timestamp};
 use pontoon_raft::NodeId;
 
 use super::args::{NodeAction, NodeCommand};
@@ -88,6 +88,12 @@ impl Contact {
                     .contains_key(&status.row.node_store.node);
             }
         }
+        if version.is_some_and(|version| version.supports(Feature::Clocks))
+            && let Ok(clocks) = self.clock_status(Call::Clock).await
+            && !clocks.lines().is_empty()
+        {
+            print_flushed(&format!("{}\n", clocks.lines()));
+        }
         print_flushed(&cluster::nodes(&view));
         if let Some(version) = version {
             print_flushed(&format!("\n{}", cluster::version(version, &view)));
@@ -106,7 +112,7 @@ impl Contact {
     }
 
     /// The replicated cluster version; `None` if the coordinator does not answer in time.
-    async fn cluster_version(&self, overview: &Overview) -> Option<ClusterVersion> {
+    pub(super) async fn cluster_version(&self, overview: &Overview) -> Option<ClusterVersion> {
         let call = Call::Watch(WatchRequest {
             topics: vec![Topic::Settings],
             since: Timestamp::ZERO,

@@ -32,6 +32,7 @@ fn execute(command: Command) -> Result<(), Failure> {
         Command::Start(args) => (args, None),
         Command::Demo(args) => (&args.node, Some(args.nodes)),
         Command::Node(command) => return nodes::run(command),
+        Command::Clock(command) => return super::clock::run(command),
         Command::Range(command) => return ranges::run(command),
         Command::Salvage(command) => return super::salvage::run(command),
         Command::Watch(command) => return watch::run(command),

@@ -1,6 +1,7 @@
 //! The checks of the console's overview, each with its finding and its remedy.
 
 use pontoon_kv::cluster::{ClusterVersion, NodeStatus};
+use pontoon_kv::oracle::ClockStatus;
 use serde_json::{Value, json};
 
 use super::cluster::members;
@@ -52,11 +53,13 @@ pub(super) fn all(
     has_majority: bool,
     backups: Option<&BackupHealth>,
     version: ClusterVersion,
+    clock_status: Option<&ClockStatus>,
 ) -> Vec<Check> {
     let verdicts = [
         ("Nodes", Some(nodes(diagnosis, has_majority))),
         ("Replication", Some(replication(diagnosis, has_majority))),
         ("Disks", Some(disks(diagnosis))),
+        ("Clocks", clock_status.and_then(clocks)),
         ("Backups", backups.map(backup)),
         ("Version", Some(versions(diagnosis, version))),
     ];
@@ -95,6 +98,12 @@ fn nodes(diagnosis: &Diagnosis, has_majority: bool) -> Verdict {
         format!("no answer from {nodes}"),
         diagnosis.advice(),
     )
+}
+
+/// `None` while all clocks are right.
+fn clocks(status: &ClockStatus) -> Option<Verdict> {
+    let remedy = Some(status.advice()?.to_owned());
+    Some((CheckStatus::Warning, status.findings().join("; "), remedy))
 }
 
 fn replication(diagnosis: &Diagnosis, has_majority: bool) -> Verdict {

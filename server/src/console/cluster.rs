@@ -77,6 +77,7 @@ pub(super) async fn report(State(console): State<Arc<Console>>, caller: Caller) 
         has_majority,
         backups.as_ref(),
         monitor.db().cluster_version(),
+        monitor.db().clock_status().as_ref(),
     );
     // A standalone node announces nothing.
     for status in diagnosis

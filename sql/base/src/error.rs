@@ -429,6 +429,37 @@ impl SqlError {
     }
 }
 
+impl From<pontoon_kv_api::clock::UnknownTime> for SqlError {
+    fn from(unknown: pontoon_kv_api::clock::UnknownTime) -> Self {
+        use pontoon_kv_api::clock::{UnknownTime, skew_text};
+        let text = |ms| {
+            let time = chrono::DateTime::from_timestamp_millis(ms).unwrap_or_default();
+            time.format("%Y-%m-%d %H:%M:%S%.3f+00")
+        };
+        let error = Self::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            "the commits up to that time cannot be determined",
+        );
+        match unknown {
+            UnknownTime::Disputed { skew_ms } => error
+                .with_detail(format!(
+                    "The clocks of the nodes are {}.",
+                    skew_text(skew_ms)
+                ))
+                .with_hint("Set the clocks or, if they are right, run \"pontoon clock confirm\"."),
+            UnknownTime::Unrecorded { since_ms, until_ms } => {
+                let since = (since_ms > 0).then(|| format!(" from {}", text(since_ms)));
+                let (since, until) = (since.unwrap_or_default(), text(until_ms));
+                error
+                    .with_detail(format!(
+                        "Commit timestamps followed a wrong clock{since} until {until}."
+                    ))
+                    .with_hint("Specify a time outside of that interval.")
+            }
+        }
+    }
+}
+
 impl From<pontoon_kv_api::Error> for SqlError {
     fn from(e: pontoon_kv_api::Error) -> Self {
         use pontoon_kv_api::Error as Kv;

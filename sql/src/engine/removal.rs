@@ -30,7 +30,7 @@ const KIND: &str = "removal";
 /// The transactions after which a job removes the rest of a storage.
 const BATCHES_WITHOUT_JOB: u32 = 10;
 /// How long the record of a dropped table is kept.
-const UNDROP_RECORD_TTL_MS: u64 = 90 * 86_400_000;
+const UNDROP_RECORD_TTL: Duration = Duration::from_secs(90 * 86_400);
 /// Maximum rows deleted per transaction.
 const REMOVAL_ROWS: u64 = 2_000;
 /// Maximum row bytes deleted per transaction. An MVCC delete takes space instead of freeing it, and the removal
@@ -362,10 +362,8 @@ impl Engine {
     /// Finishes incomplete discards. Removes the history marks older than the default MVCC retention, and
     /// lets the ranges that were split for their discards merge again.
     async fn forget_history(&self) -> Result<(), SqlError> {
-        let now = self.db.now().await?.millis();
-        let is_expired = |at: Timestamp| {
-            Duration::from_millis(now.saturating_sub(at.millis())) > self.db.default_retention()
-        };
+        let aged = self.db.aged(self.db.default_retention()).await?;
+        let is_expired = |at: Timestamp| at < aged;
         let (mut expired, mut expired_bounds, mut needed_bounds) =
             (Vec::new(), BTreeSet::new(), BTreeSet::new());
         for (mark, at) in self.histories().await? {
@@ -402,6 +400,7 @@ impl Engine {
         database: Oid,
     ) -> Result<Vec<DroppedTable>, SqlError> {
         let (txn, mut tables) = (self.begin_reading().await?, Vec::new());
+        let timeline = self.db.timeline().await?;
         let mut scan = txn.scan(rows::undrop_span(), ScanOptions::default());
         while let Some(batch) = scan.next_batch().await? {
             for (key, value) in batch.iter() {
@@ -413,23 +412,23 @@ impl Engine {
                 tables.extend(at.map(|at| DroppedTable {
                     schema: dropped.schema_name,
                     name: dropped.name,
-                    dropped_at: at.millis().cast_signed() * 1_000,
+                    dropped_at: timeline.time_of(at) * 1_000,
                 }));
             }
         }
         Ok(tables)
     }
 
-    /// Deletes the records of tables dropped more than [`UNDROP_RECORD_TTL_MS`] ago.
+    /// Deletes the records of tables dropped more than [`UNDROP_RECORD_TTL`] ago.
     async fn expire_undrop_records(&self) -> Result<(), SqlError> {
         let txn = self.db.begin(TxnOptions::default()).await?;
-        let now = self.db.now().await?.millis();
+        let aged = self.db.aged(UNDROP_RECORD_TTL).await?;
         let mut scan = txn.scan(rows::undrop_span(), ScanOptions::default());
         while let Some(batch) = scan.next_batch().await? {
             for (key, _) in batch.iter() {
                 let key = Key::copy_from_slice(key);
                 let dropped = txn.written_at(&key).await?;
-                if dropped.is_some_and(|at| at.millis() + UNDROP_RECORD_TTL_MS < now) {
+                if dropped.is_some_and(|at| at < aged) {
                     txn.delete(key)?;
                 }
             }

@@ -18,7 +18,7 @@ use pontoon_catalog::desc::SequenceDesc;
 use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_catalog::store::rows::{self, RowKind};
 use pontoon_catalog::store::uncommitted::schema_conflict;
-use pontoon_kv::{SessionLock, Db, Timestamp, Txn, TxnOptions};
+use pontoon_kv::{Db, SessionLock, Timestamp, Txn, TxnOptions};
 use pontoon_types::Oid;
 
 use super::cancel::wait_blocking;
@@ -200,9 +200,11 @@ impl Sequences {
                 size,
                 ..ReservedValues::default()
             };
-            update_position(db, Some(database), &block, sequence, fence, |_| Ok((position, ())))
-                .await
-                .map(drop)
+            update_position(db, Some(database), &block, sequence, fence, |_| {
+                Ok((position, ()))
+            })
+            .await
+            .map(drop)
         })
     }
 
@@ -437,7 +439,7 @@ mod tests {
                     last: 5,
                     called: false,
                 },
-&[],
+                &[],
             )
             .unwrap();
         assert_eq!(sequences.next(&db, POSTGRES_DATABASE, &s).unwrap(), 5);
@@ -451,7 +453,7 @@ mod tests {
                         last: 0,
                         called: true
                     },
-&[],
+                    &[],
                 )
                 .is_err()
         );

@@ -88,8 +88,9 @@ async fn moment_of(
     if let Some(exact) = timestamp_named(text).or_else(|| snapshot_named(text)) {
         return Ok(exact);
     }
-    let now = runner.shared.engine.db.now().await?;
-    as_of_timestamp(&Datum::text(text), now, &*runner.eval(catalog)).map_err(|error| {
+    let db = &runner.shared.engine.db;
+    let (now, timeline) = (db.now().await?, db.timeline().await?);
+    as_of_timestamp(&Datum::text(text), (now, &timeline), &*runner.eval(catalog)).map_err(|error| {
         let message = format!("\"{text}\" is not a moment in the past");
         SqlError::new(error.state, message)
             .with_hint("Give a time, as in '2026-01-31 12:00:00+00' or '-10 minutes'.")

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::BindContext;
 use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_kv::oracle::Timeline;
 use pontoon_kv::{IsolationLevel, Timestamp, TxnOptions};
 use pontoon_parse::statement::SchemaChange;
 use pontoon_parse::{Parsed, Statement};
@@ -29,15 +30,17 @@ fn invalid(message: String) -> SqlError {
     )
 }
 
-/// Converts the value of an AS OF clause to a timestamp. An interval is added to `now`, the cluster time.
-pub(super) fn as_of_timestamp(
+/// Converts the value of an AS OF clause to a real time in milliseconds, and tells whether it is an interval. That
+/// is added to `now_ms`.
+pub(super) fn as_of_time(
     value: &Datum,
-    now: Timestamp,
+    now_ms: i64,
     cx: &dyn EvalContext,
-) -> Result<Timestamp, SqlError> {
-    let now_plus = |span| {
-        let now = i64::try_from(now.millis()).unwrap_or(i64::MAX);
-        add_interval_tz(now.saturating_mul(1_000), span, cx.time_zone())
+) -> Result<(i64, bool), SqlError> {
+    let mut is_relative = false;
+    let mut now_plus = |span| {
+        is_relative = true;
+        add_interval_tz(now_ms.saturating_mul(1_000), span, cx.time_zone())
     };
     let micros = match value {
         Datum::Timestamptz(at) => *at,
@@ -58,11 +61,23 @@ pub(super) fn as_of_timestamp(
             )));
         }
     };
-    let at = u64::try_from(micros.div_euclid(1_000)).unwrap_or(0);
-    if at > now.millis() + AHEAD_MAX_MS {
+    Ok((micros.div_euclid(1_000).max(0), is_relative))
+}
+
+/// Converts the value of an AS OF clause to a timestamp up to `now`.
+pub(super) fn as_of_timestamp(
+    value: &Datum,
+    (now, timeline): (Timestamp, &Timeline),
+    cx: &dyn EvalContext,
+) -> Result<Timestamp, SqlError> {
+    let at = match as_of_time(value, timeline.time_of(now), cx)? {
+        (time_ms, true) => timeline.undisputed_timestamp_at(time_ms)?,
+        (time_ms, false) => timeline.timestamp_at(time_ms, now)?,
+    };
+    if at.millis() > now.millis() + AHEAD_MAX_MS {
         return Err(invalid(format!("{AS_OF_CLAUSE} is in the future")));
     }
-    Ok(Timestamp::from_millis(at).min(now))
+    Ok(at.min(now))
 }
 
 impl Runner {
@@ -197,7 +212,8 @@ impl Session {
     ) -> Result<Timestamp, SqlError> {
         // `catalog_for_lookup` does not begin the session's KV transaction, so its read timestamp can still be set.
         let (runner, catalog) = self.catalog_for_lookup().await?;
-        let now = self.shared.engine.db.now().await?;
+        let db = &self.shared.engine.db;
+        let (now, timeline) = (db.now().await?, db.timeline().await?);
         let eval = runner.eval(&catalog);
         let cx = BindContext {
             catalog: &catalog,
@@ -208,6 +224,6 @@ impl Session {
         };
         let when = cx.bind(|binder| binder.standalone(when, None, AS_OF_CLAUSE))?;
         let value = eval::eval(&when, &NoRow, eval.as_ref(), params)?;
-        as_of_timestamp(&value, now, eval.as_ref())
+        as_of_timestamp(&value, (now, &timeline), eval.as_ref())
     }
 }

@@ -4,7 +4,7 @@ use std::thread;
 use std::time::Instant;
 
 use pontoon_sqllogictest::server::kill_command;
-use pontoon_sqllogictest::wire::Client;
+use pontoon_sqllogictest::wire::{Client, WireError};
 
 use super::{Cluster, WAIT_MAX, retry, wait_for};
 
@@ -46,15 +46,42 @@ fn advisory_lock_is_cluster_wide_and_released_when_its_node_dies() {
 
 /// What a session runs after it has taken the lock `N`, and then while its node is frozen.
 const GUARDED_WRITES: [(&str, &str); 9] = [
-    ("SELECT pg_advisory_lock(N)", "UPDATE t SET v = 'late' WHERE id = N AND WAIT"),
-    ("SELECT pg_advisory_lock_shared(N)", "INSERT INTO t SELECT 100 + N, 'late' WHERE WAIT"),
-    ("BEGIN; SELECT pg_advisory_xact_lock(N)", "INSERT INTO t SELECT 100 + N, 'late' WHERE WAIT; COMMIT"),
-    ("SELECT pg_advisory_lock(N)", "DO $$ BEGIN PERFORM WAIT; COMMIT; UPDATE t SET v = 'late' WHERE id = N; COMMIT; END $$"),
-    ("SELECT pg_advisory_lock(N)", "INSERT INTO t SELECT id + N, 'late' FROM (VALUES (100), (2000)) v (id) WHERE WAIT"),
-    ("SELECT pg_advisory_lock(N)", "SELECT WAIT; INSERT INTO t VALUES (100 + N, 'late'); SELECT pg_advisory_unlock(N)"),
-    ("SELECT pg_advisory_lock_shared(N)", "SELECT WAIT; SELECT pg_advisory_lock(N); INSERT INTO t VALUES (100 + N, 'late')"),
-    ("SELECT pg_advisory_lock(N)", "SELECT setval('s', 77) WHERE WAIT"),
-    ("SELECT pg_advisory_lock(N)", "SELECT pg_notify('done', '') WHERE WAIT"),
+    (
+        "SELECT pg_advisory_lock(N)",
+        "UPDATE t SET v = 'late' WHERE id = N AND WAIT",
+    ),
+    (
+        "SELECT pg_advisory_lock_shared(N)",
+        "INSERT INTO t SELECT 100 + N, 'late' WHERE WAIT",
+    ),
+    (
+        "BEGIN; SELECT pg_advisory_xact_lock(N)",
+        "INSERT INTO t SELECT 100 + N, 'late' WHERE WAIT; COMMIT",
+    ),
+    (
+        "SELECT pg_advisory_lock(N)",
+        "DO $$ BEGIN PERFORM WAIT; COMMIT; UPDATE t SET v = 'late' WHERE id = N; COMMIT; END $$",
+    ),
+    (
+        "SELECT pg_advisory_lock(N)",
+        "INSERT INTO t SELECT id + N, 'late' FROM (VALUES (100), (2000)) v (id) WHERE WAIT",
+    ),
+    (
+        "SELECT pg_advisory_lock(N)",
+        "SELECT WAIT; INSERT INTO t VALUES (100 + N, 'late'); SELECT pg_advisory_unlock(N)",
+    ),
+    (
+        "SELECT pg_advisory_lock_shared(N)",
+        "SELECT WAIT; SELECT pg_advisory_lock(N); INSERT INTO t VALUES (100 + N, 'late')",
+    ),
+    (
+        "SELECT pg_advisory_lock(N)",
+        "SELECT setval('s', 77) WHERE WAIT",
+    ),
+    (
+        "SELECT pg_advisory_lock(N)",
+        "SELECT pg_notify('done', '') WHERE WAIT",
+    ),
 ];
 
 #[test]
@@ -68,35 +95,48 @@ fn no_write_commits_after_the_lock_of_its_session_has_passed() {
     other.query("ALTER TABLE t SPLIT AT VALUES (1000)").unwrap();
     let signal = |name: &str| {
         let pid = cluster.nodes[2].pid().to_string();
-        assert!(kill_command().args([name, &pid]).status().unwrap().success());
+        assert!(
+            kill_command()
+                .args([name, &pid])
+                .status()
+                .unwrap()
+                .success()
+        );
     };
-    // The statements wait for this lock, which is released after theirs have passed.
-    other.query("SELECT pg_advisory_lock(1, 1)").unwrap();
-    let wait = "(SELECT pg_advisory_xact_lock_shared(1, 1)::text = '')";
+    // The node is frozen during this sleep, until the locks have passed.
+    let wait = "(SELECT pg_sleep(10)::text = '')";
     thread::scope(|scope| {
         let sessions = GUARDED_WRITES.iter().enumerate().map(|(n, (lock, write))| {
-            let sql = |text: &str| text.replace(" N", &format!(" {n}")).replace("(N)", &format!("({n})"));
+            let sql = |text: &str| {
+                text.replace(" N", &format!(" {n}"))
+                    .replace("(N)", &format!("({n})"))
+            };
             let write = sql(write).replace("WAIT", wait);
             let mut client = cluster.client(2);
             client.query(&sql(lock)).unwrap();
             scope.spawn(move || (client.query(&write).map(drop), write))
         });
         let sessions: Vec<_> = sessions.collect();
-        let waiting = "SELECT count(*) || ' wait' FROM pg_stat_activity WHERE wait_event = 'advisory'";
+        let waiting =
+            "SELECT count(*) || ' wait' FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
         wait_for(&format!("{} wait", sessions.len()), || {
             other.scalar(waiting).unwrap().unwrap()
         });
         signal("-STOP");
         for n in 0..sessions.len() {
-            let write = format!("SELECT pg_advisory_xact_lock({n}); UPDATE t SET v = 'next' WHERE id = {n}");
+            let write = format!(
+                "SELECT pg_advisory_xact_lock({n}); UPDATE t SET v = 'next' WHERE id = {n}"
+            );
             retry(|| other.query(&write));
         }
-        other.query("SELECT pg_advisory_unlock(1, 1)").unwrap();
         signal("-CONT");
         for session in sessions {
             let (outcome, write) = session.join().unwrap();
-            println!("{write}: {outcome:?}");
-            assert!(outcome.is_err(), "{write}");
+            let is_fenced = |error: &WireError| error.to_string().contains("57P01");
+            assert!(
+                outcome.as_ref().is_err_and(is_fenced),
+                "{write}: {outcome:?}"
+            );
         }
     });
     let late = "SELECT (SELECT count(*) FROM t WHERE v = 'late') + nextval('s')";

@@ -417,7 +417,10 @@ fn a_write_that_waits_behind_a_cut_link_does_not_commit_after_its_lock_has_passe
     let bed = Testbed::start();
     let mut next = bed.cluster.client(0);
     next.query("INSERT INTO kept VALUES (1, 0)").unwrap();
-    for lock in ["SELECT pg_advisory_lock(1)", "BEGIN; SELECT pg_advisory_xact_lock(1)"] {
+    for lock in [
+        "SELECT pg_advisory_lock(1)",
+        "BEGIN; SELECT pg_advisory_xact_lock(1)",
+    ] {
         let mut first = bed.cluster.client(2);
         super::retry(|| first.query("SELECT FROM kept"));
         first.query(lock).unwrap();

@@ -100,7 +100,7 @@ async fn an_event_keeps_its_key_and_time_when_a_write_is_repeated() {
     queue.record_past(EventKind::Damage, "once", None, age);
     let first = queue.rows(now, queue.now_ms());
     assert!((60_000..90_000).contains(&(now.millis() - first[0].1.at_ms)));
-    assert_eq!(queue.rows(crate::Timestamp(now.0 * 2), 0), first);
+    assert_eq!(queue.rows(Timestamp(now.0 * 2), 0), first);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -35,6 +35,7 @@ fn kept_spans() -> Vec<Span> {
         keys::pinned_split_span(),
         keys::placement_rule_span(),
         keys::event_span(),
+        Span::point(&keys::timeline_key()),
     ]);
     kept
 }

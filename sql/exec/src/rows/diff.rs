@@ -156,14 +156,14 @@ impl Executor {
     /// with its two JSON texts counts as 12 values.
     pub(super) async fn diff(&self, store: &Db, args: &[Datum]) -> Result<Vec<Values>, SqlError> {
         let eval = self.cx.eval.as_ref();
-        let now = store.now().await?;
+        let (now, timeline) = (store.now().await?, store.timeline().await?);
         let timestamp_of = |micros: i64| {
-            let at = u64::try_from(micros.div_euclid(1_000)).unwrap_or(0);
-            if at > now.millis() + 1_000 {
+            let at = timeline.timestamp_at(micros.div_euclid(1_000).max(0), now)?;
+            if at.millis() > now.millis() + 1_000 {
                 let message = "pontoon_diff: timestamp is in the future";
                 return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
             }
-            Ok(Timestamp::from_millis(at).min(now))
+            Ok(at.min(now))
         };
         let (table, from, to) = match args {
             [Datum::Oid(table), Datum::Timestamptz(from)] => (*table, timestamp_of(*from)?, now),

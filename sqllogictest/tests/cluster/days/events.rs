@@ -178,6 +178,9 @@ fn renew_certificates(ctx: &mut Scenario<'_>) {
         machine.restart();
         crate::wait_for("true", || (fs::read(&path).unwrap() != before).to_string());
     }
+    crate::wait_for("the cluster's time is", || {
+        site.machines[0].cli(&["clock", "confirm"])
+    });
 }
 
 #[test]
