@@ -130,10 +130,16 @@ pub(crate) fn recorded_address(path: &Path) -> Option<SocketAddr> {
     text.trim().parse().ok()
 }
 
-/// Creates the directory, accessible only to its owner. An existing one keeps its permissions.
+/// Creates the directory, accessible only to its owner. An existing one keeps its permissions, unless it is empty
+/// and open to all users.
 pub(super) fn make_private(path: &Path) -> io::Result<()> {
-    use std::os::unix::fs::DirBuilderExt;
+    use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
     if path.is_dir() {
+        let is_open_to_all = fs::metadata(path)?.permissions().mode() & 0o007 != 0;
+        if is_open_to_all && is_fresh(path)? {
+            // As initdb does. A mounted volume may belong to another user, who then decides.
+            drop(fs::set_permissions(path, fs::Permissions::from_mode(0o700)));
+        }
         return Ok(());
     }
     fs::DirBuilder::new()

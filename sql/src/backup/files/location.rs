@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use object_store::aws::AmazonS3Builder;
+use object_store::aws::{AmazonS3Builder, Checksum};
+use object_store::client::{HttpConnector, ReqwestConnector};
 use object_store::local::LocalFileSystem;
 use object_store::prefix::PrefixStore;
 use object_store::{ClientOptions, ObjectStore, RetryConfig};
@@ -14,19 +15,24 @@ use pontoon_base::error::{SqlError, SqlState};
 use serde::{Deserialize, Serialize};
 use url::Url;
 
+use super::s3::{TimedConnector, with_role};
+
 /// The parameters of an S3 URL, each with the variable of the environment that stands in for it.
-const PARAMETERS: [(&str, &str); 6] = [
+const PARAMETERS: [(&str, &str); 7] = [
     ("endpoint", "AWS_ENDPOINT_URL"),
     ("region", "AWS_REGION"),
     ("access_key_id", "AWS_ACCESS_KEY_ID"),
     ("secret_access_key", "AWS_SECRET_ACCESS_KEY"),
     ("session_token", "AWS_SESSION_TOKEN"),
     ("credentials", ""),
+    ("checksum", ""),
 ];
+/// The parameters that have only one value.
+const SWITCHES: [(&str, &str); 2] = [("credentials", "instance"), ("checksum", "off")];
 const SECRETS: [&str; 3] = ["access_key_id", "secret_access_key", "session_token"];
 /// How long a request is repeated before the target counts as unreachable.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(30);
-/// The longest request. The library's 30 s would end the upload of a file on a slow line.
+/// The longest request, which is that of a large file on a slow line. [`TimedConnector`] ends others sooner.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(600);
 
 /// Where backups lie.
@@ -44,6 +50,10 @@ fn invalid(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message.into()).with_hint(
         "Give an absolute path, or s3://bucket/prefix?endpoint=...&region=...&access_key_id=...&secret_access_key=...",
     )
+}
+
+fn variable_of_process(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
 impl Location {
@@ -83,10 +93,16 @@ impl Location {
             let name = name.to_ascii_lowercase();
             let name = name.strip_prefix("aws_").unwrap_or(&name);
             let is_known = PARAMETERS.iter().any(|(known, _)| *known == name);
-            if !is_known || (name == "credentials" && value != "instance") {
-                let known = PARAMETERS.map(|(name, _)| name).join(", ");
+            if !is_known || SWITCHES.iter().any(|own| own.0 == name && own.1 != value) {
+                let known =
+                    PARAMETERS.map(
+                        |(name, _)| match SWITCHES.iter().find(|own| own.0 == name) {
+                            Some((_, value)) => format!("{name}={value}"),
+                            None => name.to_owned(),
+                        },
+                    );
                 return Err(invalid("the S3 URL has an unknown parameter")
-                    .with_detail(format!("The parameters are {known}=instance.")));
+                    .with_detail(format!("The parameters are {}.", known.join(", "))));
             }
             parameters.insert(name.to_owned(), value.into_owned());
         }
@@ -98,6 +114,15 @@ impl Location {
     }
 
     fn parameter(&self, name: &str) -> Option<String> {
+        self.parameter_or(name, &variable_of_process)
+    }
+
+    /// A parameter of the URL, or else the variable of `environment` that stands in for it.
+    fn parameter_or(
+        &self,
+        name: &str,
+        environment: &dyn Fn(&str) -> Option<String>,
+    ) -> Option<String> {
         let Self::S3 { parameters, .. } = self else {
             return None;
         };
@@ -110,13 +135,21 @@ impl Location {
         let (_, variable) = PARAMETERS
             .iter()
             .find(|(known, variable)| *known == name && !variable.is_empty())?;
-        std::env::var(variable)
-            .ok()
-            .filter(|value| !value.is_empty())
+        environment(variable)
     }
 
     /// A store whose root is this location. A folder must exist.
     pub(super) fn store(&self) -> Result<Arc<dyn ObjectStore>, SqlError> {
+        self.store_over(Arc::new(ReqwestConnector::default()), &variable_of_process)
+    }
+
+    /// [`Self::store`] with an HTTP client and the variables of an environment.
+    pub(super) fn store_over(
+        &self,
+        http: Arc<dyn HttpConnector>,
+        environment: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<Arc<dyn ObjectStore>, SqlError> {
+        let parameter = |name| self.parameter_or(name, environment);
         let failed = |error: object_store::Error| {
             let message = format!(
                 "could not open {self}: {}",
@@ -131,7 +164,7 @@ impl Location {
             }
             Self::S3 { bucket, prefix, .. } => (bucket, prefix),
         };
-        let endpoint = self.parameter("endpoint");
+        let endpoint = parameter("endpoint");
         if endpoint
             .as_ref()
             .is_some_and(|own| !Url::parse(own).is_ok_and(|url| url.scheme().starts_with("http")))
@@ -146,17 +179,21 @@ impl Location {
         let mut builder = AmazonS3Builder::new()
             .with_bucket_name(bucket)
             .with_client_options(options)
+            .with_http_connector(TimedConnector(http))
             .with_retry(RetryConfig {
                 retry_timeout: RETRY_TIME_MAX,
                 ..RetryConfig::default()
             });
-        match SECRETS.map(|name| self.parameter(name)) {
+        // A bucket with Object Lock refuses an upload without a checksum.
+        if parameter("checksum").is_none() {
+            builder = builder.with_checksum_algorithm(Checksum::SHA256);
+        }
+        match SECRETS.map(parameter) {
             [Some(id), Some(secret), token] => {
                 builder = builder.with_access_key_id(id).with_secret_access_key(secret);
                 builder = token.into_iter().fold(builder, AmazonS3Builder::with_token);
             }
-            // Without keys the library asks the metadata service of the machine.
-            [None, None, _] if self.parameter("credentials").is_some() => {}
+            [None, None, _] if parameter("credentials").is_some() => builder = with_role(builder, environment),
             _ => return Err(invalid(format!("there are no keys for {self}")).with_detail(
                 "Give access_key_id and secret_access_key in the URL, or AWS_ACCESS_KEY_ID and \
                  AWS_SECRET_ACCESS_KEY in the environment of the nodes, or credentials=instance for the machine's role.",
@@ -165,8 +202,7 @@ impl Location {
         builder = endpoint
             .into_iter()
             .fold(builder, AmazonS3Builder::with_endpoint);
-        builder = self
-            .parameter("region")
+        builder = parameter("region")
             .into_iter()
             .fold(builder, AmazonS3Builder::with_region);
         let prefix = object_store::path::Path::parse(prefix).map_err(SqlError::internal)?;

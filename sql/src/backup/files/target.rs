@@ -20,6 +20,7 @@ use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use super::cipher::{FileKey, KeyDerivation};
+use super::folder::{self, IfExists};
 use super::location::Location;
 
 /// The format of backups that this release writes. It reads all up to it.
@@ -128,14 +129,16 @@ impl Target {
                 encryption: passphrase.map(KeyDerivation::new).transpose()?,
             };
             let text = serde_json::to_vec(&marker).map_err(SqlError::internal)?;
-            match store
-                .put_opts(&parsed(MARKER)?, text.into(), PutMode::Create.into())
-                .await
-            {
-                Ok(_) | Err(object_store::Error::AlreadyExists { .. }) => {}
-                Err(error) => return Err(failure(&location, "write to", &error)),
+            if let Location::Folder(root) = &location {
+                let written = folder::write(root, MARKER, text, IfExists::Keep).await;
+                written.map_err(|error| failure(&location, "write to", &error))?;
+            } else {
+                let (path, mode) = (parsed(MARKER)?, PutMode::Create.into());
+                match store.put_opts(&path, text.into(), mode).await {
+                    Ok(_) | Err(object_store::Error::AlreadyExists { .. }) => {}
+                    Err(error) => return Err(failure(&location, "write to", &error)),
+                }
             }
-            sync(&location, MARKER)?;
         }
         Self::open(location, passphrase).await
     }
@@ -213,21 +216,11 @@ impl Target {
             self.store.put(&path, bytes.into()).await.map_err(failed)?;
             return Ok(file);
         };
-        // The library would create a folder that has gone, as on an unmounted disk.
-        File::open(root.join(MARKER)).map_err(|error| failure(location, "write to", &error))?;
-        // It does not sync either, so a crash could leave a part of the file under its name.
-        let partial = format!("{}.{:x}-partial", file.path, rand::random::<u32>());
-        self.store
-            .put(&parsed(&partial)?, bytes.into())
-            .await
-            .map_err(failed)?;
-        let synced = File::open(root.join(&partial)).and_then(|own| own.sync_all());
-        synced.map_err(|error| failure(location, "write to", &error))?;
-        self.store
-            .rename(&parsed(&partial)?, &path)
-            .await
-            .map_err(failed)?;
-        sync(location, &file.path).map(|()| file)
+        let failed = |error| failure(location, "write to", &error);
+        // An unmounted disk leaves an empty folder.
+        File::open(root.join(MARKER)).map_err(failed)?;
+        let written = folder::write(root, path.as_ref(), bytes, IfExists::Replace).await;
+        written.map_err(failed).map(|()| file)
     }
 
     /// The content of a file.
@@ -332,15 +325,4 @@ async fn existing(location: &Location) -> Result<(Arc<dyn ObjectStore>, Marker),
     let store = location.store()?;
     let marker = read_marker(location, &*store).await?.ok_or_else(none)?;
     Ok((store, marker))
-}
-
-/// Makes a file of a folder durable, with the entries that lead to it.
-fn sync(location: &Location, path: &str) -> Result<(), SqlError> {
-    let Location::Folder(root) = location else {
-        return Ok(());
-    };
-    let path = root.join(path);
-    let mut entries = path.ancestors().take_while(|own| own.starts_with(root));
-    let synced = entries.try_for_each(|own| File::open(own)?.sync_all());
-    synced.map_err(|error| failure(location, "write to", &error))
 }
