@@ -32,7 +32,9 @@ mod types;
 pub(crate) use execute::execute;
 pub(crate) use indexes::index_build::{IndexBuilder, NewIndexBuild, adopt_earlier_builds};
 pub(crate) use objects::database::template_name;
-pub(crate) use objects::restored::{RestoredDatabase, check_restorable, restore_databases};
+pub(crate) use objects::restored::{
+    RestoredDatabase, RoleValues, check_restorable, match_roles, restore_databases,
+};
 pub(crate) use publish::{commit_catalog, publish};
 pub(crate) use rights::authorize::authorize_database_command;
 pub(crate) use tables::expression::column_default;

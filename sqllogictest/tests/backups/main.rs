@@ -5,6 +5,7 @@
 mod disaster;
 mod faults;
 mod objects;
+mod rights;
 mod s3;
 mod takeover;
 

@@ -14,6 +14,9 @@ use crate::desc::FIRST_USER_OID;
 /// Occurs in each text that has a constant of an OID alias type.
 const ALIAS_CAST: &str = "'::reg";
 
+/// Occurs in each text that has a constant of type `regrole`, or an array of those.
+pub const ROLE_CAST: &str = "'::regrole";
+
 /// The literals that are cast to a built-in type, each with that type.
 fn constants_in(sql: &str) -> impl DoubleEndedIterator<Item = (CastLiteral, Oid)> {
     cast_literals(sql).into_iter().filter_map(|literal| {
@@ -49,6 +52,29 @@ pub fn with_alias_numbers(sql: &str, cx: &dyn EvalContext) -> String {
     rewritten(sql, cx, is_oid_alias, |value, ty, _| {
         Some(value_text(value, ty, cx))
     })
+}
+
+/// SQL in which the `regrole` constants that are stored as numbers have those that `map` gives.
+pub fn with_role_numbers(sql: &str, map: &mut dyn FnMut(Oid) -> Oid) -> String {
+    let mut out = sql.to_owned();
+    let constants = constants_in(sql).rev();
+    for (literal, _) in constants.filter(|(_, ty)| scalar_of(*ty) == Oid::REGROLE) {
+        // The bounds of an array, as in `[0:1]={10,16384}`, are no roles.
+        let start = literal.text.find('{').unwrap_or_default();
+        let (bounds, items) = literal.text.split_at(start);
+        let mut text = bounds.to_owned();
+        for item in items.split_inclusive(['{', ',', '}']) {
+            let (word, end) = item.split_at(item.trim_end_matches(['{', ',', '}']).len());
+            text += &word
+                .parse()
+                .map_or(word.to_owned(), |oid| map(Oid(oid)).0.to_string());
+            text += end;
+        }
+        if text != literal.text {
+            out.replace_range(literal.bytes, &string_literal(&text));
+        }
+    }
+    out
 }
 
 /// SQL with names for the constants of OID alias types.

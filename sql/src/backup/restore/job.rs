@@ -158,11 +158,12 @@ fn storages(catalogs: &[Arc<CatalogSnapshot>], chosen: Option<&[Oid]>) -> (Vec<u
 async fn add_databases(
     staging: &Staging<'_>,
     names: &[(Oid, String)],
-    catalogs: Vec<Arc<CatalogSnapshot>>,
+    mut catalogs: Vec<Arc<CatalogSnapshot>>,
     is_cluster: bool,
     outcome: String,
 ) -> Result<(), SqlError> {
     let Staging { job, backup, .. } = staging;
+    let role_values = staging.renumber_roles(&mut catalogs, is_cluster).await?;
     staging.build_indexes(&Vec::from_iter(&catalogs)).await?;
     let mut databases = Vec::new();
     for ((oid, name), objects) in names.iter().zip(catalogs) {
@@ -177,7 +178,11 @@ async fn add_databases(
     }
     // No restore changes this database.
     let runner = job.runner(TEMPLATE0, job.begin().await?)?;
-    let roles = (&*backup.shared.roles, backup.image.oid_ceiling()?);
+    let roles = (
+        &*backup.shared.roles,
+        &role_values,
+        backup.image.oid_ceiling()?,
+    );
     let adding = async {
         let (change, notices) = restore_databases(&runner, &databases, roles, is_cluster).await?;
         job.succeed_in(&runner.txn, outcome, notices).await?;

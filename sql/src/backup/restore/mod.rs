@@ -5,9 +5,11 @@
 //!
 //! * `plan`: chooses the backup, and finds the objects in it. `job`: the steps of the job.
 //! * `staging`: loads rows, applies changes and builds indexes. `tables`: creates single tables by SQL.
+//! * `role_values`: gives `regrole` values the OIDs that their roles have in this cluster.
 
 mod job;
 mod plan;
+mod role_values;
 mod staging;
 mod tables;
 

@@ -29,6 +29,15 @@ pub(crate) struct RestoredDatabase {
     pub(crate) objects: Arc<CatalogSnapshot>,
 }
 
+/// The roles in the `regrole` values of restored databases, by their OIDs in the backup.
+#[derive(Default)]
+pub(crate) struct RoleValues {
+    /// The OIDs that the values have now.
+    pub(crate) oids: BTreeMap<Oid, Oid>,
+    /// Those that occur.
+    pub(crate) used: BTreeSet<Oid>,
+}
+
 fn is_empty(objects: &CatalogSnapshot) -> bool {
     let is_built_in = |oid: &Oid| oid.0 < FIRST_USER_OID;
     objects.tables.is_empty()
@@ -72,6 +81,49 @@ fn used_roles(databases: &[RestoredDatabase]) -> BTreeSet<Oid> {
     used
 }
 
+/// The OIDs that roles of a backup get among the `present` ones. A missing role keeps its `planned` OID, or else its
+/// own, if that is free.
+pub(crate) async fn match_roles(
+    engine: &Engine,
+    present: &Roles,
+    roles: &[&RoleDesc],
+    planned: &BTreeMap<Oid, Oid>,
+    (is_cluster, oid_floor): (bool, u32),
+) -> Result<BTreeMap<Oid, Oid>, SqlError> {
+    // A renamed bootstrap role is still the bootstrap role, and another role of its old name is not.
+    let is_fixed = |oid: Oid| oid.0 < FIRST_USER_OID && is_cluster;
+    let mut oids = BTreeMap::new();
+    for role in roles {
+        let wanted = planned.get(&role.oid).copied().unwrap_or(role.oid);
+        let oid = match present.named(&role.name) {
+            _ if is_fixed(role.oid) => role.oid,
+            Ok(existing) if !is_fixed(existing.oid) => existing.oid,
+            _ if present.get(wanted).is_none() => wanted,
+            _ => engine.oids.next(&engine.db, oid_floor).await?,
+        };
+        oids.insert(role.oid, oid);
+    }
+    Ok(oids)
+}
+
+impl RoleValues {
+    /// Fails unless the values name the roles that the restore now matches.
+    fn check(&self, roles: &Roles, matched: &BTreeMap<Oid, Oid>) -> Result<(), SqlError> {
+        let mut used = self.used.iter().filter_map(|oid| roles.get(*oid));
+        let Some(role) = used.find(|own| matched.get(&own.oid) != self.oids.get(&own.oid)) else {
+            return Ok(());
+        };
+        let message = format!(
+            "role \"{}\" was created or renamed during the restore",
+            role.name
+        );
+        Err(
+            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_hint("Run the restore again."),
+        )
+    }
+}
+
 /// Writes the databases in the serializable transaction of `runner`, and returns the change to commit and notices.
 ///
 /// With `is_cluster` the roles, host rules and settings of the backup replace the present ones. Otherwise only the
@@ -79,7 +131,7 @@ fn used_roles(databases: &[RestoredDatabase]) -> BTreeSet<Oid> {
 pub(crate) async fn restore_databases(
     runner: &Runner,
     databases: &[RestoredDatabase],
-    (roles, oid_ceiling): (&Roles, u32),
+    (roles, values, oid_ceiling): (&Roles, &RoleValues, u32),
     is_cluster: bool,
 ) -> Result<(CatalogChange, Vec<String>), SqlError> {
     let (engine, txn) = (&runner.shared.engine, &runner.txn);
@@ -89,20 +141,15 @@ pub(crate) async fn restore_databases(
     let mut change = CatalogChange::begin(txn, &present);
     let oid_floor = present.roles.login.oid_floor.max(oid_ceiling);
 
-    let (used, mut role_oids) = (used_roles(databases), BTreeMap::new());
-    for role in roles
-        .all()
-        .filter(|own| is_cluster || used.contains(&own.oid))
-    {
-        let oid = match present.roles.named(&role.name) {
-            // A renamed bootstrap role is still the bootstrap role.
-            _ if role.oid.0 < FIRST_USER_OID && is_cluster => role.oid,
-            Ok(existing) => existing.oid,
-            Err(_) if present.roles.get(role.oid).is_none() => role.oid,
-            Err(_) => engine.oids.next(&engine.db, oid_floor).await?,
-        };
-        role_oids.insert(role.oid, oid);
-    }
+    let used = &used_roles(databases) | &values.used;
+    let needed = Vec::from_iter(
+        roles
+            .all()
+            .filter(|own| is_cluster || used.contains(&own.oid)),
+    );
+    let scope = (is_cluster, oid_floor);
+    let role_oids = match_roles(engine, &present.roles, &needed, &values.oids, scope).await?;
+    values.check(roles, &role_oids)?;
     let counterpart = |role: Oid| role_oids.get(&role).copied().unwrap_or(role);
 
     let mut database_oids = BTreeMap::new();
