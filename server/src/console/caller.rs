@@ -63,7 +63,8 @@ impl Console {
             .await
             .map(drop);
         while let Some(engine) = self.engine() {
-            if engine.accounts(MAJORITY_WAIT).await.is_current {
+            let accounts = engine.accounts(MAJORITY_WAIT);
+            if self.tokens.revoke_outdated(accounts).await.is_current {
                 engine.catalog_change().await;
             }
             tokio::time::sleep(REFRESH_INTERVAL).await;
@@ -106,30 +107,25 @@ impl Caller {
         client: HttpClient,
         accounts: Option<Accounts>,
     ) -> Result<Self, ApiError> {
-        let ended = || not_logged_in("the role has changed since its login");
+        if accounts
+            .as_ref()
+            .is_some_and(|accounts| !grant.credential.holds(accounts))
+        {
+            console.tokens.revoke(&token);
+            return Err(not_logged_in("the role has changed since its login"));
+        }
         let (name, account) = match (&grant.credential, &accounts) {
-            (Credential::Operator, _) => {
+            (Credential::Operator { .. }, _) => {
                 let name = accounts.as_ref().and_then(Accounts::first_superuser);
                 (name.unwrap_or("postgres").to_owned(), None)
             }
             (_, None) => return Err(console.starting()),
-            (
-                Credential::Link { name, role } | Credential::Password { name, role, .. },
-                Some(accounts),
-            ) => {
-                let account = accounts
-                    .account(name)
-                    .ok()
-                    .filter(|account| account.role == *role);
-                (name.clone(), Some(account.ok_or_else(ended)?))
+            (Credential::Link { name, .. } | Credential::Password { name, .. }, Some(accounts)) => {
+                let account = accounts.account(name);
+                let refused = |error| ApiError::of_sql(StatusCode::UNAUTHORIZED, &error);
+                (name.clone(), Some(account.map_err(refused)?))
             }
         };
-        if let (Credential::Password { verifier, .. }, Some(account)) =
-            (&grant.credential, &account)
-            && account.password != *verifier
-        {
-            return Err(ended());
-        }
         let caller = Self {
             is_superuser: account.as_ref().is_none_or(|account| account.is_superuser),
             is_monitor: account.as_ref().is_none_or(|account| account.is_monitor),

@@ -58,10 +58,20 @@ pub(super) async fn log_in(
     let credential = match (body.link, body.role, body.password) {
         (Some(link), None, None) => match console.folder.redeem(&link) {
             None => return Err(wrong("the link has been used or has expired".to_owned())),
-            Some(LinkRole::FirstSuperuser) => Credential::Operator,
+            Some(LinkRole::FirstSuperuser) => Credential::Operator {
+                first_seen: Arc::default(),
+            },
             Some(LinkRole::Named(name)) => {
-                let role = account(known()?, &name)?.role;
-                Credential::Link { name, role }
+                let Account {
+                    role,
+                    password: verifier,
+                    ..
+                } = account(known()?, &name)?;
+                Credential::Link {
+                    name,
+                    role,
+                    verifier,
+                }
             }
         },
         (None, Some(name), Some(password)) => {

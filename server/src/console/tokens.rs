@@ -2,10 +2,12 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
 use parking_lot::Mutex;
+use pontoon_sql::session::Accounts;
 use pontoon_sql::types::Oid;
 use ring::digest::{SHA256, digest};
 
@@ -34,10 +36,18 @@ pub(super) fn digest_of(secret: &str) -> String {
 /// How a client has logged in.
 #[derive(Clone)]
 pub(super) enum Credential {
-    /// With a link for the first superuser, whose name the node may not have known.
-    Operator,
-    /// With a link for this role.
-    Link { name: String, role: Oid },
+    /// With a link for the first superuser, whose account the node may not have known. The link proves access to the
+    /// data directory, so it also works if that role has NOLOGIN.
+    Operator {
+        /// The role's password when the node first knew it; `None` if the role could not log in.
+        first_seen: Arc<OnceLock<Option<Option<String>>>>,
+    },
+    /// With a link for this role, which had the password `verifier`.
+    Link {
+        name: String,
+        role: Oid,
+        verifier: Option<String>,
+    },
     /// With the password that the role has stored as `verifier`.
     Password {
         name: String,
@@ -49,8 +59,33 @@ pub(super) enum Credential {
 impl Credential {
     fn role(&self) -> Option<Oid> {
         match self {
-            Self::Operator => None,
+            Self::Operator { .. } => None,
             Self::Link { role, .. } | Self::Password { role, .. } => Some(*role),
+        }
+    }
+
+    /// Whether the role is still the same, with the same password and the same right to log in.
+    pub(super) fn holds(&self, accounts: &Accounts) -> bool {
+        match self {
+            Self::Operator { first_seen } => {
+                let name = accounts.first_superuser();
+                let account = name.and_then(|name| accounts.account(name).ok());
+                let now = account.map(|account| account.password);
+                *first_seen.get_or_init(|| now.clone()) == now
+            }
+            Self::Link {
+                name,
+                role,
+                verifier,
+            }
+            | Self::Password {
+                name,
+                role,
+                verifier,
+            } => {
+                let account = accounts.account(name);
+                account.is_ok_and(|account| account.role == *role && account.password == *verifier)
+            }
         }
     }
 }
@@ -96,6 +131,22 @@ impl Tokens {
 
     pub(super) fn revoke(&self, token: &str) {
         self.0.lock().remove(&digest_of(token));
+    }
+
+    /// Ends the logins whose roles have changed, so that undoing the change does not revive them. Only the tokens that
+    /// exist before `accounts` is read are checked, since those accounts may be older than a later login.
+    pub(super) async fn revoke_outdated(
+        &self,
+        accounts: impl Future<Output = Accounts>,
+    ) -> Accounts {
+        let issued = self.0.lock().clone();
+        let accounts = accounts.await;
+        for (digest, grant) in issued {
+            if !grant.credential.holds(&accounts) {
+                self.0.lock().remove(&digest);
+            }
+        }
+        accounts
     }
 }
 
@@ -154,7 +205,9 @@ mod tests {
         let tokens = Tokens::default();
         let issue = |expires_at_ms| {
             tokens.issue(Grant {
-                credential: Credential::Operator,
+                credential: Credential::Operator {
+                    first_seen: Arc::default(),
+                },
                 database: None,
                 expires_at_ms,
             })
