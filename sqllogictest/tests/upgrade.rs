@@ -247,6 +247,11 @@ fn three_nodes_are_upgraded_under_load_and_then_refuse_the_old_release() {
     });
     cluster.wait_for_status("cluster version 4\n");
     load.check(&cluster.nodes);
+    let recorded =
+        "SELECT count(*) FROM pontoon_internal.events WHERE message LIKE '% from 3 to 4'";
+    wait_until("the upgrade is recorded", || {
+        ask(&cluster.nodes[0].address(), recorded).is_ok_and(|count| count == "1")
+    });
 
     assert_refused(cluster.add_old(&[]), ["version 4", "version 3"]);
     assert_refused(

@@ -14,6 +14,7 @@ import { data } from "./suites/data";
 import { demo } from "./suites/demo";
 import { editor } from "./suites/editor";
 import { empty } from "./suites/empty";
+import { events } from "./suites/events";
 import { failures } from "./suites/failures";
 import { login } from "./suites/login";
 import { createShop } from "./suites/shop";
@@ -22,7 +23,7 @@ import { text } from "./suites/text";
 
 const { values, positionals } = parseArgs({ options: { shots: { type: "string" } }, allowPositionals: true });
 const isChosen = (name: string) => positionals.length === 0 || positionals.some((word) => name.includes(word));
-const SUITES = { login, editor, statements, data, text, backups, cluster, failures };
+const SUITES = { events, login, editor, statements, data, text, backups, cluster, failures };
 
 async function onCluster(stage: Stage): Promise<void> {
   const nodes = await startCluster();

@@ -45,6 +45,8 @@ pub(crate) enum Command {
     Range(RangeCommand),
     /// Print nodes, ranges, settings, requested split keys or placement rules, and then follow their changes.
     Watch(WatchCommand),
+    /// Print the event log: lost nodes, damage, repairs, upgrades, failed jobs, changes of roles and settings.
+    Events(super::events::EventsCommand),
     /// Back up the cluster, a database or tables now; list and verify backups.
     Backup(super::backup::BackupCommand),
     /// Restore the cluster, a database or tables from a backup, as of any moment that it covers.

@@ -5,6 +5,7 @@
 //! * `contact`: the RPC client of the operator commands.
 //! * `sql_connection`: the flags of the commands that are SQL clients. `files`: `import` and `export`.
 //! * `console`: prints a one-time link. `bundle`: `debug bundle`. `manual`: manual pages and completions.
+//! * `events`: prints the event log.
 //! * `log`: logging setup. `units`: parses sizes and durations.
 //! * `clock`: shows and confirms the nodes' clocks.
 //! * `salvage`: founds a new cluster from surviving data directories, offline.
@@ -19,6 +20,7 @@ mod config_file;
 mod console;
 mod contact;
 mod demo;
+mod events;
 mod files;
 mod log;
 mod manual;

@@ -36,6 +36,7 @@ fn execute(command: Command) -> Result<(), Failure> {
         Command::Range(command) => return ranges::run(command),
         Command::Salvage(command) => return super::salvage::run(command),
         Command::Watch(command) => return watch::run(command),
+        Command::Events(command) => return super::events::run(command),
         Command::Backup(command) => return super::backup::run_backup(command),
         Command::Restore(command) => return super::backup::run_restore(command),
         Command::Verify(command) => return verify::run(command),

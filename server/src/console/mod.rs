@@ -3,7 +3,7 @@
 //! `routes` lists the routes, and `guard` refuses requests from other sites and unencrypted ones from other
 //! machines. `login` gives a client a token for a password or for a one-time link of `folder`; `tokens` keeps them,
 //! and `caller` finds the role and its rights for each request. `statements` runs SQL as that role, and `answer`
-//! turns the session's output into JSON. `cluster`, `checks`, `ranges` and `charts` report what the node knows, and
+//! turns the session's output into JSON. `cluster`, `checks`, `ranges`, `events` and `charts` report what the node knows, and
 //! `sampler` records the figures of the charts. `nodes` changes the cluster, and `demo` controls the demo's
 //! processes (`demo_members`) and load (`demo_load`).
 //!
@@ -18,6 +18,7 @@ mod demo;
 mod demo_load;
 mod demo_members;
 mod error;
+mod events;
 mod folder;
 mod guard;
 mod login;

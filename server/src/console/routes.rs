@@ -13,7 +13,7 @@ use axum::routing::{any, get, post};
 use super::error::ApiError;
 use super::state::Console;
 use super::tokens::digest_of;
-use super::{charts, cluster, demo, guard, login, nodes, ranges, statements};
+use super::{charts, cluster, demo, events, guard, login, nodes, ranges, statements};
 
 /// Name, content type and text of each file that `scripts/console build` makes.
 const FILES: [(&str, &str, &str); 5] = [
@@ -63,6 +63,7 @@ pub(crate) fn router(console: Arc<Console>) -> Router {
         .route("/api/v1/sql", post(statements::run))
         .route("/api/v1/cluster", get(cluster::report))
         .route("/api/v1/ranges", get(ranges::list))
+        .route("/api/v1/events", get(events::list))
         .route("/api/v1/history", get(charts::history))
         .route("/api/v1/nodes/{node}/drain", post(nodes::drain))
         .route(

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 
 use super::demo::Demo;
 use super::error::ApiError;
+use super::events::EventCache;
 use super::folder::ConsoleFolder;
 use super::ranges::RangeCache;
 use super::sampler;
@@ -44,6 +45,7 @@ pub(crate) struct Console {
     pub(super) attempts: LoginAttempts,
     pub(super) running: RunningRequests,
     pub(super) ranges: RangeCache,
+    pub(super) events: EventCache,
     /// The nodes whose decommission this node completes.
     pub(super) leaving: Mutex<BTreeSet<NodeId>>,
     pub(super) demo: OnceLock<Demo>,
@@ -72,6 +74,7 @@ impl Console {
             attempts: LoginAttempts::default(),
             running: RunningRequests::default(),
             ranges: RangeCache::default(),
+            events: EventCache::default(),
             leaving: Mutex::default(),
             demo: OnceLock::new(),
         });

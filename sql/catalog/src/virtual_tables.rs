@@ -7,6 +7,7 @@ use std::sync::{Arc, LazyLock};
 use pontoon_base::error::SqlError;
 use pontoon_kv::cluster::Overview;
 use pontoon_kv::concurrency::LockInfo;
+use pontoon_kv::events::Event;
 use pontoon_types::acl::POSTGRES_ROLE;
 use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, Oid, PgType};
@@ -45,6 +46,8 @@ pub enum VirtualRowSource {
     Cluster(ClusterRowsFn),
     /// The locks, fetched from all nodes when the table is read.
     Locks(LockRowsFn),
+    /// The event log, as it is when the table is read.
+    Events(fn(Vec<Event>) -> Vec<Vec<Datum>>),
 }
 
 /// A virtual table.

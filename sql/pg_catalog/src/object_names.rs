@@ -150,7 +150,9 @@ impl NameLookup<'_> {
                 rows(self.s, &listing, self.cx)
             }
             VirtualRowSource::Listed(rows, _) => rows(self.s, &Listing::default(), self.cx),
-            VirtualRowSource::Cluster(_) | VirtualRowSource::Locks(_) => return None,
+            VirtualRowSource::Cluster(_)
+            | VirtualRowSource::Locks(_)
+            | VirtualRowSource::Events(_) => return None,
         };
         let row = |values| CatalogRow {
             table,

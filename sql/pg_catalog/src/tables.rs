@@ -14,7 +14,7 @@ use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, Oid};
 
 use crate::live::{
-    activity, cluster, counters, dropped, jobs, locks, session_views, sizes, statements,
+    activity, cluster, counters, dropped, events, jobs, locks, session_views, sizes, statements,
 };
 use crate::rights::roles;
 use crate::row::Row;
@@ -35,6 +35,7 @@ pub static TABLES: LazyLock<Vec<VirtualTable>> = LazyLock::new(|| {
         jobs::COLUMNS,
         statements::CONFLICT_COLUMNS,
         dropped::COLUMNS,
+        events::COLUMNS,
     ];
     let lines = lists.into_iter().flat_map(str::lines);
     lines.filter_map(parse).collect()
@@ -90,6 +91,7 @@ fn parse(line: &'static str) -> Option<VirtualTable> {
         rows: match schema {
             "pontoon_internal" if name == "sizes" => VirtualRowSource::Catalog(sizes::sizes),
             "pontoon_internal" if name == "jobs" => VirtualRowSource::Catalog(jobs::jobs),
+            "pontoon_internal" if name == "events" => VirtualRowSource::Events(events::events),
             "pontoon_internal" if name == "conflicts" => {
                 VirtualRowSource::Catalog(statements::conflicts)
             }

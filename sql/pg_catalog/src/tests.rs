@@ -116,6 +116,14 @@ fn rows_of(table: &VirtualTable, s: &CatalogSnapshot) -> Vec<Vec<Datum>> {
         VirtualRowSource::Locks(rows) => {
             rows(&crate::live::locks::tests::two_on_one_row(), s, &CONTEXT).unwrap()
         }
+        VirtualRowSource::Events(rows) => rows(vec![pontoon_kv::events::Event {
+            at_ms: 1,
+            node: pontoon_kv::NodeId(1),
+            kind: "role_changed".into(),
+            severity: "info".into(),
+            role: Some("postgres".into()),
+            message: "a role is dropped".into(),
+        }]),
     }
 }
 

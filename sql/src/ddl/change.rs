@@ -34,6 +34,7 @@ use pontoon_parse::statement::Name;
 use pontoon_parse::{TEMPORARY_SCHEMA_NAME, is_temporary};
 use pontoon_types::Oid;
 
+use super::events::record_changes;
 use super::publish::is_outdated;
 use super::tables::constraint::PRIMARY_INDEX_ID;
 use crate::engine::run::Runner;
@@ -250,6 +251,7 @@ impl CatalogChange {
         if is_outdated(&own, &runner.shared, &reader, &newest).await? {
             return Err(pontoon_exec::rerun());
         }
+        record_changes(runner, [&self.before, &self.snapshot], &self.changed).await?;
         self.snapshot.uncommitted = Some(Arc::new(own));
         Ok(Some(self.snapshot_so_far()))
     }

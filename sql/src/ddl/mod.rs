@@ -6,6 +6,7 @@
 //!
 //! * `change`: the catalog writes of one statement. `locks`: the table locks of a statement.
 //! * `publish`: writes a transaction's changes at its commit.
+//! * `events`: records changes of roles and settings in the event log.
 //! * `template_name`: the name of the database that CREATE DATABASE copies.
 //! * `apply_on_commit`: empties or drops temporary tables according to their ON COMMIT clause.
 //! * `definitions`: the stored form of queries and expressions. `migration`: converts those of earlier releases.
@@ -16,6 +17,7 @@ mod change;
 mod comment;
 mod definitions;
 mod drop;
+mod events;
 pub(crate) mod execute;
 mod hierarchy;
 mod indexes;

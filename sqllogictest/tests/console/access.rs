@@ -98,7 +98,7 @@ fn a_role_gets_only_its_rights() {
             (403, "42501"),
             "{route}"
         );
-        let is_view = ["/cluster", "/ranges", "/history"].contains(&route.as_str());
+        let is_view = ["/cluster", "/ranges", "/events", "/history"].contains(&route.as_str());
         let expected = if is_view {
             (200, "none")
         } else {
@@ -167,9 +167,24 @@ fn a_change_of_the_role_ends_its_tokens() {
         client
             .query_all("DROP ROLE IF EXISTS ann; CREATE ROLE ann LOGIN PASSWORD 'secret'")
             .unwrap();
+        let linked = Api::of(&node).log_in(&link(node.data_dir(), &["--role", "ann"]));
         let ann = Api::as_role(&node, "ann");
         client.query_all(change).unwrap();
-        assert_eq!(ann.get("/session").refusal(), (401, "28000"), "{change}");
+        for api in [ann, linked] {
+            assert_eq!(api.get("/session").refusal(), (401, "28000"), "{change}");
+        }
+    }
+    for change in ["PASSWORD 'secret'", "NOLOGIN"] {
+        let operator = Api::as_operator(&node);
+        client
+            .query(&format!("ALTER ROLE postgres {change}"))
+            .unwrap();
+        let refusal = || operator.post("/join-command", &json!({})).status;
+        assert_eq!(refusal(), 401, "{change}");
+        // A new link proves access to the data directory.
+        Api::as_operator(&node).get("/cluster").ok();
+        client.query("ALTER ROLE postgres LOGIN").unwrap();
+        assert_eq!(refusal(), 401, "{change}");
     }
     let ann = Api::as_role(&node, "ann");
     let in_shop = || ann.post("/sql", &json!({"sql": "SELECT 1", "database": "shop"}));

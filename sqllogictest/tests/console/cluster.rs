@@ -24,6 +24,11 @@ fn states(api: &Api) -> Value {
     each(&api.get("/cluster").ok()["nodes"], "state")
 }
 
+fn events_of(api: &Api, kind: &str) -> Vec<Value> {
+    let listed = api.get(&format!("/events?kind={kind}")).ok();
+    listed["events"].as_array().unwrap().clone()
+}
+
 fn wait_for_three_voters(api: &Api) {
     wait_until("each range has three voters", || {
         let ranges = api.get("/ranges").ok();
@@ -98,6 +103,10 @@ fn nodes_are_added_drained_and_removed() {
     wait_until("n3 is removed", || {
         each(&api.get("/cluster").ok()["nodes"], "node") == json!([1, 2, 4])
     });
+    wait_until("the removal is recorded", || {
+        let kinds = ["node_joined", "node_leaving", "node_removed"];
+        kinds.map(|kind| events_of(&api, kind).len()) == [3, 1, 1]
+    });
     wait_for_three_voters(&api);
 }
 
@@ -132,6 +141,10 @@ fn an_operator_gets_in_without_a_majority() {
             api.get("/ranges").ok()["is_stale"] == true
         });
         assert_eq!(api.get("/ranges").ok()["ranges"][0]["is_available"], false);
+        wait_until("the node shows its own events", || {
+            !events_of(api, "majority_lost").is_empty()
+        });
+        assert_eq!(api.get("/events").ok()["is_stale"], true);
         assert_eq!(
             api.post("/sql", &json!({"sql": "SELECT 1"})).refusal(),
             (503, "57P03")

@@ -5,6 +5,7 @@
 mod access;
 mod cluster;
 mod commands;
+mod events;
 mod statements;
 
 use std::io::{Read, Write};

@@ -111,6 +111,23 @@ export interface RangeList {
   ranges: KeyRange[];
 }
 
+export interface ClusterEvent {
+  at: number;
+  node: number;
+  kind: string;
+  severity: string;
+  role: string | null;
+  message: string;
+}
+
+export interface EventLog {
+  as_of: number | null;
+  is_stale: boolean;
+  is_truncated: boolean;
+  kinds: string[];
+  events: ClusterEvent[];
+}
+
 export const FIGURES = [
   "statements_per_second",
   "errors_per_second",

@@ -7,6 +7,7 @@ import type { Cluster, Session } from "../api/types";
 import { ClusterPage } from "../pages/cluster/ClusterPage";
 import { DataPage } from "../pages/data/DataPage";
 import { EditorPage } from "../pages/editor/EditorPage";
+import { EventsPage } from "../pages/events/EventsPage";
 import { JobsPage } from "../pages/jobs/JobsPage";
 import { OverviewPage } from "../pages/overview/OverviewPage";
 import { StatementsPage } from "../pages/statements/StatementsPage";
@@ -31,6 +32,7 @@ const PAGES: (PageLink & { Page: ComponentType })[] = [
   { name: "data", title: "Data", Page: DataPage },
   { name: "sql", title: "SQL editor", Page: EditorPage },
   { name: "jobs", title: "Backups and jobs", Page: JobsPage },
+  { name: "events", title: "Events", Page: EventsPage },
 ];
 
 function UnknownPage() {

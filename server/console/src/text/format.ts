@@ -49,6 +49,11 @@ export function dateTime(ms: number): string {
   return local.toISOString().slice(0, 19).replace("T", " ");
 }
 
+/** The date and time in UTC, as the nodes' logs have them, with that zone. */
+export function utcDateTime(ms: number): string {
+  return `${new Date(ms).toISOString().slice(0, 19).replace("T", " ")} UTC`;
+}
+
 /** Capitalizes a message of the server and ends it. One that begins with a node, such as n1, keeps its case. */
 export function sentence(text: string): string {
   const begun = /^[a-z]+\b/.test(text) ? text.charAt(0).toUpperCase() + text.slice(1) : text;

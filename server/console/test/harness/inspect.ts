@@ -15,6 +15,7 @@ export const PAGES = {
   tables: "data",
   editor: "sql",
   jobs: "jobs",
+  events: "events",
 };
 
 export const FURTHER_VIEWS = {

@@ -66,6 +66,13 @@ export async function failures({ stage, nodes: [n1, n2, n3], tab, sql }: Scene):
       .waitFor({ state: "detached", timeout: 90_000 });
     await tab.open("data?table=customers");
     await tab.sees("Edsger");
+    await tab.open("overview");
+    await tab.sees(/^n1 reaches no majority/, tab.region("Recent faults"));
+    await shoot(tab, "recovered-overview");
+    await tab.open("events");
+    await tab.sees(/^n1 reaches a majority again/);
+    await tab.sees(/^n3 at .* is lost/);
+    await shoot(tab, "recovered-events");
   };
   await stage.test("the pages show that their node hangs, and recover", ownNode, REFUSED);
 

@@ -126,6 +126,10 @@ impl Executor {
                 let store = self.cx.node_resources.store().ok_or_else(no_coordinator)?;
                 rows(&store.node().txn_context.locks().await, catalog, eval)?
             }
+            VirtualRowSource::Events(rows) => {
+                let store = self.cx.node_resources.store().ok_or_else(no_coordinator)?;
+                rows(store.events().await?)
+            }
         };
         let project = |row: Vec<_>| -> Values {
             let wanted = positions.iter();

@@ -9,6 +9,7 @@ pub(crate) mod activity;
 pub(crate) mod cluster;
 pub(crate) mod counters;
 pub(crate) mod dropped;
+pub(crate) mod events;
 pub(crate) mod jobs;
 pub(crate) mod key_text;
 pub(crate) mod locks;

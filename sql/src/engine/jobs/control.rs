@@ -218,14 +218,12 @@ impl Engine {
         let txn = self.db.begin(TxnOptions::default()).await?;
         let error = SqlError::new(SqlState::DATA_CORRUPTED, "the cluster was salvaged")
             .with_hint("Run the statement again.");
-        for mut job in JobRows::Unfinished.all::<StoredJob>(&txn).await? {
+        for job in JobRows::Unfinished.all::<StoredJob>(&txn).await? {
             if kinds
                 .iter()
                 .any(|own| own.name() == job.record.kind && own.trusts_its_notes())
             {
-                job.record.state = JobState::Reverting;
-                job.record.error = Some(stored_error(&error));
-                job.put(&txn)?;
+                job.put_failed(&txn, stored_error(&error)).await?;
             }
         }
         txn.commit().await?;

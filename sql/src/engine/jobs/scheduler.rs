@@ -289,8 +289,10 @@ impl Job {
             };
             self.interrupts.check()?;
             if !is_reverting && !is_transient(&error) {
-                tracing::warn!(job = id, "{} failed: {error}", self.record().description);
-                return self.fail(&error).await;
+                let description = &self.record().description;
+                return self.fail(&error).await.inspect_err(|_| {
+                    tracing::warn!(job = id, "{description} failed: {error}");
+                });
             }
             self.report(|progress| progress.status = format!("trying again after: {error}"));
             sleep(backoff).await;
@@ -299,10 +301,8 @@ impl Job {
     }
 
     async fn fail(&self, error: &SqlError) -> Result<(), SqlError> {
-        let (txn, mut stored) = (self.begin().await?, self.stored.clone());
-        stored.record.state = JobState::Reverting;
-        stored.record.error = Some(stored_error(error));
-        stored.put(&txn)?;
+        let (txn, stored) = (self.begin().await?, self.stored.clone());
+        stored.put_failed(&txn, stored_error(error)).await?;
         Ok(txn.commit().await.map(drop)?)
     }
 

@@ -11,8 +11,8 @@
 
 use pontoon_base::error::SqlError;
 use pontoon_catalog::store::rows;
-use pontoon_kv::{Db, Key, ScanOptions, Span, Txn, TxnOptions, keys};
-use pontoon_types::context::job::{JobProgress, JobRecord};
+use pontoon_kv::{Db, EventKind, Key, ScanOptions, Span, Txn, TxnOptions, keys};
+use pontoon_types::context::job::{JobError, JobProgress, JobRecord, JobState};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -84,6 +84,19 @@ impl StoredJob {
     pub(super) fn put(&self, txn: &Txn) -> Result<(), SqlError> {
         let key = JobRows::Unfinished.key(self.record.id);
         Ok(txn.put(key, rows::encode(self)?)?)
+    }
+
+    /// Stores the job as reverting after `error`, and records that as an event.
+    pub(super) async fn put_failed(mut self, txn: &Txn, error: JobError) -> Result<(), SqlError> {
+        let JobRecord {
+            id, description, ..
+        } = &self.record;
+        let message = format!("job {id} ({description}) has failed: {}", error.message);
+        txn.record_event(EventKind::JobFailed, None, &message)
+            .await?;
+        self.record.state = JobState::Reverting;
+        self.record.error = Some(error);
+        self.put(txn)
     }
 }
 

@@ -9,6 +9,7 @@ import { usePoll } from "../../state/poll";
 import { hrefWith, navigate, useRoute } from "../../state/route";
 import { bytes, count, counted, duration, nodeName } from "../../text/format";
 import { DemoPanel } from "../demo/DemoPanel";
+import { RecentFaults } from "../events/RecentFaults";
 import { Charts } from "./Charts";
 import { Health } from "./Health";
 import { highest, latest, loadHistory, total } from "./history";
@@ -68,6 +69,7 @@ function Overview({ seconds }: { seconds: number }) {
           <DemoPanel />
           <Health cluster={data} isStale={cluster.error !== undefined} />
           <Figures cluster={data} history={history.data} />
+          <RecentFaults now={data.now} />
           <Loaded from={history}>{(samples) => <Charts history={samples} />}</Loaded>
           {missing.length > 0 && <p class="note">No new samples from {missing.map(nodeName).join(", ")}.</p>}
         </>
