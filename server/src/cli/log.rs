@@ -18,7 +18,8 @@ use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer};
 
-use crate::node::LogFormat;
+use super::log_output::LogOutput;
+use crate::node::{Failure, LogFormat};
 
 /// A line is suppressed if an identical one was written within this time.
 const SUPPRESS_FOR: Duration = Duration::from_secs(60);
@@ -28,7 +29,7 @@ const REMEMBERED_MAX: usize = 4_096;
 const HEALTH: &str = "pontoon::health";
 
 /// Module path prefixes, each with the component name that its log lines show. The first match counts.
-const COMPONENTS: [(&str, &str); 26] = [
+const COMPONENTS: &[(&str, &str)] = &[
     (HEALTH, "cluster"),
     ("pontoon::rpc", "network"),
     ("pontoon::certs", "certificates"),
@@ -51,6 +52,7 @@ const COMPONENTS: [(&str, &str); 26] = [
     ("pontoon_kv::shell", "storage"),
     ("pontoon_kv::store::disk", "storage"),
     ("pontoon_kv::store::reclaim", "storage"),
+    ("pontoon_kv::store::watchdog", "storage"),
     ("pontoon_kv", "ranges"),
     ("pontoon_raft::log_store", "storage"),
     ("pontoon_raft", "raft"),
@@ -59,7 +61,9 @@ const COMPONENTS: [(&str, &str); 26] = [
 ];
 
 /// Sends the log to standard error; with `is_quiet` only warnings, errors and logged statements.
-pub(super) fn start(format: LogFormat, is_quiet: bool) {
+pub(super) fn start(format: LogFormat, is_quiet: bool) -> Result<(), Failure> {
+    let output = LogOutput::start(std::io::stderr());
+    let output = output.map_err(|e| Failure::Message(format!("cannot start threads: {e}")))?;
     // Library logs are not meant for operators. The Raft host itself logs why a group stops.
     let default = match is_quiet {
         true => "warn,openraft=off,pontoon_sql::statements=info",
@@ -70,7 +74,7 @@ pub(super) fn start(format: LogFormat, is_quiet: bool) {
         .with_env_filter(filter)
         // Reporting a failed write would panic once the terminal is closed.
         .log_internal_errors(false)
-        .with_writer(std::io::stderr);
+        .with_writer(output);
     match format {
         LogFormat::Text => {
             let builder = builder.with_ansi(std::io::stderr().is_terminal());
@@ -79,6 +83,7 @@ pub(super) fn start(format: LogFormat, is_quiet: bool) {
         }
         LogFormat::Json => builder.json().finish().with(Repeats::default()).init(),
     }
+    Ok(())
 }
 
 /// The operating system's error message, if the event comes from fjall (the storage engine) and contains an

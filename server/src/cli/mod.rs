@@ -23,6 +23,7 @@ mod demo;
 mod events;
 mod files;
 mod log;
+mod log_output;
 mod manual;
 mod nodes;
 mod range_args;

@@ -60,7 +60,7 @@ fn execute(command: Command) -> Result<(), Failure> {
     }
     // No thread may start before this.
     allocator::prepare();
-    log::start(config.log_format, is_demo);
+    log::start(config.log_format, is_demo)?;
     let data_dir = match (&config.data_dir, is_demo) {
         (Some(dir), _) => dir.clone(),
         (None, true) => demo::default_dir()?,

@@ -51,7 +51,7 @@ fn sql_failure(error: SqlError) -> Failure {
 pub(super) fn run(command: &SalvageCommand) -> Result<(), Failure> {
     // No thread may start before this.
     allocator::prepare();
-    log::start(LogFormat::Text, true);
+    log::start(LogFormat::Text, true)?;
     let config = DbConfig {
         engine: FjallConfig {
             files_max: share_open_files().store,
