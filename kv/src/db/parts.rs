@@ -22,7 +22,7 @@ use crate::range::{
 };
 use crate::routing::{ClusterTimestamps, OracleService, RangeCache, Router};
 use crate::shell::{Runtime, Scratch, Volume};
-use crate::storage::{DiskBudget, Engine, Reserve};
+use crate::storage::{CheckedScratch, DiskBudget, Engine, Reserve};
 use crate::store::{FullNodes, ReplicaOpener, Store, open_error};
 use crate::txn::TxnContext;
 
@@ -198,7 +198,7 @@ impl NodeParts {
             txn_context: TxnContext::new(
                 router,
                 Arc::clone(&self.engine),
-                Arc::clone(&self.scratch),
+                Arc::new(CheckedScratch(Arc::clone(&self.scratch))),
             ),
             metadata: MetadataService::new(router),
             host: opener.host.clone(),

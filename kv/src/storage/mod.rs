@@ -25,6 +25,7 @@
 //! * `ReserveUse`: a kind of commit that is admitted on a full disk because it leads to free space.
 
 mod block_cache;
+mod checked_scratch;
 mod disk_budget;
 mod engine;
 mod estimate;
@@ -37,6 +38,7 @@ mod merged;
 mod row_cache;
 mod scratch;
 
+pub use checked_scratch::CheckedScratch;
 pub use disk_budget::{
     BallastAction, COMMIT_AMPLIFICATION, DiskBudget, DiskStats, Reserve, ReserveUse, Sample,
 };

@@ -1,7 +1,7 @@
 //! [`Run`]: a sorted spill file of a transaction's writes.
 //!
 //! ```text
-//! block = checksum (4) ‖ { flags (1) ‖ base (8) ‖ length (4) ‖ key ‖ length (4) ‖ value }
+//! block = { flags (1) ‖ base (8) ‖ length (4) ‖ key ‖ length (4) ‖ value }
 //! ```
 //! `base` is the transaction's read timestamp at its first write of the key; a newer version conflicts.
 //!
@@ -175,14 +175,13 @@ impl Writer {
         let Some(first) = self.first.take() else {
             return Ok(());
         };
-        let length = self.block.len() + 4;
+        let length = self.block.len();
         self.run.blocks.push(Block {
             first,
             at: self.end,
             length,
         });
         self.end += length as u64;
-        self.pending_blocks.put_u32(crc32c::crc32c(&self.block));
         self.pending_blocks.append(&mut self.block);
         if self.pending_blocks.len() >= WRITE_BUFFER_BYTES {
             self.flush_blocks()?;
@@ -252,10 +251,6 @@ impl Run {
         };
         let read = self.file.read(block.at, block.length);
         let mut left = read.map_err(|error| spill_error(&error))?;
-        let sum = left.try_get_u32().map_err(|_| damaged())?;
-        if crc32c::crc32c(&left) != sum {
-            return Err(damaged());
-        }
         let mut entries = Vec::new();
         while !left.is_empty() {
             entries.push(entry(&mut left).ok_or_else(damaged)?);

@@ -60,7 +60,11 @@ impl SpillFiles {
         Self::new(scratch, disk_stats, u64::MAX)
     }
 
-    fn new(scratch: Arc<dyn Scratch>, disk_stats: Arc<DiskStatsFn>, bytes_max: u64) -> Self {
+    pub(crate) fn new(
+        scratch: Arc<dyn Scratch>,
+        disk_stats: Arc<DiskStatsFn>,
+        bytes_max: u64,
+    ) -> Self {
         Self(Arc::new(Shared {
             scratch,
             disk_stats,

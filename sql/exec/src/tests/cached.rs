@@ -1,11 +1,17 @@
 //! The column cache under writes: cached reads match the transaction's view.
 
+use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use arrow::array::AsArray;
 use arrow::datatypes::{Int32Type, Int64Type};
+use bytes::Bytes;
+use parking_lot::Mutex;
 use pontoon_catalog::table::key;
-use pontoon_kv::Span;
+use pontoon_kv::shell::{Scratch, ScratchFile};
+use pontoon_kv::storage::CheckedScratch;
+use pontoon_kv::{DiskStats, Span};
 use pontoon_plan::access::Keys;
 use pontoon_plan::node::{Access, TableScan};
 use pontoon_types::Datum;
@@ -43,11 +49,10 @@ impl Fixture {
     }
 
     /// With too little memory for the columns of all chunks.
-    fn with_files(seed: u64) -> Self {
+    fn with_files(seed: u64, files: &SpillFiles) -> Self {
         let mut fixture = Self::with_cache(
             seed,
-            ColumnCache::with_chunks(48 << 10, 8, 1)
-                .with_files(SpillFiles::in_memory().with_limit(1 << 20)),
+            ColumnCache::with_chunks(48 << 10, 8, 1).with_files(files.with_limit(1 << 20)),
         );
         fixture.text = "b".repeat(1_000);
         fixture.scan.positions.push(1);
@@ -151,7 +156,7 @@ async fn reads_match_the_transactions_view() {
     for seed in 0..12 {
         let has_files = seed % 2 == 1;
         let mut fixture = if has_files {
-            Fixture::with_files(seed)
+            Fixture::with_files(seed, &SpillFiles::in_memory())
         } else {
             Fixture::new(seed)
         };
@@ -194,6 +199,84 @@ async fn reads_match_the_transactions_view() {
         assert!(steps_with_columns > 200, "{steps_with_columns} of 400");
         assert_eq!(disk_bytes > 0, has_files);
     }
+}
+
+/// Temporary files that a test can damage. Clones share them.
+#[derive(Clone, Default)]
+struct DamagedFiles {
+    contents: Arc<Mutex<Vec<Vec<u8>>>>,
+    reads: Arc<AtomicUsize>,
+}
+
+/// One of the files, by its number.
+struct DamagedFile(DamagedFiles, usize);
+
+impl Scratch for DamagedFiles {
+    fn create(&self) -> io::Result<Box<dyn ScratchFile>> {
+        let mut contents = self.contents.lock();
+        contents.push(Vec::new());
+        Ok(Box::new(DamagedFile(self.clone(), contents.len() - 1)))
+    }
+}
+
+impl ScratchFile for DamagedFile {
+    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.0.contents.lock()[self.1].extend(bytes);
+        Ok(())
+    }
+
+    fn read(&self, at: u64, length: usize) -> io::Result<Bytes> {
+        self.0.reads.fetch_add(1, Ordering::Relaxed);
+        let (contents, at) = (self.0.contents.lock(), usize::try_from(at).expect("at"));
+        let found = contents[self.1].get(at..at + length);
+        let found = found.ok_or(io::ErrorKind::UnexpectedEof)?;
+        Ok(Bytes::copy_from_slice(found))
+    }
+}
+
+#[tokio::test]
+async fn a_damaged_file_gives_way_to_the_rows() {
+    let disk = DamagedFiles::default();
+    let scratch = Arc::new(CheckedScratch(Arc::new(disk.clone())));
+    let files = SpillFiles::new(scratch, Arc::new(DiskStats::default), u64::MAX);
+    let mut fixture = Fixture::with_files(1, &files);
+    let mut rounds_with_reads = 0;
+    for round in 0..60 {
+        let older = disk.contents.lock().clone();
+        let cx = fixture.db.context(Vec::new()).await;
+        (0..if round == 0 { 60 } else { 3 }).for_each(|_| fixture.write(&cx));
+        cx.txn.commit().await.expect("commit");
+        let cx = fixture.db.context(Vec::new()).await;
+        fixture.read_all(&cx).await;
+        let expected = fixture.read_all(&cx).await;
+        let mut contents = disk.contents.lock().clone();
+        let swapped = contents.clone();
+        for (number, file) in contents.iter_mut().enumerate() {
+            let at = fixture.rng.random_range(0..file.len().max(1));
+            match round % 6 {
+                0 => file
+                    .iter_mut()
+                    .skip(at % 97)
+                    .step_by(97)
+                    .for_each(|byte| *byte ^= 1),
+                1 => file
+                    .iter_mut()
+                    .skip(at)
+                    .take(512)
+                    .for_each(|byte| *byte = 0),
+                2 => file.truncate(at),
+                3 => file.clear(),
+                4 => file.clone_from(&swapped[(number + 1) % swapped.len()]),
+                _ => *file = older.get(number).cloned().unwrap_or_default(),
+            }
+        }
+        *disk.contents.lock() = contents;
+        let reads = disk.reads.load(Ordering::Relaxed);
+        assert_eq!(fixture.read_all(&cx).await, expected, "round {round}");
+        rounds_with_reads += usize::from(disk.reads.load(Ordering::Relaxed) > reads);
+        fixture.check(&cx).await;
+    }
+    assert!(rounds_with_reads > 50, "{rounds_with_reads}");
 }
 
 /// A read through the cache is validated as any other is.

@@ -1,6 +1,6 @@
 //! [`ChunkFile`]: a chunk as a Parquet file of one row group, with a column for each position and the keys last.
 //!
-//! The footer stays in memory. The `parquet` crate writes no page checksums, so each column has one here.
+//! The footer stays in memory. The `parquet` crate writes no page checksums; the temporary file checks each read.
 
 use std::io::Cursor;
 use std::sync::Arc;
@@ -30,8 +30,6 @@ const DICTIONARY_BYTES_MAX: usize = 64 << 10;
 pub(super) struct ChunkFile {
     stored: Stored,
     metadata: ArrowReaderMetadata,
-    /// The CRC-32C of each column.
-    checksums: Vec<u32>,
 }
 
 impl ChunkFile {
@@ -54,21 +52,7 @@ impl ChunkFile {
             Arc::new(writer.close()?),
             ArrowReaderOptions::new().with_schema(schema),
         )?;
-        let columns = metadata
-            .metadata()
-            .row_groups()
-            .iter()
-            .flat_map(RowGroupMetaData::columns);
-        let checksums = columns.map(|column| {
-            let (start, length) = column.byte_range();
-            Ok(crc32c::crc32c(
-                bytes
-                    .get(usize::try_from(start)?..usize::try_from(start + length)?)
-                    .ok_or_else(misplaced)?,
-            ))
-        });
         Ok(Self {
-            checksums: checksums.collect::<Result<_>>()?,
             stored: segments
                 .store(&bytes)
                 .map_err(|error| ParquetError::General(error.to_string()))?,
@@ -80,7 +64,7 @@ impl ChunkFile {
     pub(super) fn read(&self, positions: &[usize]) -> Result<Vec<Batches>> {
         let numbers = Vec::from_iter(positions.iter().map(|position| {
             if *position == KEYS {
-                self.checksums.len().saturating_sub(1)
+                self.metadata.schema().fields().len().saturating_sub(1)
             } else {
                 *position
             }
@@ -124,11 +108,6 @@ impl ChunkFile {
             .stored
             .read(start, usize::try_from(length)?)
             .map_err(|error| ParquetError::General(error.to_string()))?;
-        if self.checksums.get(number) != Some(&crc32c::crc32c(&bytes)) {
-            return Err(ParquetError::General(
-                "a column has a wrong checksum".into(),
-            ));
-        }
         Ok((start, bytes))
     }
 
@@ -318,18 +297,5 @@ mod tests {
             );
             assert_eq!(&concat(&[&batches[0], &batches[1]]).unwrap(), written);
         }
-    }
-
-    #[test]
-    fn a_damaged_column_is_not_decoded() {
-        let (mut file, _) = file_of(10);
-        file.checksums[2] ^= 1;
-        assert!(file.read(&[1, 3]).is_ok());
-        assert!(
-            file.read(&[2])
-                .unwrap_err()
-                .to_string()
-                .contains("checksum")
-        );
     }
 }
