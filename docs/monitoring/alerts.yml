@@ -13,6 +13,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has a full disk. `pontoon node status` says whether writes continue, and what to do."
+      - alert: PontoonNodeInTrouble
+        expr: max by (job) (pontoon_nodes_in_trouble) > 0
+        for: 15s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} nodes report a trouble, such as a disk that hangs. `pontoon node status` says which and why."
       - alert: PontoonNodeDown
         expr: up{job="pontoon"} == 0
         for: 1m

@@ -38,6 +38,10 @@ pub(crate) enum Fault {
     EarlyLockTakeover,
     /// A commit checks its session locks only before it is sent.
     UnfencedCommit,
+    /// A node whose disk hangs keeps its leaderships.
+    LeadsOnHangingDisk,
+    /// A node whose disk hangs keeps the locks of its transactions.
+    KeepsLocksOfHangingNode,
     /// A late intent is written despite a rollback record.
     IntentAfterRollback,
     /// A large transaction takes its commit timestamp while its primary intent is still marked open, which

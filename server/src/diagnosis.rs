@@ -1,11 +1,11 @@
-//! Derives range availability from the unresponsive ("silent") nodes, and reports unavailable ranges and
-//! full disks to operators.
+//! Derives range availability from the unresponsive ("silent") nodes, and reports unavailable ranges,
+//! full disks and the troubles of nodes to operators.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pontoon_kv::cluster::{NodeState, View};
+use pontoon_kv::cluster::{NodeState, Notice, View};
 use pontoon_kv::routing::RangeVoters;
-use pontoon_kv::{NodeId, Span, keys};
+use pontoon_kv::{Feature, NodeId, Span, keys};
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 
@@ -34,6 +34,9 @@ pub(crate) struct Diagnosis {
     pub(crate) full: BTreeSet<NodeId>,
     /// Some ranges refuse writes because of the full disks.
     pub(crate) refuses_writes: bool,
+    /// The last notice of each node in trouble. Earlier releases could not decode it here.
+    #[serde(skip)]
+    pub(crate) troubles: BTreeMap<NodeId, Notice>,
 }
 
 impl Diagnosis {
@@ -67,7 +70,39 @@ impl Diagnosis {
 
     /// Whether there is nothing to report.
     pub(crate) fn is_healthy(&self) -> bool {
-        self.silent_since.is_empty() && self.full.is_empty()
+        self.silent_since.is_empty() && self.full.is_empty() && self.troubles.is_empty()
+    }
+
+    /// Whether the release of the node that made the diagnosis knows a feature.
+    pub(crate) fn node_supports(&self, feature: Feature) -> bool {
+        let mut rows = self.view.nodes.iter().map(|status| &status.row);
+        let row = rows.find(|row| row.node_store.node == self.node);
+        row.is_some_and(|row| row.supported_version().supports(feature))
+    }
+
+    /// A clause for each trouble, and for what its node does about its disk.
+    pub(crate) fn trouble_clauses(&self) -> Vec<String> {
+        let mut clauses = Vec::new();
+        for (node, notice) in &self.troubles {
+            let troubles = notice.troubles.iter();
+            clauses.extend(troubles.map(|trouble| trouble.describe(*node)));
+            if notice.disables_disk() && !self.silent_since.contains_key(node) {
+                clauses.push(match notice.is_withdrawn {
+                    true => format!(
+                        "{node} serves no clients, and has left the ranges that have a majority \
+                         without it"
+                    ),
+                    false => format!("no other node has taken over from {node}"),
+                });
+            }
+        }
+        clauses
+    }
+
+    /// What the operator can do about the first trouble.
+    pub(crate) fn advice_on_troubles(&self) -> Option<String> {
+        let (node, notice) = self.troubles.first_key_value()?;
+        Some(notice.troubles.last()?.kind.advice(*node))
     }
 
     /// Whether the range that issues timestamps is unavailable: every statement needs one.
@@ -84,12 +119,13 @@ impl Diagnosis {
         let rows = view.nodes.iter().map(|status| &status.row);
         for row in rows.filter(|row| row.state == NodeState::Gone) {
             self.silent_since.remove(&row.node_store.node);
+            self.troubles.remove(&row.node_store.node);
         }
     }
 
     /// The state of the cluster in one sentence, without a full stop.
     pub(crate) fn sentence(&self) -> String {
-        let mut parts = Vec::new();
+        let mut parts = self.trouble_clauses();
         if !self.full.is_empty() {
             let disks = match self.full.len() {
                 1 => format!("the disk of {} is full", self.full_nodes()),
@@ -161,6 +197,12 @@ impl Diagnosis {
 
     /// What the operator can do, in whole sentences; `None` when all is well.
     pub(crate) fn advice(&self) -> Option<String> {
+        if let Some(advice) = self
+            .advice_on_troubles()
+            .filter(|_| self.unavailable.is_empty())
+        {
+            return Some(advice);
+        }
         let Some(first) = self.silent_since.keys().next() else {
             return self.advice_on_disks();
         };

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use pontoon_raft::{LogPosition, Membership, NodeId, Peer, ReplicaId};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{NodeRow, NodeState, Report, View, WatchRequest, WatchResponse};
+use crate::cluster::{NodeRow, NodeState, Notice, Report, View, WatchRequest, WatchResponse};
 use crate::concurrency::{LockInfo, MovedLocks, Owner};
 use crate::keys::{self, Span};
 use crate::oracle::{ClockChange, ClockReport, OracleReading};
@@ -132,6 +132,8 @@ pub enum Call {
     Clock,
     /// Changes cluster time; other nodes forward this to the coordinator.
     ChangeClock(ClockChange),
+    /// Tells a node the sender's troubles, and asks for its own.
+    Notice(Notice),
 }
 
 /// SHA-256 of the secret of a join token.
@@ -375,6 +377,8 @@ pub enum CallAnswer {
     DiscardComplete(bool),
     /// To [`Call::Clock`] and [`Call::ChangeClock`].
     Clock(ClockReport),
+    /// To [`Call::Notice`].
+    Notice(Notice),
 }
 
 /// A session that waits for a row lock.

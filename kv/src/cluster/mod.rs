@@ -18,6 +18,7 @@
 //! * `Overview`: the `View` plus the ranges and their changes in progress (`RunningChange`s).
 //! * `row`, `NodeRow`: the rows of the system range; a node's row holds its addresses, locality and roles.
 //! * `NodeState`: a node's lifecycle state. `NodeStatus`: the coordinator's view of a node.
+//! * `Trouble`: what is wrong with a node that still runs. A `Notice` tells the other nodes.
 //! * `Usage`: a node's disk capacity and usage.
 //! * `RangeLocation`: a range's bounds and members. `Peer`: a replica with its `NodeAndStore`.
 //! * `Peers`: the transport to other nodes.
@@ -32,6 +33,7 @@ mod message;
 mod peers;
 mod row;
 mod rule;
+mod trouble;
 mod version;
 mod view_cache;
 mod watch;
@@ -46,6 +48,7 @@ pub use peers::{PeerError, Peers, Recipient};
 pub use row::{NodeRow, NodeState, NodeStatus, RangeLocation, Report, Roles, Usage, View};
 pub(crate) use row::{decode_row, encode_row};
 pub use rule::{Constraint, DEFAULT_REPLICAS, ParseConstraintError, RETENTION_MIN_MS, Rule, Rules};
+pub use trouble::{Notice, Trouble, TroubleKind, Troubles};
 pub use version::{ClusterVersion, Feature};
 pub use view_cache::ViewCache;
 pub(crate) use watch::NOTIFICATION_RETENTION_MS;

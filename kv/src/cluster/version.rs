@@ -36,6 +36,7 @@ impl ClusterVersion {
             | Feature::Jobs => Self(3),
             Feature::Events => Self(4),
             Feature::Clocks => Self(4),
+            Feature::Troubles => Self(4),
         }
     }
 
@@ -105,6 +106,8 @@ pub enum Feature {
     Events,
     /// Nodes compare their clocks, and the system range holds the timeline of the timestamps.
     Clocks,
+    /// Nodes tell each other of their troubles, such as a disk that hangs.
+    Troubles,
 }
 
 impl NodeRow {

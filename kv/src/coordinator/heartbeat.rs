@@ -41,14 +41,17 @@ pub(crate) async fn send_heartbeats(coordinator: Weak<Coordinator>) {
             let Some(coordinator) = coordinator.upgrade() else {
                 return;
             };
-            let report = coordinator.store.report();
-            if let Err(error) = coordinator
-                .publish_locations(&report, &mut published_versions)
-                .await
-            {
-                tracing::debug!(%error, "could not publish range locations");
+            if coordinator.router.troubles.is_withdrawn() {
+                // It counts as down, so that its replicas are replaced in the end. A majority answers its watchdog.
+                *coordinator.heartbeat_answered_at.lock() = coordinator.runtime.monotonic();
+            } else {
+                let report = coordinator.store.report();
+                let published = coordinator.publish_locations(&report, &mut published_versions);
+                if let Err(error) = published.await {
+                    tracing::debug!(%error, "could not publish range locations");
+                }
+                coordinator.send_heartbeat(report).await;
             }
-            coordinator.send_heartbeat(report).await;
         }
         let Some(strong) = coordinator.upgrade() else {
             return;

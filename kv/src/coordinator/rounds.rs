@@ -193,6 +193,7 @@ impl Coordinator {
         let notices = self.store.full_notices().into_iter();
         PlannerInput {
             were_full: notices.map(|(node, notice)| (node, notice.age)).collect(),
+            troubled: self.router.troubles.avoided(now),
             ..self.term_state.planner_input(now)
         }
     }

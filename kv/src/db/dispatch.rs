@@ -119,6 +119,7 @@ impl Node {
             Call::ChangeClock(to) => {
                 Ok(CallAnswer::Clock(self.coordinator.change_clock(to).await?))
             }
+            Call::Notice(notice) => Ok(CallAnswer::Notice(self.store.answer_notice(notice))),
             Call::Locks => Ok(CallAnswer::Locks(self.txn_context.local_locks())),
             Call::TransferLocks { range, locks } => {
                 let replica = self.router.ranges.of(range).ok_or(Refusal::NotServed)?;

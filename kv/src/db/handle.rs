@@ -72,6 +72,7 @@ pub(crate) async fn start_in_memory(
         cluster: 0,
         view_cache: Arc::default(),
         peers: None,
+        watchdog: Default::default(),
         scratch: Arc::new(MemoryScratch),
         disk,
     })

@@ -104,6 +104,7 @@ impl Node {
             let coordinator = Arc::downgrade(&node.coordinator);
             tasks.push(runtime.spawn(coordinator::compare_clocks(coordinator)));
         }
+        tasks.push(node.store.start_watchdog(parts.watchdog).await?);
         *node.tasks.lock() = tasks;
         node.store.finish_removals(&removed_ranges).await?;
         if let Some((volume, _)) = parts.disk {

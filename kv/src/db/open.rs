@@ -41,10 +41,12 @@ use crate::db::{Bootstrap, NodeParts};
 use crate::error::Error;
 use crate::keys::meta;
 use crate::shell::disk::DirectoryVolume;
+use crate::shell::disk_sensor::DirectorySensor;
 use crate::shell::scratch::ScratchDirectory;
 use crate::shell::spool::FileSpool;
 use crate::shell::{DataDirectory, Runtime, Volume, abort, random_id};
 use crate::storage::{Engine, FjallEngine, Reserve, Space, WriteBatch};
+use crate::store::WatchdogParts;
 
 /// The transport of a node without peers.
 pub(crate) struct NoTransport;
@@ -81,6 +83,8 @@ pub struct ClusterOptions {
     pub transport: Arc<dyn Transport>,
     /// Carries all other requests between nodes.
     pub peers: Arc<dyn Peers>,
+    /// Carries the notices of the watchdog, on connections that run on the runtime of their first caller.
+    pub watchdog_peers: Arc<dyn Peers>,
     /// The cached cluster view, in which the transports look up addresses.
     pub view_cache: Arc<ViewCache>,
     /// Called with the cluster id and node id before the node sends anything but join requests.
@@ -263,6 +267,21 @@ fn open_scratch(directory: &DataDirectory, reserve: Reserve) -> Result<ScratchDi
     let path = directory.join("scratch");
     ScratchDirectory::open(&path, reserve.bytes).map_err(|error| Error::Storage {
         message: format!("could not open {}: {error}", path.display()),
+    })
+}
+
+/// Starts probing the file systems of the store, whose log and data may lie on their own.
+fn watchdog_parts(
+    directory: &DataDirectory,
+    cluster_options: Option<&ClusterOptions>,
+) -> Result<WatchdogParts, Error> {
+    let paths = ["scratch", "raftlog", "data"].map(|name| directory.join(name));
+    let sensor = DirectorySensor::start(&paths).map_err(|error| Error::Storage {
+        message: format!("could not start to probe the disk: {error}"),
+    })?;
+    Ok(WatchdogParts {
+        sensor: Some(Arc::new(sensor)),
+        peers: cluster_options.map(|options| Arc::clone(&options.watchdog_peers)),
     })
 }
 
@@ -449,6 +468,7 @@ pub(super) fn open(
         let reserve = Reserve::new(volume_bytes, config.disk_reserve_bytes);
         let spool = Arc::new(open_spool(&directory, reserve)?);
         let scratch = Arc::new(open_scratch(&directory, reserve)?);
+        let watchdog = watchdog_parts(&directory, cluster_options.as_ref())?;
         let (transport, peers, view_cache, row): (Arc<dyn Transport>, _, _, _) =
             match cluster_options {
                 Some(options) => (
@@ -486,6 +506,7 @@ pub(super) fn open(
             cluster: identity.cluster,
             view_cache,
             peers,
+            watchdog,
             scratch,
             disk: Some((volume, reserve)),
         };

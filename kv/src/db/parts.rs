@@ -10,7 +10,7 @@ use pontoon_raft::{
 };
 use tokio::sync::mpsc::Sender;
 
-use crate::cluster::{CoordinatorHint, NodeRow, Peers, ViewCache};
+use crate::cluster::{CoordinatorHint, NodeRow, Peers, Troubles, ViewCache};
 use crate::config::DbConfig;
 use crate::error::Error;
 use crate::events::EventQueue;
@@ -23,7 +23,7 @@ use crate::range::{
 use crate::routing::{ClusterTimestamps, OracleService, RangeCache, Router};
 use crate::shell::{Runtime, Scratch, Volume};
 use crate::storage::{CheckedScratch, DiskBudget, Engine, Reserve};
-use crate::store::{FullNodes, ReplicaOpener, Store, open_error};
+use crate::store::{FullNodes, ReplicaOpener, Store, WatchdogParts, open_error};
 use crate::txn::TxnContext;
 
 /// A node's role in bootstrapping the cluster's initial ranges.
@@ -67,6 +67,8 @@ pub struct NodeParts {
     pub view_cache: Arc<ViewCache>,
     /// The RPC client for other nodes; `None` on a standalone node.
     pub peers: Option<Arc<dyn Peers>>,
+    /// For the detection of a disk that hangs or fails.
+    pub watchdog: WatchdogParts,
     /// Scratch space to which large transactions spill.
     pub scratch: Arc<dyn Scratch>,
     /// The file system to monitor and its free-space reserve; `None` for unlimited space.
@@ -171,6 +173,7 @@ impl NodeParts {
                 ..self.row.clone()
             }),
             stopping: AtomicBool::new(false),
+            troubles: Arc::new(Troubles::new(self.me.node_store.node)),
             peers: self.peers.clone(),
             ranges,
             range_cache: RangeCache::default(),

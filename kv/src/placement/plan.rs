@@ -69,6 +69,8 @@ pub struct PlannerInput {
     pub lost: BTreeSet<(u64, ReplicaId)>,
     /// Nodes that have reported a full disk, and how long ago.
     pub were_full: BTreeMap<NodeId, Duration>,
+    /// Nodes with a present or recent trouble, which are made no leaders.
+    pub troubled: BTreeSet<NodeId>,
     /// The targets of leadership transfers that `ranges` does not show yet, by range. Balancing would
     /// overshoot without them.
     pub next_leaders: BTreeMap<u64, NodeId>,
@@ -124,7 +126,7 @@ pub(super) struct PlannedNode<'a> {
     to_replace: bool,
     /// It may lead.
     pub(super) may_lead: bool,
-    /// Its last heartbeat is recent enough for it to become a leader.
+    /// It may become a leader: its last heartbeat is recent enough, and it has had no trouble lately.
     is_responsive: bool,
     /// The number of its replicas, including planned steps. Range 1 is not counted.
     pub(super) replicas: usize,
@@ -299,7 +301,8 @@ impl<'a> PlanningState<'a> {
                 is_full,
                 to_replace: dead || !active || !status.row.roles.data || is_full,
                 may_lead: is_in_service && !is_full,
-                is_responsive: *heartbeat_age < UNRESPONSIVE_AFTER,
+                is_responsive: *heartbeat_age < UNRESPONSIVE_AFTER
+                    && !planner_input.troubled.contains(&status.row.node_store.node),
                 replicas: 0,
                 leaders: 0,
                 requests: 0,

@@ -4,10 +4,12 @@
 //! the leader's memory and is not passed to the next leader.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use pontoon_raft::NodeId;
 
 use crate::timestamp::Timestamp;
 
@@ -25,6 +27,8 @@ const EVICTION_THRESHOLD: usize = 4_096;
 #[derive(Debug, Default)]
 pub(crate) struct TxnHeartbeats {
     last: Mutex<BTreeMap<(Bytes, Timestamp), Duration>>,
+    /// The ascending start timestamps of the transactions that each node has last given up.
+    abandoned: Mutex<BTreeMap<NodeId, Arc<[Timestamp]>>>,
 }
 
 impl TxnHeartbeats {
@@ -35,12 +39,21 @@ impl TxnHeartbeats {
 
     /// Whether the heartbeat has expired. The first check of an unknown transaction starts its timeout.
     pub(crate) fn is_expired(&self, primary: &Bytes, start: Timestamp, now: Duration) -> bool {
+        let lists = |txns: &Arc<[Timestamp]>| txns.binary_search(&start).is_ok();
+        if self.abandoned.lock().values().any(lists) {
+            return true;
+        }
         let mut last = self.last.lock();
         if last.len() >= EVICTION_THRESHOLD {
             last.retain(|_, at| now.saturating_sub(*at) < TIMEOUT * 4);
         }
         let at = *last.entry((primary.clone(), start)).or_insert(now);
         now.saturating_sub(at) >= TIMEOUT
+    }
+
+    /// Expires the transactions that `node` has given up, by ascending start timestamp.
+    pub(crate) fn expire(&self, node: NodeId, txns: Arc<[Timestamp]>) {
+        self.abandoned.lock().insert(node, txns);
     }
 
     /// Stops tracking a decided transaction.

@@ -313,7 +313,7 @@ impl Router {
                     let until = self.runtime.monotonic() + time_limit;
                     self.while_led_by(recipient, replica, until, called).await
                 }
-                Route::Remote(_) => self.runtime.timeout(time_limit, called).await,
+                Route::Remote(_) => self.unless_withdrawn(recipient, time_limit, called).await,
             };
             let answer = answer.unwrap_or(Err(PeerError::Lost));
             if let Route::Remote(remote) = route {
@@ -349,6 +349,27 @@ impl Router {
         }
     }
 
+    /// Waits for a response until `node` withdraws, after which the request may be blocked on its disk.
+    async fn unless_withdrawn<T>(
+        &self,
+        node: NodeId,
+        time_limit: Duration,
+        called: impl Future<Output = T>,
+    ) -> Option<T> {
+        let (mut called, began) = (std::pin::pin!(called), self.runtime.monotonic());
+        let mut left = time_limit;
+        loop {
+            let wait = left.min(LEADER_CHECK_INTERVAL);
+            if let Some(answer) = self.runtime.timeout(wait, called.as_mut()).await {
+                return Some(answer);
+            }
+            left = (began + time_limit).saturating_sub(self.runtime.monotonic());
+            if left.is_zero() || self.troubles.has_withdrawn_since(node, began) {
+                return None;
+            }
+        }
+    }
+
     /// Answers a request of another node to the replica of `range` here.
     pub(crate) async fn serve(
         &self,
@@ -359,6 +380,9 @@ impl Router {
         let Some(replica) = self.ranges.of(range) else {
             return Err(Refusal::NotServed);
         };
+        if replica.group().is_withdrawn() {
+            return Err(Refusal::NotLeader(None));
+        }
         if replica.leadership().is_none() {
             let leader = replica.group().leader_hint();
             if leader.is_some_and(|leader| leader.node_store.node != self.me.node_store.node) {

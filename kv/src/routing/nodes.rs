@@ -104,7 +104,8 @@ impl Router {
 
     /// Rejects a coordinator-only request, with a leader hint, if range 1 is led elsewhere.
     pub(crate) fn check_coordinator(&self) -> Result<(), Refusal> {
-        let Some(system) = self.system_replica() else {
+        let system = self.system_replica();
+        let Some(system) = system.filter(|system| !system.group().is_withdrawn()) else {
             return Err(Refusal::NotLeader(None));
         };
         if system.leadership().is_some() {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use pontoon_raft::{NodeId, Peer};
 
-use crate::cluster::{CoordinatorHint, NodeRow, Peers, Roles, View, ViewCache};
+use crate::cluster::{CoordinatorHint, NodeRow, Peers, Roles, Troubles, View, ViewCache};
 use crate::config::DbConfig;
 use crate::events::{EventKind, EventQueue};
 use crate::fault::Planted;
@@ -30,6 +30,8 @@ pub struct Router {
     pub(crate) row: Mutex<NodeRow>,
     /// The node is about to stop.
     pub(crate) stopping: AtomicBool,
+    /// What is wrong with this node and the others.
+    pub troubles: Arc<Troubles>,
     /// The transport to other nodes; `None` on a standalone node.
     pub(crate) peers: Option<Arc<dyn Peers>>,
     /// The replicas on this node.

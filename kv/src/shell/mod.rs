@@ -4,6 +4,7 @@
 //!
 //! * `completion`: futures that finish even if their caller is cancelled.
 //! * `Volume`: the store's file system. `flush_space`: blocks writes whose flush would not fit on it.
+//! * `DiskSensor`: shows the disk's pending operations and errors. `own_thread`: a task apart from the runtime.
 //! * `copy`: copies the directory of a stopped store.
 //! * `journal`: repairs the engine's write-ahead log after a power failure.
 //! * `scratch`: temporary files for spilled data. `spool`: the files of incoming Raft snapshots.
@@ -17,12 +18,15 @@
 mod completion;
 pub(crate) mod copy;
 pub(crate) mod disk;
+pub(crate) mod disk_sensor;
 pub(crate) mod flush_space;
 pub(crate) mod journal;
+mod own_thread;
 pub(crate) mod scratch;
 pub(crate) mod spool;
 
 pub use disk::Volume;
+pub use disk_sensor::{DiskSample, DiskSensor, PendingIo};
 pub use scratch::{Scratch, ScratchFile};
 
 use std::fs::{self, File, OpenOptions};
@@ -219,6 +223,7 @@ pub(crate) fn wait_for(at_most: Duration, condition: impl Fn() -> bool) -> bool 
 /// this node has acknowledged.
 pub(crate) fn abort(message: &str) -> ! {
     tracing::error!("exiting because the store has failed: {message}");
+    disk_sensor::note_fatal(message);
     std::process::abort()
 }
 

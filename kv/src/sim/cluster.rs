@@ -30,6 +30,7 @@ use crate::placement::PlacementConfig;
 use crate::sim::clients::initial_split_keys;
 use crate::sim::clocks::{self, WallClocks};
 use crate::storage::{MemoryEngine, MemoryScratch};
+use crate::store::WatchdogParts;
 
 /// Under `Stress::Large`, the delay between taking a commit timestamp and writing the transaction record:
 /// long enough for readers to meet the intents.
@@ -595,12 +596,17 @@ impl Cluster {
             node,
             incarnation,
         };
+        let peers: Arc<dyn Peers> = Arc::new(peers);
+        let watchdog = WatchdogParts {
+            sensor: Some(Arc::new(disk.clone())),
+            peers: Some(Arc::clone(&peers)),
+        };
         let mut config = config(self.inner.shape);
         if self.inner.bug == Bug::LongLease {
             config.timing.lease_ms *= 4;
         }
         let started = Node::start(NodeParts {
-            peers: Some(Arc::new(peers)),
+            peers: Some(peers),
             config,
             engine,
             log,
@@ -622,6 +628,7 @@ impl Cluster {
             row: NodeRow::default(),
             cluster: 1,
             view_cache: view_cache(self.inner.shape),
+            watchdog,
             scratch: Arc::new(MemoryScratch),
             disk: None,
         });
@@ -686,6 +693,11 @@ impl Cluster {
         };
         self.inner.network.disconnect(peer(node).node_store.node);
         db.node().kill().await;
+    }
+
+    /// Makes the disk of a node hang, or work again.
+    pub(super) fn set_hanging(&self, node: usize, hangs: bool) {
+        self.inner.slots.lock()[node].disk.set_hanging(hangs);
     }
 
     /// Partitions a node from the others.

@@ -31,6 +31,7 @@
 //!
 //! * `bounds` tests that ranges never overlap, `past` historical reads, and `references` foreign keys.
 //! * `table_locks` tests that a migration under a table lock loses no row, and `loads` that loads are atomic.
+//! * `hanging_disks` tests that the other nodes take over from one whose disk hangs.
 //! * `watcher` checks metadata watches, which deliver the changes of the cluster metadata.
 //! * `written` copies a table by listing the versions that commits have written.
 //! * `events` tests the event log.
@@ -53,6 +54,7 @@ mod cluster;
 mod deadline;
 mod events;
 mod fence;
+mod hanging_disks;
 mod invariants;
 mod loads;
 mod locks;

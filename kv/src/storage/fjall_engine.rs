@@ -25,6 +25,7 @@ use parking_lot::{Mutex, RwLock};
 use crate::error::Error;
 use crate::keys::{self, ENGINE_KEY_BYTES_MAX};
 use crate::shell::disk::{JournalSpace, evict_journals_from_page_cache, is_full, restart_journal};
+use crate::shell::disk_sensor::{self, StoreIo};
 use crate::shell::flush_space::FlushSpace;
 use crate::shell::journal::{SyncedMark, cut_unsynced};
 use crate::shell::{DataDirectory, wait_for};
@@ -243,6 +244,9 @@ fn storage_error(path: &Path, action: &str, error: &fjall::Error) -> Error {
 }
 
 pub(super) fn read_error(error: &fjall::Error) -> Error {
+    if let fjall::Error::Io(io) | fjall::Error::Storage(fjall::LsmError::Io(io)) = error {
+        disk_sensor::note_error("read the store", io);
+    }
     Error::Storage {
         message: format!("could not read the data of the store: {error}"),
     }
@@ -372,6 +376,7 @@ impl Engine for FjallEngine {
         if key.len() > ENGINE_KEY_BYTES_MAX {
             return Ok(None);
         }
+        let _io = disk_sensor::mark(StoreIo::Read);
         let value = self
             .spaces
             .of(space)
@@ -464,6 +469,7 @@ impl Engine for FjallEngine {
     }
 
     fn persist(&self) -> Result<(), Error> {
+        let _io = disk_sensor::mark(StoreIo::Sync);
         // Read before the sync: all lower sequence numbers are in the journal when it starts.
         let next = self.database.seqno();
         self.syncs.fetch_add(1, Ordering::AcqRel);
@@ -617,6 +623,7 @@ impl EngineSnapshot for Snapshot {
         if key.len() > ENGINE_KEY_BYTES_MAX {
             return Ok(None);
         }
+        let _io = disk_sensor::mark(StoreIo::Read);
         let value = self.snapshot.get(self.spaces.of(space), key);
         Ok(value.map_err(|error| read_error(&error))?.map(Bytes::from))
     }
@@ -657,6 +664,7 @@ impl FjallCursor {
 
 impl Cursor for FjallCursor {
     fn next(&mut self) -> Result<Option<(Bytes, Bytes)>, Error> {
+        let _io = disk_sensor::mark(StoreIo::Read);
         let Some(guard) = self.step() else {
             return Ok(None);
         };
@@ -665,6 +673,7 @@ impl Cursor for FjallCursor {
     }
 
     fn for_each(&mut self, visit: &mut dyn FnMut(&[u8], &[u8]) -> bool) -> Result<bool, Error> {
+        let _io = disk_sensor::mark(StoreIo::Scan);
         while let Some(guard) = self.step() {
             let (key, value) = guard.into_inner().map_err(|error| read_error(&error))?;
             if !visit(&key, &value) {

@@ -18,6 +18,7 @@ use super::engine::Cursor;
 use super::fjall_engine::read_error;
 use crate::error::Error;
 use crate::keys::ENGINE_KEY_BYTES_MAX;
+use crate::shell::disk_sensor::{self, StoreIo};
 
 /// Stepping over this many entries of one key costs about as much as a seek.
 const STEPS_MAX: usize = 6;
@@ -244,6 +245,7 @@ impl MergedCursor {
 
 impl Cursor for MergedCursor {
     fn next(&mut self) -> Result<Option<(Bytes, Bytes)>, Error> {
+        let _io = disk_sensor::mark(StoreIo::Read);
         while let Some(entry) = self.step()? {
             if !entry.is_tombstone() {
                 return Ok(Some((
@@ -256,6 +258,7 @@ impl Cursor for MergedCursor {
     }
 
     fn for_each(&mut self, visit: &mut dyn FnMut(&[u8], &[u8]) -> bool) -> Result<bool, Error> {
+        let _io = disk_sensor::mark(StoreIo::Scan);
         while let Some(entry) = self.step()? {
             if !entry.is_tombstone() && !visit(&entry.key.user_key, &entry.value) {
                 return Ok(true);

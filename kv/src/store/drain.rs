@@ -90,9 +90,12 @@ impl Store {
         let others = voters
             .into_iter()
             .filter(|voter| *voter != replica.group().replica());
+        let troubled = self.router.troubles.all();
         let alive = others.filter(|voter| {
             let node_store = status.membership.members.get(voter);
-            node_store.is_some_and(|node_store| self.router.view_cache.is_alive(node_store.node))
+            node_store.is_some_and(|at| {
+                self.router.view_cache.is_alive(at.node) && !troubled.contains_key(&at.node)
+            })
         });
         alive.max_by_key(|voter| {
             let node_store = status.membership.members.get(voter);

@@ -9,6 +9,7 @@
 //! * `vacate`: logs progress while replicas move off a node without the `data` role.
 //! * `discard`: erases all versions of a span. `reclaim`: returns space to the file system.
 //! * `sizes`: splits by size and load. `report`: the payload of the node's heartbeat.
+//! * `watchdog`: withdraws the node while its disk hangs or fails, which `disk_faults` detects.
 //! * `FullNodes`: the nodes that report a full disk.
 //! * `local`: defines `Store`. `memory`: maintains the storage engine's memory, and frees it on an idle node.
 //! * `ReplicaOpener`: the dependencies for opening a replica. `open_error`: converts a failure to open one.
@@ -17,6 +18,7 @@
 mod change;
 mod discard;
 mod disk;
+mod disk_faults;
 mod drain;
 mod full_disks;
 mod gc;
@@ -29,8 +31,10 @@ mod report;
 mod sizes;
 mod splits;
 mod vacate;
+mod watchdog;
 
 pub(crate) use full_disks::FullNodes;
 pub use local::Store;
 pub(crate) use replicas::{ReplicaOpener, ReplicaOrigin, open_error};
 pub use report::RangeMetrics;
+pub use watchdog::WatchdogParts;

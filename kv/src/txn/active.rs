@@ -42,6 +42,11 @@ impl ActiveTxns {
         self.open.lock().keys().next().copied()
     }
 
+    /// The registered timestamps.
+    pub(crate) fn timestamps(&self) -> Vec<Timestamp> {
+        self.open.lock().keys().copied().collect()
+    }
+
     /// Whether an open transaction is registered with this timestamp.
     pub fn has(&self, at: Timestamp) -> bool {
         self.open.lock().contains_key(&at)

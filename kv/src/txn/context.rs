@@ -97,9 +97,9 @@ impl TxnContext {
         }
     }
 
-    /// Whether a transaction is open on this node.
+    /// Whether a transaction is open on this node, and not abandoned.
     pub(crate) fn is_open(&self, txn: Timestamp) -> bool {
-        self.active.has(txn) || self.lock_only_txns.has(txn)
+        (self.active.has(txn) || self.lock_only_txns.has(txn)) && !self.is_abandoned(txn)
     }
 
     /// Begins an internal transaction; `None` during shutdown.

@@ -30,6 +30,7 @@
 //! * `sweep_abandoned`: the task that cleans up abandoned intents and row locks.
 //! * `HolderEntryId`: identifies one stored holder of a `SessionLock`. `KvBatch`: scanned rows in one buffer.
 
+mod abandon;
 mod absent;
 mod active;
 mod announcement;

@@ -444,6 +444,9 @@ enum Never {}
 async fn send_txn_heartbeats(txn_context: &TxnContext, primary: &Bytes, start: Timestamp) -> Never {
     loop {
         txn_context.runtime.sleep(HEARTBEAT_INTERVAL).await;
+        if txn_context.is_abandoned(start) {
+            continue;
+        }
         let request = HeartbeatTxn {
             primary: primary.clone(),
             start,

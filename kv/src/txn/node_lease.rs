@@ -101,7 +101,8 @@ impl TxnContext {
         owners: impl Iterator<Item = Owner>,
     ) -> BTreeSet<Timestamp> {
         let mut by_node: BTreeMap<NodeId, Vec<Timestamp>> = BTreeMap::new();
-        for owner in owners {
+        let troubles = &self.router.troubles;
+        for owner in owners.filter(|owner| !troubles.is_abandoned(owner.node, owner.txn)) {
             by_node.entry(owner.node).or_default().push(owner.txn);
         }
         let mut all = BTreeSet::new();

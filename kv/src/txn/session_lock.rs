@@ -142,6 +142,12 @@ impl SessionLock {
             };
             let mut timer = self.txn.time_wait(&self.key, strength(exclusive));
             loop {
+                if txn_context.is_abandoned(me.owner.txn) {
+                    let message = "the wait for the lock has ended: this node's disk did not work";
+                    return Err(Error::Unavailable {
+                        message: message.into(),
+                    });
+                }
                 let lease_epoch = txn_context.wait_for_lease().await?;
                 // A new entry would hide that other sessions may have held the lock meanwhile.
                 if before.is_some_and(|held| held.lease_epoch != lease_epoch) {
@@ -191,6 +197,7 @@ impl SessionLock {
         let held = *self.held.lock();
         held.is_some_and(|held| lease_epoch == Some(held.lease_epoch))
             && !self.is_taken_over.load(Ordering::Relaxed)
+            && !self.txn.txn_context().is_abandoned(self.txn.owner().txn)
     }
 
     /// Releases the row lock at a remote leader and drops this handle. The session lock is free on return

@@ -66,6 +66,9 @@ impl Txn {
         txn_context: &Arc<TxnContext>,
         options: TxnOptions,
     ) -> Result<Self, Error> {
+        if txn_context.router.troubles.is_withdrawn() {
+            Box::pin(txn_context.wait_while_withdrawn()).await?;
+        }
         if let Some(at) = options.as_of.or(options.snapshot) {
             let now = txn_context.router.timestamps.now().await?;
             // A read of the future would not be repeatable.

@@ -25,6 +25,7 @@ use super::leadership::{CellView, Leadership};
 use super::proposal::{Proposal, ProposalEvent, ProposalResponder, Proposer};
 use super::quiesce::Quiescence;
 use super::types::{Command, Instant, LogId, MetricsWatch, Raft, Types};
+use super::withdrawal::Withdrawal;
 use crate::error::{BarrierError, MembershipError, ProposeError};
 use crate::group::task_set::Panicked;
 use crate::ids::{LogPosition, ReplicaId};
@@ -54,6 +55,8 @@ pub(crate) struct Core {
     pub(crate) last_contact: Mutex<Instant>,
     /// The error to report once the log is found to have lost acknowledged entries.
     pub(crate) log_loss: OnceLock<String>,
+    /// Decides whether the replica may send and accept messages.
+    pub(crate) withdrawal: Arc<Withdrawal>,
 }
 
 /// Why a core has ended although it was not shut down.

@@ -18,6 +18,7 @@ use super::applier::MachineFactory;
 use super::core::Core;
 use super::leadership::{CellView, LeaderCell, Leadership};
 use super::suspension::SystemSleeps;
+use super::withdrawal::Substitutes;
 use crate::config::HostConfig;
 use crate::counts::Counters;
 use crate::error::{BarrierError, MembershipError, ProposeError};
@@ -111,6 +112,8 @@ pub(crate) struct HostContext {
     pub(crate) system_sleeps: SystemSleeps,
     /// Set while the disk is low on space: logs retain almost no applied entries.
     pub(crate) keeps_logs_short: AtomicBool,
+    /// The nodes to which the host leaves its groups while its disk does not work.
+    pub(crate) substitutes: Arc<Substitutes>,
 }
 
 impl HostContext {

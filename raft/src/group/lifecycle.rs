@@ -19,6 +19,7 @@ use super::quiesce::Quiescence;
 use super::types::{Instant, Raft, seeded};
 use super::unanswered::Unanswered;
 use super::unsynced::Unsynced;
+use super::withdrawal::Withdrawal;
 use crate::error::{MembershipError, OpenError};
 use crate::group::pacer::AppendPacer;
 use crate::group::single::{SingleReplica, is_sole_member};
@@ -263,20 +264,8 @@ impl GroupInner {
             Arc::clone(&has_started),
         );
         let pacer = Arc::new(AppendPacer::new(applier.membership()));
-        let network = Network {
-            group: self.id,
-            from: self.me,
-            transport: Arc::clone(&self.host_context.transport),
-            next_transfer_id: Arc::clone(&self.host_context.next_transfer_id),
-            snapshot_permits: Arc::clone(&self.host_context.snapshot_permits),
-            counters: Arc::clone(&self.host_context.counters),
-            pacer: Arc::clone(&pacer),
-            acknowledged: Arc::default(),
-            unanswered: Arc::new(Unanswered::new(
-                self.host_context.config.timing.reply_timeout(),
-            )),
-            append_timeout: self.host_context.config.timing.vote_guard_duration(),
-        };
+        let withdrawal = Withdrawal::new(&self.host_context.substitutes);
+        let network = self.network(&pacer, &withdrawal);
         let adapter = LogAdapter {
             log: Arc::clone(&log),
             cell: Arc::clone(&self.cell),
@@ -312,6 +301,7 @@ impl GroupInner {
             elected.map_err(|error| fatal(error.to_string()))?;
         }
         let metrics = raft.metrics();
+        withdrawal.follow(&metrics);
         Ok(Arc::new(Core {
             raft,
             metrics,
@@ -323,7 +313,26 @@ impl GroupInner {
             quiescence: Quiescence::default(),
             last_contact: Mutex::new(Instant::now()),
             log_loss: OnceLock::new(),
+            withdrawal,
         }))
+    }
+
+    fn network(&self, pacer: &Arc<AppendPacer>, withdrawal: &Arc<Withdrawal>) -> Network {
+        Network {
+            group: self.id,
+            from: self.me,
+            transport: Arc::clone(&self.host_context.transport),
+            next_transfer_id: Arc::clone(&self.host_context.next_transfer_id),
+            snapshot_permits: Arc::clone(&self.host_context.snapshot_permits),
+            counters: Arc::clone(&self.host_context.counters),
+            pacer: Arc::clone(pacer),
+            acknowledged: Arc::default(),
+            unanswered: Arc::new(Unanswered::new(
+                self.host_context.config.timing.reply_timeout(),
+            )),
+            append_timeout: self.host_context.config.timing.vote_guard_duration(),
+            withdrawal: Arc::clone(withdrawal),
+        }
     }
 
     /// Stops the replica permanently.

@@ -15,6 +15,7 @@
 //! * `acknowledged`, `unanswered`: each follower's acknowledged position, and how long it is unresponsive.
 //! * `unsynced`: appends that are not yet durable. `pacer`: paces append requests.
 //! * `SystemSleeps`: detects that the operating system resumes from a suspend.
+//! * `withdrawal`: silences the replicas of a host whose disk does not work.
 //! * `watch`: a watch channel that wakes its receivers in FIFO order.
 //! * `check`: verifies Raft's invariants. `serve`: handles the messages of other replicas.
 //! * `runtime`: a deterministic async runtime for openraft. `task_set`: runs a `Core`'s tasks in one
@@ -49,6 +50,7 @@ mod types;
 mod unanswered;
 mod unsynced;
 mod watch;
+mod withdrawal;
 
 pub use handle::{Committed, Group, GroupStatus, MemberChange, Proposed};
 pub use leadership::Leadership;

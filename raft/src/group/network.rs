@@ -28,6 +28,7 @@ use super::acknowledged::Acknowledged;
 use super::convert;
 use super::types::{RaftVote, Types};
 use super::unanswered::Unanswered;
+use super::withdrawal::Withdrawal;
 use crate::clock::runtime_now;
 use crate::counts::Counters;
 use crate::group::pacer::{AppendPacer, paced};
@@ -76,6 +77,7 @@ pub(crate) struct Network {
     pub(super) unanswered: Arc<Unanswered>,
     /// Timeout of an append request, on top of its transfer time.
     pub(super) append_timeout: Duration,
+    pub(super) withdrawal: Arc<Withdrawal>,
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -98,6 +100,7 @@ impl RaftNetworkFactory<Types> for Network {
             acknowledged: Arc::clone(&self.acknowledged),
             unanswered: Arc::clone(&self.unanswered),
             append_timeout: self.append_timeout,
+            withdrawal: Arc::clone(&self.withdrawal),
         }
     }
 }
@@ -115,6 +118,7 @@ pub(crate) struct Connection {
     acknowledged: Arc<Acknowledged>,
     unanswered: Arc<Unanswered>,
     append_timeout: Duration,
+    withdrawal: Arc<Withdrawal>,
 }
 
 impl Connection {
@@ -124,6 +128,10 @@ impl Connection {
         action: RPCTypes,
         ttl: Duration,
     ) -> Result<Reply, RPCError<Types>> {
+        if self.withdrawal.is_in_force() {
+            let reason = "this replica has withdrawn";
+            return Err(RPCError::Unreachable(Unreachable::from_string(reason)));
+        }
         let envelope = Envelope {
             group: self.group,
             from: self.from,

@@ -222,6 +222,7 @@ impl GroupInner {
                 self.probe(core);
             }
         } else if idle_ms >= config.quiesce_after_ms
+            && !core.withdrawal.is_in_force()
             && let CellView::Leased(term) = self.cell.view()
             && let Some((quiesce, others)) = core.quiesce_request(term)
         {

@@ -56,6 +56,9 @@ impl GroupInner {
         let Some(Running::OpenRaft(core)) = self.running() else {
             return Err(Refusal::NotAccepting);
         };
+        if core.withdrawal.is_in_force() {
+            return Err(Refusal::NotAccepting);
+        }
         let Envelope { from, body, .. } = envelope;
         match body {
             Request::Quiesce(quiesce) => return Ok(self.serve_quiesce(&core, from, quiesce)),

@@ -1,6 +1,6 @@
 //! [`Host`]: opening and closing of groups, and routing of messages to them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::config::HostConfig;
 use crate::counts::HostCounts;
 use crate::error::OpenError;
 use crate::group::{Group, GroupInner, HostContext, MachineFactory, SnapshotFilter, SystemSleeps};
-use crate::ids::{GroupId, LogPosition, ReplicaId};
+use crate::ids::{GroupId, LogPosition, NodeId, ReplicaId};
 use crate::log_store::LogEngine;
 use crate::snapshot::SnapshotSpool;
 use crate::state_machine::{StateMachine, StorageError};
@@ -72,6 +72,7 @@ impl Host {
             counters: Arc::default(),
             system_sleeps: SystemSleeps::new(Arc::clone(&clock)),
             keeps_logs_short: AtomicBool::new(false),
+            substitutes: Arc::default(),
         });
         let inner = Arc::new(HostInner {
             host_context,
@@ -94,6 +95,13 @@ impl Host {
         host_context
             .keeps_logs_short
             .store(is_short, Ordering::Relaxed);
+    }
+
+    /// Withdraws from each group that has a majority of voters on the other nodes `healthy`: its replica here
+    /// sends and accepts no messages, so it loses its leadership and gains none. An empty set ends that. Does not
+    /// wait for the disk or for a replica.
+    pub fn withdraw_in_favour_of(&self, healthy: BTreeSet<NodeId>) {
+        self.inner.host_context.substitutes.set(healthy);
     }
 
     /// Opens a replica from its log and state machine. An empty one waits to be initialized or contacted by a

@@ -130,4 +130,6 @@ pub struct LogStats {
     pub bytes_rewritten: u64,
     /// Queued writes are blocked until the disk has free space.
     pub waits_for_space: bool,
+    /// A write is due or under way. If `batches` does not rise meanwhile, the disk hangs.
+    pub is_busy: bool,
 }

@@ -63,6 +63,8 @@ pub(super) struct Stats {
     pub(super) bytes_rewritten: AtomicU64,
     /// Set while the disk is full and queued writes wait for free space.
     pub(super) waits_for_space: AtomicBool,
+    /// Set while a batch is written.
+    pub(super) is_writing: AtomicBool,
 }
 
 /// Commands that wait to be written.

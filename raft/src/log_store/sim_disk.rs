@@ -47,6 +47,7 @@ struct State {
     /// Failed retries on a full disk before the space limit is lifted; `None`: it is never lifted.
     retries_until_space: Option<u32>,
     fail_writes: bool,
+    hangs: bool,
     /// The value of `syncs` at which the process is killed; `u64::MAX`: never.
     kill_at_sync: u64,
 }
@@ -73,6 +74,7 @@ impl SimDisk {
             space: u64::MAX,
             retries_until_space: None,
             fail_writes: false,
+            hangs: false,
             kill_at_sync: u64::MAX,
         };
         Self {
@@ -122,6 +124,22 @@ impl SimDisk {
     /// Lifts the space limit after `retries` failed retries on a full disk.
     pub fn space_returns_after(&self, retries: u32) {
         self.state.lock().retries_until_space = Some(retries);
+    }
+
+    /// Holds back the writes of a simulated log, or lets them go on.
+    pub fn set_hanging(&self, hangs: bool) {
+        self.state.lock().hangs = hangs;
+    }
+
+    /// Whether writes are held back.
+    pub fn hangs(&self) -> bool {
+        self.state.lock().hangs
+    }
+
+    pub(super) async fn wait_while_hanging(&self) {
+        while self.hangs() {
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        }
     }
 
     /// Makes every write fail.

@@ -96,10 +96,12 @@ impl RaftLog {
         let log = Self::on_disk(disk.attach(), options, 1, false, Box::new(|_| {}))?;
         let (shared, writer) = (Arc::clone(&log.shared), Arc::clone(&log.writer));
         shared.queue.lock().asleep = true;
+        let disk = disk.clone();
         crate::shell::spawn_task(async move {
             loop {
                 shared.wake_task.notified().await;
                 tokio::time::sleep(sync_time).await;
+                disk.wait_while_hanging().await;
                 if !write_and_mark(&shared, &mut writer.lock()) {
                     return;
                 }
@@ -317,10 +319,12 @@ fn write<T>(
         batch.into_iter().for_each(|command| refuse(command, error));
         return None;
     }
+    shared.stats.is_writing.store(true, Ordering::Relaxed);
     // A panic leaves the state unknown, so it fails the log like a write error. Otherwise every later call
     // would hang.
     let outcome = catch_unwind(AssertUnwindSafe(|| run(store, batch)))
         .unwrap_or_else(|_| Err(StorageError::new("the raft log writer has panicked")));
+    shared.stats.is_writing.store(false, Ordering::Relaxed);
     match outcome {
         Ok(done) => Some(done),
         Err(error) => {
@@ -443,6 +447,8 @@ impl LogEngine for RaftLog {
             segments: stats.segments.load(Ordering::Relaxed),
             bytes_rewritten: stats.bytes_rewritten.load(Ordering::Relaxed),
             waits_for_space: stats.waits_for_space.load(Ordering::Relaxed),
+            is_busy: stats.is_writing.load(Ordering::Relaxed)
+                || self.shared.pending.load(Ordering::Relaxed),
         }
     }
 

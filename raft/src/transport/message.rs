@@ -209,8 +209,8 @@ pub enum Refusal {
     /// The message was delivered to a node or store that it is not addressed to.
     #[error("message is for another store")]
     OtherStore,
-    /// The replica has stopped, expects no messages because it is its group's only member, or refuses data
-    /// while its disk is full.
+    /// The replica has stopped, expects no messages because it is its group's only member, refuses data
+    /// while its disk is full, or has withdrawn.
     #[error("replica does not accept this message")]
     NotAccepting,
     /// The message is invalid.

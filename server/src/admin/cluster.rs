@@ -1,10 +1,13 @@
 //! Renders the cluster's state as text tables for the admin pages and the CLI, and as Prometheus metrics.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use pontoon_kv::cluster::{ClusterVersion, NodeState, NodeStatus, Overview, RangeReport, View};
+use pontoon_kv::cluster::{
+    ClusterVersion, NodeState, NodeStatus, Notice, Overview, RangeReport, View,
+};
 use pontoon_kv::db::Node;
-use pontoon_kv::{Key, StoredBytes, keys};
+use pontoon_kv::{Key, NodeId, StoredBytes, keys};
 use pontoon_sql::pg_catalog::NamedSpan;
 
 use super::ranges::shortened;
@@ -25,7 +28,7 @@ pub(crate) fn page(monitor: &Monitor) -> String {
     format!(
         "{}\n{}\n{}\nRanges that {} leads\n\n{}",
         diagnosis.lines() + &super::clocks::lines(monitor.db()),
-        nodes(&diagnosis.view),
+        nodes(&diagnosis.view, &diagnosis.troubles),
         version(monitor.db().cluster_version(), &diagnosis.view),
         node.id(),
         ranges(&leads, &[])
@@ -76,7 +79,7 @@ pub(crate) fn stuck(reasons: &[(u64, String)]) -> String {
 
 /// The nodes as a table. `replicas` and `leads` count the ranges that a node holds and leads; `data` and
 /// `free` are the size of its data and its free disk space.
-pub(crate) fn nodes(view: &View) -> String {
+pub(crate) fn nodes(view: &View, troubles: &BTreeMap<NodeId, Notice>) -> String {
     let head = [
         "node", "address", "sql", "roles", "state", "replicas", "leads", "data", "free", "locality",
     ];
@@ -84,7 +87,8 @@ pub(crate) fn nodes(view: &View) -> String {
     // Decommissioned nodes stay in the view only so that their connections can be refused.
     let is_member = |status: &&NodeStatus| status.row.state != NodeState::Gone;
     for status in view.nodes.iter().filter(is_member) {
-        rows.push(row(status, view.coordinator == status.row.node_store.node));
+        let node = status.row.node_store.node;
+        rows.push(row(status, view.coordinator == node, troubles.get(&node)));
     }
     table(&rows)
 }
@@ -151,8 +155,9 @@ pub(crate) fn ranges(ranges: &[RangeReport], names: &[NamedSpan]) -> String {
 }
 
 /// A node's row in the table of `nodes`. The coordinator is the node that manages the cluster metadata.
-fn row(status: &NodeStatus, is_coordinator: bool) -> Vec<String> {
+fn row(status: &NodeStatus, is_coordinator: bool, notice: Option<&Notice>) -> Vec<String> {
     let NodeStatus { row, usage, .. } = status;
+    let trouble = notice.and_then(|notice| notice.troubles.last());
     let state = match (row.state, status.alive, status.stopping) {
         (NodeState::Leaving, ..) => "leaving",
         (NodeState::Gone, ..) => "gone",
@@ -167,7 +172,9 @@ fn row(status: &NodeStatus, is_coordinator: bool) -> Vec<String> {
         row.rpc.clone(),
         row.sql.clone(),
         row.roles.to_string(),
-        state.to_owned(),
+        trouble
+            .map_or(state, |trouble| trouble.kind.label())
+            .to_owned(),
         status.replicas.to_string(),
         if status.alive { status.leads } else { 0 }.to_string(),
         format!("{} MiB", usage.data_bytes >> 20),
@@ -269,12 +276,17 @@ fn file_metrics(node: &Node) -> [(&'static str, &'static str, &'static str, u64)
 }
 
 /// Metrics of the cluster's health as seen by this node.
-fn health_metrics(diagnosis: &Diagnosis) -> [(&'static str, &'static str, &'static str, u64); 3] {
+fn health_metrics(diagnosis: &Diagnosis) -> [(&'static str, &'static str, &'static str, u64); 4] {
     [
         (
             "nodes_silent",
             "Nodes that do not answer this one.",
             diagnosis.silent_since.len(),
+        ),
+        (
+            "nodes_in_trouble",
+            "Nodes that report a trouble, such as a disk that hangs or fails.",
+            diagnosis.troubles.len(),
         ),
         (
             "ranges_unavailable",

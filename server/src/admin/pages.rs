@@ -1,6 +1,6 @@
 //! The routes and contents of a node's admin pages.
 //!
-//! `/health` is 200 while the node serves, and 503 while it starts; with `?scope=read` or `?scope=write` it
+//! `/health` is 200 while the node serves, and 503 while it starts or has withdrawn; with `?scope=read` or `?scope=write` it
 //! is 200 only if the node can do that now. `/metrics` is Prometheus' text, `/cluster` has nodes and ranges
 //! as text, and `/` is an HTML status page.
 
@@ -179,6 +179,14 @@ async fn health(query: &str, sources: &PageSources) -> Page {
     let mut parts = query.split('&');
     let scope = parts.find_map(|part| part.strip_prefix("scope="));
     let scope = scope.unwrap_or("node");
+    if let Some(own) = diagnosis.troubles.get(&node.id())
+        && own.disables_disk()
+        && matches!(scope, "node" | "read" | "write")
+    {
+        // A probe would block on the disk.
+        let serves = scope == "node" && !own.is_withdrawn;
+        return Page::text(if serves { OK } else { UNAVAILABLE }, problem);
+    }
     let probe = match scope {
         "node" if diagnosis.blocks_all_statements() => {
             return Page::text(OK, problem + &role(node));

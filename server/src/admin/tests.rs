@@ -10,7 +10,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Barrier, watch};
 use tokio::task::JoinHandle;
 
-use super::{HttpLimits, StartupPhase, pages, serve};
+use super::listener::{HttpLimits, serve};
+use super::{StartupPhase, pages};
 
 const NEVER: Duration = Duration::from_secs(3_600);
 const SOON: Duration = Duration::from_millis(50);

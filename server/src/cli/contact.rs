@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use pontoon_kv::cluster::{Call, CallAnswer, Overview, PeerError, Peers, Recipient, ViewCache};
 use pontoon_kv::range::Refusal;
-use pontoon_kv::{Error, NodeId};
+use pontoon_kv::{Error, Feature, NodeId};
 use tokio::time::{sleep, timeout};
 
 use super::args::ContactArguments;
@@ -157,11 +157,19 @@ impl Contact {
 
     /// The local diagnosis of the node at `--host`; `None` if it does not respond.
     pub(super) async fn diagnosis(&self) -> Option<Diagnosis> {
-        let response = self.network.operate(self.host.clone(), Operation::Diagnose);
-        match timeout(DIAGNOSIS_TIME_MAX, response).await {
-            Ok(Ok(OperationResult::Diagnosed(diagnosis))) => Some(*diagnosis),
-            _ => None,
+        let ask = async |operation| {
+            let response = self.network.operate(self.host.clone(), operation);
+            timeout(DIAGNOSIS_TIME_MAX, response).await.ok()?.ok()
+        };
+        let OperationResult::Diagnosed(mut diagnosis) = ask(Operation::Diagnose).await? else {
+            return None;
+        };
+        if diagnosis.node_supports(Feature::Troubles)
+            && let Some(OperationResult::Troubles(troubles)) = ask(Operation::ListTroubles).await
+        {
+            diagnosis.troubles = troubles;
         }
+        Some(*diagnosis)
     }
 
     /// Waits for `work`, unless the node at `--host` reports that the cluster has lost quorum.

@@ -32,10 +32,16 @@ async fn execute(command: &NodeCommand) -> Result<(), Failure> {
     match &command.what {
         NodeAction::Ls => match contact.fetch_overview().await {
             Err(Failure::NoMajority(diagnosis)) => {
-                print_flushed(&cluster::nodes(&diagnosis.view));
+                print_flushed(&cluster::nodes(&diagnosis.view, &diagnosis.troubles));
                 return Err(Failure::NoMajority(diagnosis));
             }
-            overview => print_flushed(&cluster::nodes(&overview?.view)),
+            overview => {
+                let (view, diagnosis) = (overview?.view, contact.diagnosis().await);
+                print_flushed(&cluster::nodes(
+                    &view,
+                    &diagnosis.unwrap_or_default().troubles,
+                ));
+            }
         },
         NodeAction::Status => contact.status().await?,
         NodeAction::Token { ttl } => contact.token(*ttl).await?,
@@ -60,7 +66,7 @@ impl Contact {
                 print_flushed(&format!(
                     "{}\n{}",
                     diagnosis.lines(),
-                    cluster::nodes(&diagnosis.view)
+                    cluster::nodes(&diagnosis.view, &diagnosis.troubles)
                 ));
                 let ranges = diagnosis
                     .unavailable
@@ -77,7 +83,7 @@ impl Contact {
             overview => overview?,
         };
         let version = self.cluster_version(&overview).await;
-        let mut view = overview.view;
+        let (mut view, mut troubles) = (overview.view, Default::default());
         if let Some(mut diagnosis) = self.diagnosis().await {
             diagnosis.omit_removed(&view);
             print_flushed(&format!("{}\n", diagnosis.lines()));
@@ -87,6 +93,7 @@ impl Contact {
                     .silent_since
                     .contains_key(&status.row.node_store.node);
             }
+            troubles = diagnosis.troubles;
         }
         if version.is_some_and(|version| version.supports(Feature::Clocks))
             && let Ok(clocks) = self.clock_status(Call::Clock).await
@@ -94,7 +101,7 @@ impl Contact {
         {
             print_flushed(&format!("{}\n", clocks.lines()));
         }
-        print_flushed(&cluster::nodes(&view));
+        print_flushed(&cluster::nodes(&view, &troubles));
         if let Some(version) = version {
             print_flushed(&format!("\n{}", cluster::version(version, &view)));
         }

@@ -147,6 +147,10 @@ fn replication(diagnosis: &Diagnosis, has_majority: bool) -> Verdict {
 }
 
 fn disks(diagnosis: &Diagnosis) -> Verdict {
+    if let Some(advice) = diagnosis.advice_on_troubles() {
+        let finding = diagnosis.trouble_clauses().join("; ");
+        return (CheckStatus::Critical, finding, Some(advice));
+    }
     let remedy = Some("Drop or truncate a table, enlarge the disk, or add a node.".to_owned());
     let full = names(
         members(diagnosis).filter(|status| diagnosis.full.contains(&status.row.node_store.node)),

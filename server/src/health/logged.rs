@@ -1,7 +1,7 @@
 //! [`LogDebouncer`]: decides which changes of the cluster's health are logged. The health monitor passes it
 //! one diagnosis per round, about once a second.
 //!
-//! Unresponsive ("silent") nodes, lost quorums and the first full disk are logged at once. Under-replication
+//! Unresponsive ("silent") nodes, troubles, lost quorums and the first full disk are logged at once. Under-replication
 //! and disk state flap during rebalancing and compaction, so other changes must persist for several rounds.
 //! Full disks with the same effect on writes are logged at most once a minute, since nodes with equal disks
 //! fill up one shortly after another, and each would get a line.
@@ -9,6 +9,7 @@
 use std::collections::BTreeSet;
 
 use pontoon_kv::NodeId;
+use pontoon_kv::cluster::TroubleKind;
 
 use crate::diagnosis::Diagnosis;
 
@@ -27,6 +28,8 @@ struct HealthSummary {
     /// The nodes whose disks are full.
     full: BTreeSet<NodeId>,
     refuses_writes: bool,
+    /// Each trouble, and whether its node has withdrawn.
+    troubles: BTreeSet<(NodeId, TroubleKind, bool)>,
 }
 
 /// The last logged state, with the history for debouncing.
@@ -47,12 +50,17 @@ impl LogDebouncer {
 
     /// Takes the diagnosis of a round; true if it is to be logged.
     pub(super) fn should_log(&mut self, diagnosis: &Diagnosis) -> bool {
+        let troubles = diagnosis.troubles.iter().flat_map(|(node, notice)| {
+            let troubles = notice.troubles.iter();
+            troubles.map(|trouble| (*node, trouble.kind, notice.is_withdrawn))
+        });
         let summary = HealthSummary {
             silent: diagnosis.silent_since.keys().copied().collect(),
             lacks_majority: !diagnosis.unavailable.is_empty(),
             is_degraded: diagnosis.degraded > 0,
             full: diagnosis.full.clone(),
             refuses_writes: diagnosis.refuses_writes,
+            troubles: troubles.collect(),
         };
         let rounds = if summary == self.latest.0 {
             self.latest.1.saturating_add(1)
@@ -65,6 +73,7 @@ impl LogDebouncer {
         });
         let last_logged = &self.last_logged;
         let is_urgent = summary.silent != last_logged.silent
+            || summary.troubles != last_logged.troubles
             || summary.lacks_majority != last_logged.lacks_majority;
         let is_due =
             rounds >= ROUNDS_MIN || (last_logged.full.is_empty() && !summary.full.is_empty());

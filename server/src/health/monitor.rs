@@ -106,6 +106,7 @@ impl Monitor {
     }
 
     fn note_disks(&self, diagnosis: &mut Diagnosis) {
+        diagnosis.troubles = self.db.node().router.troubles.all();
         diagnosis.full = self.db.node().store.full_nodes();
         diagnosis.refuses_writes =
             !diagnosis.full.is_empty() && self.db.node().store.refuses_rows();

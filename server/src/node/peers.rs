@@ -108,6 +108,7 @@ impl Peers {
             join_client: Arc::clone(&self.joining),
             transport: Arc::new(self.network.clone()),
             peers: Arc::new(self.network.clone()),
+            watchdog_peers: Arc::new(self.network.with_own_connections()),
             view_cache: Arc::clone(&self.view_cache),
             identify: Arc::new(move |cluster, node| identity.set(cluster, node)),
         }
@@ -356,6 +357,9 @@ impl Handler for RpcDispatcher {
                     .map(OperationResult::SplitOutcome),
                 Operation::ListSamples(resolution, from_ms) => {
                     Ok(OperationResult::Samples(history.since(resolution, from_ms)))
+                }
+                Operation::ListTroubles => {
+                    Ok(OperationResult::Troubles(monitor.diagnosis().troubles))
                 }
                 Operation::Diagnose => {
                     Ok(OperationResult::Diagnosed(Box::new(monitor.diagnosis())))

@@ -27,7 +27,7 @@ use super::first_password::Password;
 use super::peers::Peers;
 use super::{Failure, first_password, memory};
 use crate::admin::pages::{self, PageSources};
-use crate::admin::{self, HttpLimits, StartupPhase};
+use crate::admin::{self, StartupPhase};
 use crate::allocator;
 use crate::console::{self, Console, ConsoleConfig, DemoMembers};
 use crate::health::{EngineSlot, Monitor};
@@ -113,7 +113,7 @@ impl Node {
             phases.clone(),
             shutdown_rx.clone(),
         );
-        let https = serve_admin(admin, &console, &phases, &tls, &shutdown_rx);
+        let https = serve_admin(admin, &console, &phases, &tls, &shutdown_rx)?;
         let opening = open(
             config,
             data_dir,
@@ -307,17 +307,12 @@ fn serve_admin(
     phases: &watch::Receiver<StartupPhase>,
     tls: &ClientTls,
     shutdown: &watch::Receiver<bool>,
-) -> watch::Sender<Option<Arc<TlsFiles>>> {
+) -> Result<watch::Sender<Option<Arc<TlsFiles>>>, Failure> {
     let router = pages::router(phases.clone()).merge(console::router(Arc::clone(console)));
     let (https, https_rx) = watch::channel(tls.files.clone());
-    tokio::spawn(admin::serve(
-        listener,
-        router,
-        HttpLimits::NODE,
-        https_rx,
-        shutdown.clone(),
-    ));
-    https
+    admin::serve_on_own_thread(listener, router, phases.clone(), https_rx, shutdown.clone())
+        .map_err(|e| Failure::Message(format!("cannot start threads: {e}")))?;
+    Ok(https)
 }
 
 /// Stores the options that hold for the whole cluster.

@@ -7,9 +7,11 @@
 //!
 //! Add new variants at the end; changing existing ones requires a new [`super::handshake::PROTOCOL`].
 
+use std::collections::BTreeMap;
+
 use bytes::{Buf, Bytes};
 use pontoon_kv::Span;
-use pontoon_kv::cluster::{Call, CallAnswer};
+use pontoon_kv::cluster::{Call, CallAnswer, Notice};
 use pontoon_kv::range::Refusal as CallRefusal;
 use pontoon_raft::transport::{Envelope, Refusal, Reply, Request};
 use pontoon_raft::{EntryPayload, NodeId};
@@ -59,6 +61,8 @@ pub(crate) enum Operation {
     Diagnose,
     /// Requests the node's samples from a time on, in milliseconds since 1970. From cluster version 3 on.
     ListSamples(Resolution, u64),
+    /// Requests the troubles that the node knows of, which [`Self::Diagnose`] leaves out. From cluster version 4 on.
+    ListTroubles,
 }
 
 /// The response to an [`Operation`].
@@ -72,6 +76,8 @@ pub(crate) enum OperationResult {
     Diagnosed(Box<Diagnosis>),
     /// To [`Operation::ListSamples`].
     Samples(Vec<Sample>),
+    /// To [`Operation::ListTroubles`].
+    Troubles(BTreeMap<NodeId, Notice>),
 }
 
 /// An RPC response.

@@ -49,20 +49,32 @@ impl Network {
         Self::with_idle_timeout(view_cache, identity, IDLE_TIME_MAX)
     }
 
+    /// A client for the same node with connections of its own, which run on the runtime of their first caller.
+    pub(crate) fn with_own_connections(&self) -> Self {
+        Self::of(LinkContext {
+            runtime: None,
+            ..self.inner.link_context.clone()
+        })
+    }
+
     /// [`Self::new`] with a custom idle timeout.
     pub(super) fn with_idle_timeout(
         view_cache: Arc<ViewCache>,
         identity: Arc<Identity>,
         idle_after: Duration,
     ) -> Self {
+        Self::of(LinkContext {
+            view_cache,
+            identity,
+            idle_after,
+            runtime: Handle::try_current().ok(),
+        })
+    }
+
+    fn of(link_context: LinkContext) -> Self {
         Self {
             inner: Arc::new(Inner {
-                link_context: LinkContext {
-                    view_cache,
-                    identity,
-                    idle_after,
-                    runtime: Handle::try_current().ok(),
-                },
+                link_context,
                 links: RwLock::default(),
                 next_id: AtomicU64::new(0),
                 counters: Class::ALL.map(|class| (class, Arc::default())),

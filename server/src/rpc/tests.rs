@@ -73,6 +73,7 @@ impl Handler for Echo {
                 Operation::NameSpans(_) => Ok(OperationResult::Named(Vec::new())),
                 Operation::SplitOrUnsplit(statement) => Err(statement),
                 Operation::ListSamples(..) => Ok(OperationResult::Samples(Vec::new())),
+                Operation::ListTroubles => Ok(OperationResult::Troubles(Default::default())),
                 Operation::Diagnose => Ok(OperationResult::Diagnosed(Box::default())),
             }
         }

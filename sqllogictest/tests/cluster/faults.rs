@@ -10,6 +10,7 @@
 //! `PONTOON_FAULT_VERIFY=1` adds the isolation checkers; they overload two processors, so times and elections
 //! are then not checked. Without namespaces the test prints the reason and is skipped.
 
+mod hanging_disk;
 mod lab;
 mod load;
 

@@ -185,6 +185,28 @@ impl Disk {
         Ok(Self { at: at.to_owned() })
     }
 
+    /// Blocks every write until [`Self::thaw`].
+    pub(super) fn freeze(&self) {
+        tool("fsfreeze", &["-f", &self.at.to_string_lossy()]).unwrap();
+    }
+
+    /// Lets writes go on, if the disk is frozen.
+    pub(super) fn thaw(&self) {
+        let _ = tool("fsfreeze", &["-u", &self.at.to_string_lossy()]);
+    }
+
+    /// Shrinks the device to one block, so that reads and writes fail.
+    pub(super) fn fail(&self) {
+        let image = self.at.with_extension("disk");
+        let device = tool(
+            "losetup",
+            &["-n", "-O", "NAME", "-j", image.to_str().unwrap()],
+        );
+        let file = File::options().write(true).open(&image).unwrap();
+        file.set_len(4_096).unwrap();
+        tool("losetup", &["--set-capacity", device.unwrap().trim()]).unwrap();
+    }
+
     /// Slows the disk down until the returned guard is dropped.
     pub(super) fn slow(&self) -> SlowGuard {
         let mut command = Command::new("sh");
