@@ -37,6 +37,7 @@ impl ClusterVersion {
             Feature::Events => Self(4),
             Feature::Clocks => Self(4),
             Feature::Troubles => Self(4),
+            Feature::BackupHistories => Self(4),
         }
     }
 
@@ -108,6 +109,8 @@ pub enum Feature {
     Clocks,
     /// Nodes tell each other of their troubles, such as a disk that hangs.
     Troubles,
+    /// Backups take turns at their location, and name their series after a history.
+    BackupHistories,
 }
 
 impl NodeRow {

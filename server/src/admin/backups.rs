@@ -54,8 +54,18 @@ impl BackupHealth {
 
     /// The age of the last good backup.
     pub(crate) fn age(&self) -> String {
-        match self.status.restorable_until_ms {
-            Some(until) => format!("the last good backup is {} s old", self.age_s(until)),
+        // A schedule that is behind without an error does not run.
+        let is_checked = self.status.schedules.iter().any(|schedule| {
+            let is_running = schedule.error.is_some() || self.problem(schedule).is_none();
+            is_running && schedule.restorable_until_ms.is_some()
+        });
+        match self
+            .status
+            .restorable_until_ms
+            .map(|until| self.age_s(until))
+        {
+            Some(age) if is_checked => format!("the last good backup is {age} s old"),
+            Some(age) => format!("the last backup is {age} s old, and is not checked"),
             None => "there is no finished backup".to_owned(),
         }
     }
@@ -116,5 +126,6 @@ mod tests {
         assert_eq!(at(61).lines(), "the last good backup is 60 s old\n");
         assert!(at(301).is_good() && !at(302).is_good());
         assert!(at(302).lines().contains("job 7 are 301 s behind"));
+        assert!(at(302).age().ends_with("and is not checked"));
     }
 }

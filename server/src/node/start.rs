@@ -374,6 +374,7 @@ async fn open(
     if let Some(network) = network {
         engine.set_peers(Arc::new(network));
     }
+    engine.note_data_directory(data_dir);
     engine.start_jobs();
     engine.start_migrating_definitions().await;
     slot.get_or_init(|| Arc::downgrade(&engine));

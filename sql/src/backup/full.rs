@@ -27,6 +27,7 @@ use super::files::names::{MANIFEST, folder_of, full_folder};
 use super::files::rows::RowsCodec;
 use super::files::target::{FORMAT, StoredFile, Target, TargetAccess};
 use super::files::versions;
+use super::history::{History, cluster_name};
 use super::scope::Scope;
 use crate::engine::Engine;
 use crate::engine::jobs::Job;
@@ -39,6 +40,8 @@ const FILE_BYTES: usize = if cfg!(test) { 4 << 10 } else { 48 << 20 };
 const PARALLEL_FILES_MAX: usize = 4;
 /// The note with the timestamp of the running backup, and the prefix of all its notes.
 const NOTE: &[u8] = b"full";
+/// The note with its series.
+const SERIES_NOTE: &[u8] = b"full#";
 
 /// Where and what a job backs up. It holds secrets.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -120,6 +123,7 @@ pub(super) fn answer(
 pub(super) struct FullBackup<'a> {
     job: &'a Job,
     target: &'a Target,
+    history: &'a History<'a>,
     work: &'a BackupWork,
     /// Holds back the garbage collection of what the backup reads.
     txn: Txn,
@@ -132,27 +136,50 @@ impl<'a> FullBackup<'a> {
         Ok(job.notes(&[NOTE, b"@"].concat()).await?.pop())
     }
 
+    /// The series of that backup. The note is missing if an earlier release has begun it.
+    async fn noted_series(job: &Job, work: &BackupWork) -> Result<String, SqlError> {
+        let noted = job.notes(SERIES_NOTE).await?.pop();
+        Ok(noted.unwrap_or_else(|| work.scope.series(&cluster_name(&job.engine))))
+    }
+
+    /// [`Self::unfinished`], after forgetting a backup that belongs to another history.
+    pub(super) async fn unfinished_in(
+        history: &History<'_>,
+        work: &BackupWork,
+    ) -> Result<Option<Timestamp>, SqlError> {
+        let (job, series) = (history.job, history.series(&work.scope));
+        match Self::unfinished(job).await? {
+            Some(_) if Self::noted_series(job, work).await? != series => {
+                Self::forget(job).await.map(|()| None)
+            }
+            unfinished => Ok(unfinished),
+        }
+    }
+
     /// Continues the job's unfinished full backup, or begins one.
     pub(super) async fn begin(
-        job: &'a Job,
-        target: &'a Target,
+        history: &'a History<'a>,
         work: &'a BackupWork,
     ) -> Result<Self, SqlError> {
+        let (job, series) = (history.job, history.series(&work.scope));
         let db = &job.engine.db;
-        let at = match Self::unfinished(job).await? {
+        let at = match Self::unfinished_in(history, work).await? {
             Some(at) => at,
             None => {
-                let at = db.now().await?;
-                job.save_note(&[NOTE, b"@"].concat(), &at)
-                    .await
-                    .map(|()| at)?
+                let (at, txn) = (db.now().await?, job.begin().await?);
+                job.put_note(&txn, &[NOTE, b"@"].concat(), &at)?;
+                job.put_note(&txn, SERIES_NOTE, &series)?;
+                txn.commit().await.map(|_| at)?
             }
         };
+        let txn = db.fragment_reader(at, false);
+        history.take_turn().await?;
         Ok(Self {
-            txn: db.fragment_reader(at, false),
-            folder: full_folder(&work.scope.series(db), at),
+            txn,
+            folder: full_folder(&series, at),
             job,
-            target,
+            target: history.target,
+            history,
             work,
         })
     }
@@ -169,9 +196,15 @@ impl<'a> FullBackup<'a> {
         let Some(at) = Self::unfinished(job).await? else {
             return Ok(());
         };
-        let folder = full_folder(&work.scope.series(&job.engine.db), at);
+        let series = Self::noted_series(job, work).await?;
+        let folder = full_folder(&series, at);
         let removal = async {
             let target = Target::reopen(&work.access).await?;
+            let history = History::open(job, &target).await?;
+            if history.series(&work.scope) != series {
+                return Ok(());
+            }
+            history.allow_removal().await?;
             let paths = Vec::from_iter(target.list(&folder).await?.into_iter().map(|own| own.path));
             let manifest = format!("{folder}/{MANIFEST}.");
             match paths
@@ -183,7 +216,7 @@ impl<'a> FullBackup<'a> {
             }
         };
         // Without a manifest the files are no backup, so an unreachable target does not keep the job from ending.
-        if let Err(error) = removal.await {
+        if let Err(error) = Box::pin(removal).await {
             tracing::warn!("the files of an unfinished backup stay in {folder}: {error}");
         }
         Self::forget(job).await
@@ -422,9 +455,15 @@ impl<'a> FullBackup<'a> {
         }
         // The claim is checked first: the files of a later claim's backup are not listed here.
         self.job.begin().await?;
-        self.target
-            .delete(found.difference(&listed).cloned().collect())
-            .await?;
+        self.history.take_turn().await?;
+        let strays = found.difference(&listed).cloned().collect();
+        // A location that refuses deletes still gets its backups.
+        if let Err(error) = self.target.delete(strays).await {
+            tracing::warn!(
+                "the files of interrupted tasks stay in {}: {error}",
+                self.folder
+            );
+        }
         let text = serde_json::to_vec_pretty(&manifest).map_err(SqlError::internal)?;
         self.put(MANIFEST, "json", text).await.map(|_| manifest)
     }

@@ -2,14 +2,14 @@
 
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
-use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::error::SqlError;
 
 use super::files::inventory::{Series, missing_changes};
 use super::files::location::Location;
 use super::files::manifest::Manifest;
 use super::files::names::time_text;
 use super::files::rows::read_batches;
-use super::files::target::{Target, damaged};
+use super::files::target::{Target, damaged, is_damage};
 use super::files::versions;
 use super::full::parallel_files;
 
@@ -123,8 +123,13 @@ pub fn verify_backups<'a>(
                 }
                 // After a break in the record, a schedule begins segments and a full backup at once.
                 let next = coverage.get(number + 1).map(|(next, _)| *next);
+                // Expiry leaves a gap after a backup that it spares, and then only segments that end after `next`.
                 let gap = series.gap_after(*end).filter(|from| {
-                    next.is_none_or(|next| from.millis() + RESTART_MS < next.millis())
+                    next.is_none_or(|next| {
+                        let mut ends = series.segments.keys().map(|(to, _)| to);
+                        from.millis() + RESTART_MS < next.millis()
+                            && ends.any(|to| end < to && *to <= next)
+                    })
                 });
                 found
                     .faults
@@ -144,14 +149,7 @@ impl Verification {
     ) -> Result<(), SqlError> {
         match read {
             Ok(bytes) => (self.files, self.bytes) = (self.files + 1, self.bytes + bytes),
-            Err(error)
-                if matches!(
-                    error.state,
-                    SqlState::DATA_CORRUPTED | SqlState::UNDEFINED_FILE
-                ) =>
-            {
-                self.faults.push(error)
-            }
+            Err(error) if is_damage(&error) => self.faults.push(error),
             Err(error) => return Err(error),
         }
         progress(self.bytes);
@@ -159,8 +157,18 @@ impl Verification {
     }
 }
 
+/// Verifies a full backup, and returns the first file that is damaged or missing.
+pub(super) async fn first_fault(
+    target: &Target,
+    manifest: &str,
+) -> Result<Option<SqlError>, SqlError> {
+    let mut verification = Verification::default();
+    Box::pin(verify_full(target, manifest, &mut verification, &|_| {})).await?;
+    Ok(verification.faults.into_iter().next())
+}
+
 /// Checks the files of a full backup, and decodes its catalog and the columns of its rows.
-pub(super) async fn verify_full(
+async fn verify_full(
     target: &Target,
     path: &str,
     found: &mut Verification,

@@ -1,20 +1,24 @@
 //! Backups and restores, as [jobs](crate::engine::jobs). `docs/internals/backups.md` has the argument and the format.
 //!
 //! A *full backup* is a read at one timestamp. *Segments* record the changes between timestamps. A *series* is all
-//! that one cluster has written for one *scope*: the cluster, some databases or some tables.
+//! that one *history* of a cluster has written for one *scope*: the cluster, some databases or some tables.
 //!
 //! * `files`: the target and what it holds. `scope`: what a series covers. `options`: those of the statements.
 //! * `full`, `record`: write a full backup, and a segment. `single`: the job of BACKUP. `schedule`: that of
 //!   SCHEDULE BACKUP. `restore`: that of RESTORE.
-//! * `counters`: the positions of sequences.
+//! * `history`: keeps copies of a cluster out of its series. `counters`: the positions of sequences.
+//! * `questions`: what nodes ask each other. `report`: events.
 //! * `inspect`: lists and verifies backups, without a cluster.
 
 mod counters;
 mod files;
 mod full;
+mod history;
 mod inspect;
 pub(crate) mod options;
+mod questions;
 mod record;
+mod report;
 pub(crate) mod restore;
 pub(crate) mod schedule;
 pub(crate) mod scope;

@@ -23,9 +23,9 @@ use pontoon_kv::{
 
 use super::counters::{exact_positions, sequences_span};
 use super::files::names::PartName;
-use super::files::target::Target;
 use super::files::versions;
 use super::full::BackupWork;
+use super::history::History;
 use crate::engine::analyze::holds_rows;
 use crate::engine::jobs::Job;
 
@@ -107,11 +107,14 @@ impl SegmentWriter<'_> {
 
     async fn write_part(&mut self) -> Result<(), SqlError> {
         let Recorder {
-            job, target, work, ..
+            job, history, work, ..
         } = self.recorder;
+        if self.next.number == 0 {
+            history.take_turn().await?;
+        }
         let content = versions::encode(&std::mem::take(&mut self.versions))?;
-        let stem = self.next.stem(&work.scope.series(&job.engine.db));
-        let file = target.put(&stem, "parquet", content).await?;
+        let stem = self.next.stem(&history.series(&work.scope));
+        let file = history.target.put(&stem, "parquet", content).await?;
         self.written.bytes += file.bytes;
         (self.next.number, self.next.has_catalog, self.buffered_bytes) =
             (self.next.number + 1, false, 0);
@@ -125,7 +128,7 @@ impl SegmentWriter<'_> {
 /// Records the changes of a scope from a position on.
 pub(super) struct Recorder<'a> {
     job: &'a Job,
-    target: &'a Target,
+    history: &'a History<'a>,
     work: &'a BackupWork,
     /// Reads at the position, and so holds back the garbage collection of later versions.
     position: Txn,
@@ -136,11 +139,11 @@ pub(super) struct Recorder<'a> {
 impl<'a> Recorder<'a> {
     /// A recorder of the changes after `position`.
     pub(super) async fn at(
-        job: &'a Job,
-        target: &'a Target,
+        history: &'a History<'a>,
         work: &'a BackupWork,
         position: Timestamp,
     ) -> Result<Self, SqlError> {
+        let job = history.job;
         let position = job.engine.db.fragment_reader(position, false);
         let mut storages = BTreeMap::new();
         for (key, row) in CatalogImage::read(&position, |key| work.scope.has_catalog_row(key))
@@ -151,7 +154,7 @@ impl<'a> Recorder<'a> {
         }
         Ok(Self {
             job,
-            target,
+            history,
             work,
             position,
             storages,

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use pontoon_catalog::database::TEMPLATE0;
 use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
 use pontoon_catalog::store::rows;
-use pontoon_kv::Db;
 use pontoon_types::Oid;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
@@ -23,11 +22,10 @@ pub(crate) enum Scope {
 }
 
 impl Scope {
-    /// The name of its series: the id of the cluster, and for a part of that a hash of the scope.
-    pub(crate) fn series(&self, db: &Db) -> String {
-        let cluster = format!("{:016x}", db.node().cluster);
+    /// The name of its series: that of the history, and for a part of the cluster a hash of the scope.
+    pub(crate) fn series(&self, history: &str) -> String {
         let oids = match self {
-            Self::Cluster => return cluster,
+            Self::Cluster => return history.to_owned(),
             Self::Databases(all) => Vec::from_iter(all.iter().copied()),
             Self::Tables(database, all) => Vec::from_iter(
                 [Oid::INVALID, *database]
@@ -36,7 +34,7 @@ impl Scope {
             ),
         };
         let bytes = Vec::from_iter(oids.iter().flat_map(|oid| oid.0.to_be_bytes()));
-        format!("{cluster}-{:08x}", xxh3_64(&bytes) >> 32)
+        format!("{history}-{:08x}", xxh3_64(&bytes) >> 32)
     }
 
     /// Whether it has the objects of a database, if perhaps not all rows.
@@ -53,6 +51,15 @@ impl Scope {
         match rows::database_of(key) {
             Some((database, _)) => self.has_database(database),
             None => key != rows::version_key() && key != rows::recent_changes_key(),
+        }
+    }
+
+    /// The databases that it names; none for the cluster.
+    pub(crate) fn chosen_databases(&self) -> impl Iterator<Item = Oid> + use<> {
+        match self {
+            Self::Cluster => BTreeSet::new().into_iter(),
+            Self::Databases(all) => all.clone().into_iter(),
+            Self::Tables(database, _) => BTreeSet::from([*database]).into_iter(),
         }
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use pontoon_base::error::{SqlError, SqlState};
-use pontoon_kv::{Timestamp, TxnOptions};
+use pontoon_kv::{Timestamp, Txn, TxnOptions};
 use pontoon_types::Oid;
 use serde::{Deserialize, Serialize};
 
@@ -13,14 +13,14 @@ use super::files::location::Location;
 use super::files::names::time_text;
 use super::files::target::Target;
 use super::full::{self, BackupWork, FullBackup};
+use super::history::History;
 use super::inspect::size_text;
 use super::options::{BackupOptions, check_passphrase};
+use super::questions::{self, KIND};
 use super::record::{Recorder, prepare_ranges};
 use super::scope::Scope;
 use crate::engine::jobs::{Job, JobKind};
 use crate::engine::{BackupStatus, Engine};
-
-const KIND: &str = "backup";
 
 #[derive(Serialize, Deserialize)]
 struct SingleWork {
@@ -87,6 +87,11 @@ pub(crate) async fn start(
     Ok(engine.start_job(job).await)
 }
 
+/// Whether the cluster has an unfinished BACKUP.
+pub(super) async fn is_any_running(txn: &Txn) -> Result<bool, SqlError> {
+    Ok(!Engine::unfinished_jobs(txn, KIND).await?.is_empty())
+}
+
 pub(super) struct SingleBackup;
 
 impl JobKind for SingleBackup {
@@ -102,8 +107,15 @@ impl JobKind for SingleBackup {
             } = job.work()?;
             let (target, mut notices, mut written) =
                 (Target::reopen(&backup.access).await?, Vec::new(), None);
-            if is_incremental && FullBackup::unfinished(job).await?.is_none() {
-                match write_increment(job, &target, &backup).await? {
+            let history = History::open(job, &target).await?;
+            let is_new = FullBackup::unfinished_in(&history, &backup)
+                .await?
+                .is_none();
+            if is_new {
+                check_databases(job, &backup).await?;
+            }
+            if is_incremental && is_new {
+                match write_increment(&history, &backup).await? {
                     Ok(increment) => written = Some(increment),
                     Err(reason) => {
                         notices.push(format!("the backup is a full one, because {reason}"))
@@ -112,7 +124,7 @@ impl JobKind for SingleBackup {
             }
             let (at, outcome) = match written {
                 Some(increment) => increment,
-                None => write_full(job, &target, &backup).await?,
+                None => write_full(&history, &backup).await?,
             };
             let txn = job.begin().await?;
             let mut status = BackupStatus::read(&txn).await?;
@@ -141,20 +153,37 @@ impl JobKind for SingleBackup {
         engine: Arc<Engine>,
         task: Vec<u8>,
     ) -> BoxFuture<'static, Result<Vec<u8>, SqlError>> {
-        full::answer(engine, task)
+        questions::answer(&engine, &task).unwrap_or_else(|| full::answer(engine, task))
     }
+}
+
+/// Fails if a database of the scope was dropped since the statement.
+async fn check_databases(job: &Job, work: &BackupWork) -> Result<(), SqlError> {
+    let txn = job.engine.begin_reading().await?;
+    let present = job.engine.catalogs.shared(&txn).await?.databases;
+    if work
+        .scope
+        .chosen_databases()
+        .all(|oid| present.0.contains_key(&oid))
+    {
+        return Ok(());
+    }
+    let message = format!(
+        "a database was dropped before the backup of {}",
+        work.contents
+    );
+    Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message))
 }
 
 /// Returns the moment of the backup, and its description.
 async fn write_full(
-    job: &Job,
-    target: &Target,
+    history: &History<'_>,
     work: &BackupWork,
 ) -> Result<(Timestamp, String), SqlError> {
     if check_recordable(&work.scope).is_ok() {
-        prepare_ranges(job).await?;
+        prepare_ranges(history.job).await?;
     }
-    let manifest = FullBackup::begin(job, target, work).await?.write().await?;
+    let manifest = FullBackup::begin(history, work).await?.write().await?;
     let rows: u64 = manifest.rows_files().map(|own| own.rows).sum();
     let (size, at) = (
         size_text(manifest.files().map(|own| own.bytes).sum()),
@@ -165,17 +194,18 @@ async fn write_full(
 
 /// Like [`write_full`]. The inner error says why there can be no increment.
 async fn write_increment(
-    job: &Job,
-    target: &Target,
+    history: &History<'_>,
     work: &BackupWork,
 ) -> Result<Result<(Timestamp, String), &'static str>, SqlError> {
-    let series = Series::read(target, &work.scope.series(&job.engine.db)).await?;
+    let series = Series::read(history.target, &history.series(&work.scope)).await?;
     let Some((full, _)) = series.finished().next_back() else {
         return Ok(Err("the location has none to continue"));
     };
-    job.report(|progress| progress.status = "writing changes".into());
+    history
+        .job
+        .report(|progress| progress.status = "writing changes".into());
     let recording = async {
-        let mut recorder = Recorder::at(job, target, work, series.end_of_chain(full)).await?;
+        let mut recorder = Recorder::at(history, work, series.end_of_chain(full)).await?;
         let written = recorder.advance(true).await?.unwrap_or_default();
         let (size, at) = (size_text(written.bytes), recorder.position());
         Ok((

@@ -15,7 +15,7 @@ use pontoon_types::context::catalog::CatalogFunction;
 use pontoon_types::defined::domain::CheckDesc;
 
 use super::order::{Entry, Prerequisite, Section};
-use super::printer::{Printer, name_of, qualified, with_clause};
+use super::printer::{Printer, RowValidation, name_of, qualified, with_clause};
 
 /// The primary key that orders the rows of a table.
 pub(super) fn storage_index(table: &TableDesc) -> Option<&IndexDesc> {
@@ -108,7 +108,10 @@ impl Printer<'_> {
             let alter = format!("ALTER TABLE {}", name_of(table));
             if !self.is_inherited(table, check) {
                 let clause = self.constraint_clause(&check.name, check.oid)?;
-                let mut entry = Entry::new(Section::Checks, vec![format!("{alter} ADD {clause}")]);
+                let statement = format!("{alter} ADD {clause}");
+                let validation = RowValidation::Check(table.oid, check.name.clone());
+                self.validations.insert(statement.clone(), validation);
+                let mut entry = Entry::new(Section::Checks, vec![statement]);
                 entry.uses(self.used_by(&check.expr)).depth = self.depth(table);
                 self.entries.push(entry);
                 continue;
@@ -150,6 +153,8 @@ impl Printer<'_> {
             }
             None => self.definition(CatalogFunction::IndexDefinition, index.oid)?,
         };
+        let validation = RowValidation::Index(table.oid, index.oid);
+        self.validations.insert(create.clone(), validation);
         let (mut attachments, mut needs) = (Vec::new(), Vec::new());
         for partition in self.children(table) {
             needs.push(Prerequisite::Attachment(partition.oid));

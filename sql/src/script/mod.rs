@@ -29,6 +29,7 @@ mod views;
 pub(crate) use globals::globals_script;
 #[cfg(test)]
 pub(crate) use order::SchemaScript;
+pub(crate) use printer::RowValidation;
 pub(crate) use rename::TableChoice;
 #[cfg(test)]
 pub(crate) use restore::TableScript;

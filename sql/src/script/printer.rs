@@ -2,7 +2,7 @@
 //!
 //! Definitions come from the functions behind `pg_get_*def`, under an empty search path and the default styles.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pontoon_base::error::SqlError;
@@ -70,6 +70,15 @@ pub(super) fn comment_on(subject: &str, text: Option<&str>) -> String {
     format!("COMMENT ON {subject} IS {text}")
 }
 
+/// What a statement tests against the rows of the table with this OID.
+#[derive(Clone, Debug)]
+pub(crate) enum RowValidation {
+    /// An index, by its OID.
+    Index(Oid, Oid),
+    /// A check, by its name.
+    Check(Oid, String),
+}
+
 /// The state of one script.
 pub(super) struct Printer<'a> {
     pub(super) catalog: &'a Arc<CatalogSnapshot>,
@@ -84,6 +93,8 @@ pub(super) struct Printer<'a> {
     pub(super) entries: Vec<Entry>,
     /// The roles that the entries name.
     pub(super) roles: BTreeSet<Oid>,
+    /// By the text of the statement.
+    pub(super) validations: BTreeMap<String, RowValidation>,
 }
 
 impl<'a> Printer<'a> {
@@ -98,6 +109,7 @@ impl<'a> Printer<'a> {
             keys_to_target: BTreeSet::new(),
             entries: Vec::new(),
             roles: BTreeSet::new(),
+            validations: BTreeMap::new(),
         }
     }
 

@@ -3,7 +3,7 @@
 //! Objects of the source and the target match by name, since the two may be unrelated. The script uses what the
 //! target has as it is, and creates what the tables need and the target lacks, except for other tables.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -17,7 +17,7 @@ use pontoon_types::format_type::without_typmod;
 use pontoon_types::registry::EvalContext;
 
 use super::order::{SchemaScript, sorted};
-use super::printer::{Printer, name_of, script_runner};
+use super::printer::{Printer, RowValidation, name_of, script_runner};
 use super::rename::{TableChoice, renamed};
 use super::selection::with_partitions;
 use super::sequences::SequencePositions;
@@ -33,6 +33,8 @@ pub(crate) struct TableScript {
     pub(crate) names: Vec<(Oid, String)>,
     /// What the script creates beside the tables, and where they differ from those of the source.
     pub(crate) notices: Vec<String>,
+    /// The statements that the rows may fail, by their text.
+    pub(crate) validations: BTreeMap<String, RowValidation>,
 }
 
 /// The statements that create the `chosen` tables of `source`, with their partitions, in the database `target`.
@@ -70,6 +72,7 @@ pub(crate) fn table_script<'a>(
             script,
             names: stored.map(|table| (table.oid, name_of(table))).collect(),
             notices: comparison.notices,
+            validations: printer.validations,
         })
     })
 }

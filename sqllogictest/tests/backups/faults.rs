@@ -25,7 +25,9 @@ fn each_damaged_or_missing_file_is_named() {
         );
     }
     let restore = format!("RESTORE DATABASE postgres AS copy FROM '{url}'");
-    let all = files(folder.path());
+    let mut all = files(folder.path());
+    // The turns serve only the writer.
+    all.retain(|file| !file.starts_with(folder.path().join("histories")));
     let last_segment = all
         .iter()
         .rfind(|own| own.to_str().unwrap().contains("/changes/"));

@@ -2,8 +2,13 @@
 
 #![cfg(test)]
 
+mod bucket;
 mod disaster;
+mod expiry;
 mod faults;
+mod histories;
+mod indexes;
+mod losses;
 mod objects;
 mod rights;
 mod s3;
@@ -69,11 +74,61 @@ fn host(node: &PontoonNode) -> String {
     format!("127.0.0.1:{}", node.address().port)
 }
 
+/// The files below a folder whose paths contain `part`.
+fn files_with(folder: &Path, part: &str) -> Vec<PathBuf> {
+    let mut all = files(folder);
+    all.retain(|path| {
+        let path = path.to_str().unwrap();
+        path.contains(part) && !path.ends_with("-partial")
+    });
+    all
+}
+
+/// The names of the series with a finished backup.
+fn series(url: &str) -> Vec<String> {
+    let listed = pontoon(&["backup", "list", url], "").unwrap();
+    let names = listed
+        .lines()
+        .filter_map(|line| line.strip_prefix("series ")?.split_once(':'));
+    names.map(|(name, _)| name.to_owned()).collect()
+}
+
+/// Waits until the schedules can restore all that has committed.
+fn await_backup(client: &mut Client) {
+    let now = text(client, "SELECT now()");
+    let is_covered = format!(
+        "SELECT bool_and(coalesce(substring(status FROM '^restorable until ([^;]*)')::timestamptz > '{now}', false))
+         FROM pontoon_internal.jobs WHERE kind = 'backup schedule' AND finished IS NULL"
+    );
+    wait_until("the backups cover the present", || {
+        // An idle schedule writes only once a minute.
+        text(
+            client,
+            "ALTER ROLE postgres SET lock_timeout = '1h'; ALTER ROLE postgres RESET lock_timeout",
+        );
+        std::thread::sleep(Duration::from_millis(400));
+        text(client, &is_covered) == "t"
+    });
+}
+
+/// Waits until a node has recorded an event of a kind whose message contains `part`.
+fn await_event(node: &PontoonNode, kind: &str, part: &str) {
+    let field = format!("event={kind}");
+    let is_meant = |line: &str| {
+        line.contains(part) && line.replace('"', "").split(' ').any(|word| word == field)
+    };
+    wait_until(part, || node.whole_log().lines().any(is_meant));
+}
+
+fn await_health(node: &PontoonNode, part: &str) {
+    wait_until(part, || node.admin_page("/health").unwrap().contains(part));
+}
+
 /// All files below a folder, sorted.
 fn files(folder: &Path) -> Vec<PathBuf> {
-    let paths = std::fs::read_dir(folder)
-        .unwrap()
-        .map(|entry| entry.unwrap().path());
+    // Expiry may remove a folder meanwhile.
+    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let paths = entries.map(|entry| entry.path());
     let mut all = Vec::from_iter(paths.flat_map(|path| {
         if path.is_dir() {
             files(&path)

@@ -9,8 +9,9 @@ use std::collections::BTreeMap;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_kv::Timestamp;
 
-use super::names::{FileRole, PartName, role_of, time_text};
-use super::target::{StoredFile, Target};
+use super::manifest::Manifest;
+use super::names::{FileRole, PartName, changes_folder, full_folder, role_of, time_text};
+use super::target::{StoredFile, Target, damaged, missing};
 
 /// The files of a full backup.
 #[derive(Default)]
@@ -56,7 +57,37 @@ impl Series {
         Ok(Self::list(target, name).await?.pop().unwrap_or_default())
     }
 
-    fn of_files(files: Vec<StoredFile>) -> Vec<Self> {
+    /// The part of a series that has the full backups from `since` on, and the segments after them.
+    pub(crate) async fn read_since(
+        target: &Target,
+        name: &str,
+        since: Timestamp,
+    ) -> Result<Self, SqlError> {
+        let (fulls, changes) = (format!("{name}/full"), format!("{name}/changes"));
+        let mut files = target.list_after(&fulls, &full_folder(name, since)).await?;
+        files.extend(
+            target
+                .list_after(&changes, &changes_folder(name, since))
+                .await?,
+        );
+        Ok(Self::of_files(files).pop().unwrap_or_default())
+    }
+
+    /// Fails if a file of a full backup is missing, or has another size.
+    pub(crate) fn check_files(&self, manifest: &Manifest) -> Result<(), SqlError> {
+        let listed = self.fulls.get(&manifest.at).into_iter();
+        let listed = listed.flat_map(|files| &files.others);
+        let sizes = BTreeMap::from_iter(listed.map(|file| (&file.path, file.bytes)));
+        manifest
+            .files()
+            .try_for_each(|file| match sizes.get(&file.path) {
+                None => Err(missing(&file.path)),
+                Some(bytes) if *bytes != file.bytes => Err(damaged(&file.path, "its size differs")),
+                Some(_) => Ok(()),
+            })
+    }
+
+    pub(crate) fn of_files(files: Vec<StoredFile>) -> Vec<Self> {
         let mut all = BTreeMap::<String, Self>::new();
         for file in files {
             let Some((name, role)) = role_of(&file.path) else {
@@ -185,7 +216,7 @@ pub(crate) fn missing_changes(from: Timestamp, to: Timestamp) -> SqlError {
 
 #[cfg(test)]
 mod tests {
-    use super::super::names::{MANIFEST, full_folder};
+    use super::super::names::MANIFEST;
     use super::*;
 
     fn ms(n: u64) -> Timestamp {

@@ -6,6 +6,7 @@
 //! SERIES/full/STAMP/DATABASE/schema
 //! SERIES/full/STAMP/DATABASE/SCHEMA.TABLE/rows
 //! SERIES/changes/DAY/STAMP_STAMP_PART[c][z]           c: changes the catalog; z: the last part
+//! histories/HISTORY/turn-NUMBER, follows-STAMP        plain, without checksum and extension
 //! ```
 //!
 //! A *stamp* is a timestamp in UTC, with its logical counter: `20270104T010953.123Z000017`.
@@ -17,6 +18,7 @@ use pontoon_kv::timestamp::LOGICAL_BITS;
 use super::target::split_path;
 
 const STAMP_TIME: &str = "%Y%m%dT%H%M%S%.3f";
+const HISTORIES: &str = "histories";
 pub(crate) const MANIFEST: &str = "manifest";
 
 fn formatted(at: Timestamp, format: &str) -> String {
@@ -59,6 +61,43 @@ pub(crate) fn full_folder(series: &str, at: Timestamp) -> String {
     format!("{series}/full/{}", stamp(at))
 }
 
+pub(crate) fn changes_folder(series: &str, day: Timestamp) -> String {
+    format!("{series}/changes/{}", formatted(day, "%Y%m%d"))
+}
+
+/// The history in the name of a series.
+pub(crate) fn history_of(series: &str) -> &str {
+    series
+        .split_once('-')
+        .map_or(series, |(history, _)| history)
+}
+
+pub(crate) fn history_folder(history: &str) -> String {
+    format!("{HISTORIES}/{history}")
+}
+
+/// These paths sort by turn.
+pub(crate) fn turn_path(history: &str, turn: u64) -> String {
+    format!("{}/turn-{turn:012}", history_folder(history))
+}
+
+/// Reads a [`turn_path`].
+pub(crate) fn turn_in(path: &str) -> Option<u64> {
+    path.rsplit_once("/turn-")?.1.parse().ok()
+}
+
+/// Says that a history continues the one without turns of its cluster, which has ended at `until`.
+pub(crate) fn follows_path(history: &str, until: Timestamp) -> String {
+    format!("{}/follows-{}", history_folder(history), stamp(until))
+}
+
+/// Reads a [`follows_path`]: the earlier history, the later one, and the end of the earlier.
+pub(crate) fn follows_in(path: &str) -> Option<(&str, &str, Timestamp)> {
+    let path = path.strip_prefix(HISTORIES)?.strip_prefix('/')?;
+    let (later, until) = path.split_once("/follows-")?;
+    Some((later.split_once('_')?.0, later, timestamp_named(until)?))
+}
+
 /// The folder of an object: its name if any file system takes that, and otherwise its OID too.
 pub(crate) fn folder_of(name: &str, oid: u32, is_secret: bool) -> String {
     let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '_' | '.');
@@ -86,8 +125,8 @@ pub(crate) struct PartName {
 
 impl PartName {
     pub(crate) fn stem(&self, series: &str) -> String {
-        let (day, from, to) = (
-            formatted(self.to, "%Y%m%d"),
+        let (folder, from, to) = (
+            changes_folder(series, self.to),
             stamp(self.from),
             stamp(self.to),
         );
@@ -98,7 +137,7 @@ impl PartName {
                 .filter(|(is_set, _)| *is_set)
                 .map(|(_, flag)| flag),
         );
-        format!("{series}/changes/{day}/{from}_{to}_{}{flags}", self.number)
+        format!("{folder}/{from}_{to}_{}{flags}", self.number)
     }
 
     fn parse(name: &str) -> Option<Self> {

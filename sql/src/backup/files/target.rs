@@ -83,6 +83,14 @@ pub(crate) fn missing(path: &str) -> SqlError {
     )
 }
 
+/// Whether the error is that of a damaged or missing file.
+pub(crate) fn is_damage(error: &SqlError) -> bool {
+    matches!(
+        error.state,
+        SqlState::DATA_CORRUPTED | SqlState::UNDEFINED_FILE
+    )
+}
+
 fn parsed(path: &str) -> Result<Path, SqlError> {
     Path::parse(path).map_err(|_| damaged(path, "its name is invalid"))
 }
@@ -177,11 +185,7 @@ impl Target {
     pub(crate) async fn reopen(access: &TargetAccess) -> Result<Self, SqlError> {
         let (store, marker) = existing(&access.location).await?;
         if marker.id != access.id {
-            let message = format!(
-                "{} holds other backups than when the job began",
-                access.location
-            );
-            return Err(SqlError::new(SqlState::IO_ERROR, message));
+            return Err(replaced(&access.location));
         }
         let access = access.clone();
         Ok(Self { access, store })
@@ -251,6 +255,66 @@ impl Target {
         listed.map_err(|error| failure(&self.access.location, "list", &error))
     }
 
+    /// The files under a folder whose paths sort after `offset`, and perhaps others of it.
+    pub(crate) async fn list_after(
+        &self,
+        folder: &str,
+        offset: &str,
+    ) -> Result<Vec<StoredFile>, SqlError> {
+        let files = self
+            .store
+            .list_with_offset(Some(&parsed(folder)?), &parsed(offset)?);
+        let files = files.map_ok(|file| StoredFile {
+            path: file.location.into(),
+            bytes: file.size,
+        });
+        let listed = files.try_collect().await;
+        listed.map_err(|error| failure(&self.access.location, "list", &error))
+    }
+
+    /// Fails if the location is no longer this target. A file that is missing then is no loss.
+    pub(crate) async fn check_present(&self) -> Result<(), SqlError> {
+        let location = &self.access.location;
+        if let Location::Folder(root) = location {
+            File::open(root.join(MARKER)).map_err(|error| failure(location, "write to", &error))?;
+        }
+        match read_marker(location, &*self.store).await? {
+            Some(marker) if marker.id == self.access.id => Ok(()),
+            _ => Err(replaced(location)),
+        }
+    }
+
+    /// The bytes of a file of [`Self::create_plain`]; `None` if there is none.
+    pub(crate) async fn get_plain(&self, path: &str) -> Result<Option<Bytes>, SqlError> {
+        let bytes = read(&*self.store, &parsed(path)?).await;
+        bytes.map_err(|error| failure(&self.access.location, "read from", &error))
+    }
+
+    /// Creates a file without checksum and encryption, unless one of that path exists. Returns whether the file then
+    /// has this text. Of concurrent callers with different texts, at most one gets `true`.
+    pub(crate) async fn create_plain(&self, path: &str, text: &str) -> Result<bool, SqlError> {
+        let location = &self.access.location;
+        if let Location::Folder(root) = location {
+            self.check_present().await?;
+            let written = folder::write(root, path, text.into(), IfExists::Keep).await;
+            written.map_err(|error| failure(location, "write to", &error))?;
+            return Ok(self
+                .get_plain(path)
+                .await?
+                .is_some_and(|found| found == text));
+        }
+        let (content, mode) = (text.to_owned().into(), PutMode::Create.into());
+        match self.store.put_opts(&parsed(path)?, content, mode).await {
+            Ok(_) => Ok(true),
+            Err(error @ object_store::Error::AlreadyExists { .. }) => {
+                // S3 also answers so while another request for the path is under way.
+                let found = self.get_plain(path).await?;
+                Ok(found.ok_or_else(|| failure(location, "write to", &error))? == text)
+            }
+            Err(error) => Err(failure(location, "write to", &error)),
+        }
+    }
+
     pub(crate) async fn delete(&self, paths: Vec<String>) -> Result<(), SqlError> {
         let parsed = paths.iter().map(|path| parsed(path));
         let parsed: Vec<Path> = parsed.collect::<Result<_, _>>()?;
@@ -273,6 +337,11 @@ impl Target {
         }
         Ok(())
     }
+}
+
+fn replaced(location: &Location) -> SqlError {
+    let message = format!("{location} holds other backups than when the job began");
+    SqlError::new(SqlState::IO_ERROR, message)
 }
 
 /// The bytes of a file; `None` if there is none.

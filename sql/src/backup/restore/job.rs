@@ -7,23 +7,36 @@ use futures::future::BoxFuture;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_catalog::database::{DatabaseDesc, TEMPLATE0};
 use pontoon_catalog::desc::{CatalogSnapshot, RelationKind};
-use pontoon_kv::Timestamp;
+use pontoon_kv::{Timestamp, Txn};
 use pontoon_types::Oid;
 
 use super::plan::{OpenBackup, RestoreWork, RestoredObjects, table_choices};
-use super::staging::{Staging, StorageMap};
+use super::staging::{RestoreOutcome, Staging, StorageMap};
 use super::tables::create_tables;
 use crate::backup::files::inventory::Series;
 use crate::backup::files::names::time_text;
-use crate::backup::files::target::Target;
+use crate::backup::files::target::{Target, TargetAccess};
+use crate::backup::history::note_restored;
 use crate::backup::scope::with_partitions;
 use crate::ddl::{RestoredDatabase, restore_databases};
+use crate::engine::Engine;
 use crate::engine::jobs::{Job, JobKind};
 use crate::engine::table_lock::Queueing;
 
 pub(super) const KIND: &str = "restore";
 /// How long a restore waits for the cluster's time to pass that of the backup.
 const CLOCK_WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// The manifest and the moment of each unfinished restore from a target.
+pub(crate) async fn running(
+    txn: &Txn,
+    access: &TargetAccess,
+) -> Result<Vec<(String, Timestamp)>, SqlError> {
+    let all = Engine::unfinished_jobs(txn, KIND).await?.into_iter();
+    let all = all.filter_map(|(_, work)| serde_json::from_str::<RestoreWork>(&work).ok());
+    let here = all.filter(|work| work.access.id == access.id);
+    Ok(here.map(|work| (work.manifest, work.at)).collect())
+}
 
 pub(crate) struct Restore;
 
@@ -61,8 +74,14 @@ impl JobKind for Restore {
             };
             Box::pin(staging.load_rows(&databases)).await?;
             Box::pin(staging.apply_changes(&series)).await?;
+            let notices = unfinished_indexes(&catalogs, &map);
             let catalogs = Vec::from_iter(catalogs.iter().map(|own| map.staged(own)));
-            let outcome = format!("restored as of {}", time_text(work.at));
+            let text = format!(
+                "restored as of {} from series {}",
+                time_text(work.at),
+                work.series
+            );
+            let outcome = RestoreOutcome { text, notices };
             match (&work.objects, catalogs.first()) {
                 (RestoredObjects::Databases(all, is_cluster), _) => {
                     Box::pin(add_databases(&staging, all, catalogs, *is_cluster, outcome)).await
@@ -155,16 +174,33 @@ fn storages(catalogs: &[Arc<CatalogSnapshot>], chosen: Option<&[Oid]>) -> (Vec<u
     (tables, sequences)
 }
 
+/// A notice for each index of the restored tables that was not valid in the backup.
+fn unfinished_indexes(catalogs: &[Arc<CatalogSnapshot>], map: &StorageMap) -> Vec<String> {
+    let tables = catalogs.iter().flat_map(|catalog| catalog.tables.values());
+    let tables = tables.filter(|table| map.staged_storage(table.storage).is_some());
+    let mut notices = Vec::new();
+    for table in tables {
+        for index in table.indexes.iter().filter(|index| index.is_building) {
+            let (schema, name) = (&table.schema_name, &index.name);
+            notices.push(format!(
+                "index \"{schema}.{name}\" is left out, since it was not valid in the backup"
+            ));
+        }
+    }
+    notices
+}
+
 async fn add_databases(
     staging: &Staging<'_>,
     names: &[(Oid, String)],
     mut catalogs: Vec<Arc<CatalogSnapshot>>,
     is_cluster: bool,
-    outcome: String,
+    mut outcome: RestoreOutcome,
 ) -> Result<(), SqlError> {
     let Staging { job, backup, .. } = staging;
     let role_values = staging.renumber_roles(&mut catalogs, is_cluster).await?;
-    staging.build_indexes(&Vec::from_iter(&catalogs)).await?;
+    let (catalogs, invalid) = Box::pin(staging.build_indexes(&catalogs)).await?;
+    outcome.add_faults("invalid indexes", invalid);
     let mut databases = Vec::new();
     for ((oid, name), objects) in names.iter().zip(catalogs) {
         let database = backup.shared.databases.0.get(oid);
@@ -185,10 +221,16 @@ async fn add_databases(
     );
     let adding = async {
         let (change, notices) = restore_databases(&runner, &databases, roles, is_cluster).await?;
-        job.succeed_in(&runner.txn, outcome, notices).await?;
+        outcome.notices.extend(notices);
+        job.succeed_in(&runner.txn, outcome.text, outcome.notices)
+            .await?;
         change.commit(&runner, Queueing::Yielding).await
     };
     let added = Box::pin(adding).await;
     runner.shared.release_locks();
+    if is_cluster && added.is_ok() {
+        let (series, until) = (&staging.work.series, runner.txn.read_timestamp());
+        note_restored(&job.engine, staging.target, series, until).await;
+    }
     added
 }

@@ -1,10 +1,10 @@
-//! Chooses the backup for a RESTORE and finds its objects there. It raises the errors that need no rows, so most
+//! Finds the objects of a RESTORE in its backup, and starts the job. It raises the errors that need no rows, so most
 //! failures come before there is a job.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::error::{Severity, SqlError, SqlState};
 use pontoon_catalog::database::DatabaseDesc;
 use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
 use pontoon_catalog::names;
@@ -15,6 +15,7 @@ use pontoon_parse::statement::{BackupObjects, Name};
 use pontoon_types::Oid;
 use serde::{Deserialize, Serialize};
 
+use super::choice::{Candidates, ChosenBackup};
 use super::job::KIND;
 use crate::backup::files::inventory::{Segment, Series, missing_changes};
 use crate::backup::files::location::Location;
@@ -22,10 +23,10 @@ use crate::backup::files::manifest::Manifest;
 use crate::backup::files::names::time_text;
 use crate::backup::files::target::{Target, TargetAccess, missing};
 use crate::backup::files::versions;
+use crate::backup::history::own_name;
 use crate::backup::options::BackupOptions;
 use crate::backup::scope::{Scope, with_partitions};
 use crate::ddl::check_restorable;
-use crate::engine::Engine;
 use crate::engine::run::Runner;
 use crate::script::{SequencePositions, TableChoice, table_script};
 
@@ -144,7 +145,12 @@ impl OpenBackup {
                 let names = Vec::from_iter(held.map(|own| own.name.as_str())).join(", ");
                 let message = format!("the backup has no database \"{name}\" at {}", time_text(at));
                 SqlError::new(SqlState::INVALID_CATALOG_NAME, message)
-                    .with_detail(format!("It has {names}."))
+                    .with_detail(if names.is_empty() {
+                        "It has none.".to_owned()
+                    } else {
+                        format!("It has {names}.")
+                    })
+                    .with_hint("For a dropped database, choose an earlier moment with AT.")
             })
     }
 
@@ -201,14 +207,14 @@ impl OpenBackup {
         runner: &Runner,
         present: &CatalogSnapshot,
     ) -> Result<RestoredObjects, SqlError> {
-        let own_name = present
+        let session_database = present
             .databases
             .0
             .get(&present.database)
             .map_or("", |own| &own.name);
         let database_of = |name: &Name| match &names::parts(name)[..] {
             [database, _, _] => database.clone(),
-            _ => own_name.to_owned(),
+            _ => session_database.to_owned(),
         };
         let databases = BTreeSet::from_iter(named.iter().map(|(name, _)| database_of(name)));
         let (Some(database), 1) = (databases.first(), databases.len()) else {
@@ -272,70 +278,6 @@ pub(super) fn table_choices(chosen: &[(Oid, Option<(String, String)>)]) -> Vec<T
         .collect()
 }
 
-/// The series of the one cluster that the request means, the latest first.
-///
-/// A new cluster that backs up to the same place must not restore its own empty state, so a whole restore prefers
-/// another cluster's. A partial one prefers this cluster's.
-fn candidates(
-    mut all: Vec<Series>,
-    request: &RestoreRequest<'_>,
-    engine: &Engine,
-    location: &Location,
-) -> Result<Vec<Series>, SqlError> {
-    let cluster_of = |series: &Series| series.name.split('-').next().unwrap_or_default().to_owned();
-    let (own, is_whole) = (
-        Scope::Cluster.series(&engine.db),
-        matches!(request.objects, BackupObjects::Cluster),
-    );
-    all.retain(|series| {
-        series.last_moment().is_some()
-            && request
-                .options
-                .series
-                .as_ref()
-                .is_none_or(|name| *name == series.name)
-    });
-    let mut prefer = |is_preferred: &dyn Fn(&Series) -> bool| {
-        if all.iter().any(is_preferred) {
-            all.retain(is_preferred);
-        }
-    };
-    prefer(&|series| request.moment.is_none() || series.point(request.moment).is_ok());
-    prefer(&|series| (cluster_of(series) == own) != is_whole);
-    all.sort_by_key(|series| std::cmp::Reverse(series.last_moment()));
-    let described = |series: &Series| {
-        format!(
-            "{} (until {})",
-            series.name,
-            time_text(series.last_moment().unwrap_or_default())
-        )
-    };
-    match BTreeSet::from_iter(all.iter().map(cluster_of)).len() {
-        1 => Ok(all),
-        0 => {
-            let series = request
-                .options
-                .series
-                .as_ref()
-                .map(|name| format!(" of series \"{name}\""));
-            let message = format!(
-                "there is no finished backup{} in {location}",
-                series.unwrap_or_default()
-            );
-            Err(SqlError::new(SqlState::UNDEFINED_FILE, message))
-        }
-        clusters => Err(SqlError::new(
-            SqlState::INVALID_PARAMETER_VALUE,
-            format!("{location} has backups of {clusters} clusters"),
-        )
-        .with_detail(format!(
-            "Its series are {}.",
-            Vec::from_iter(all.iter().map(described)).join(", ")
-        ))
-        .with_hint("Choose one with WITH (series = '...').")),
-    }
-}
-
 /// Starts a restore for the session of `runner`, and returns the id of its job.
 pub(crate) async fn start(
     runner: &Runner,
@@ -344,63 +286,50 @@ pub(crate) async fn start(
 ) -> Result<u32, SqlError> {
     let (engine, location) = (&runner.shared.engine, Location::parse(request.url)?);
     let target = Target::open(location.clone(), request.options.passphrase.as_deref()).await?;
-    let mut first_error = None;
-    for series in candidates(
-        Series::list(&target, "").await?,
-        &request,
-        engine,
-        &location,
-    )? {
-        let point = series.point(request.moment)?;
-        let backup = OpenBackup::read(&target, &series, point.manifest, point.at).await?;
-        let objects = match backup.find(request.objects, point.at, runner, present) {
-            Ok(objects) => objects,
-            Err(error) => {
-                first_error.get_or_insert(error);
-                continue;
-            }
-        };
-        let contents = check(runner, present, &backup, &objects).await?;
-        let found = series
-            .fulls
-            .get(&backup.manifest.at)
-            .into_iter()
-            .flat_map(|own| &own.others);
-        let found = BTreeSet::from_iter(found.map(|own| &own.path));
-        if let (RestoredObjects::Databases(_, true), Some(lost)) = (
-            &objects,
-            backup
-                .manifest
-                .rows_files()
-                .find(|own| !found.contains(&own.file.path)),
-        ) {
-            return Err(missing(&lost.file.path));
-        }
-        let description = format!(
-            "restore of {contents} from {location} as of {}",
-            time_text(point.at)
-        );
-        let work = RestoreWork {
-            access: target.access,
-            series: series.name.clone(),
-            manifest: point.manifest.to_owned(),
-            at: point.at,
-            objects,
-            rate: request.options.rate,
-        };
-        let txn = engine.db.begin(TxnOptions::default()).await?;
-        let job = engine
-            .create_job(
-                &txn,
-                (KIND, description),
-                runner.values.identity.current(),
-                &work,
-            )
-            .await?;
-        txn.commit().await?;
-        return Ok(engine.start_job(job).await);
+    let candidates = Candidates::list(&target, &request, own_name(engine, &target).await?).await?;
+    let find = |backup: &OpenBackup, at| backup.find(request.objects, at, runner, present);
+    let ChosenBackup {
+        series,
+        manifest,
+        at,
+        backup,
+        objects,
+    } = Box::pin(candidates.choose(&target, request.moment, &find)).await?;
+    let contents = check(runner, present, &backup, &objects).await?;
+    let found = series.fulls.get(&backup.manifest.at).into_iter();
+    let found = BTreeSet::from_iter(found.flat_map(|own| &own.others).map(|own| &own.path));
+    let lost = backup
+        .manifest
+        .rows_files()
+        .find(|own| !found.contains(&own.file.path));
+    if let (RestoredObjects::Databases(_, true), Some(lost)) = (&objects, lost) {
+        return Err(missing(&lost.file.path));
     }
-    Err(first_error.unwrap_or_else(|| SqlError::internal("there is no candidate")))
+    if let Some(text) = candidates.notice(series) {
+        let state = SqlState::SUCCESSFUL_COMPLETION;
+        runner
+            .shared
+            .notice(SqlError::notice(Severity::Notice, state, text));
+    }
+    let description = format!(
+        "restore of {contents} from {location} as of {}",
+        time_text(at)
+    );
+    let work = RestoreWork {
+        access: target.access,
+        series: series.name.clone(),
+        manifest: manifest.to_owned(),
+        at,
+        objects,
+        rate: request.options.rate,
+    };
+    let txn = engine.db.begin(TxnOptions::default()).await?;
+    let owner = runner.values.identity.current();
+    let job = engine
+        .create_job(&txn, (KIND, description), owner, &work)
+        .await?;
+    txn.commit().await?;
+    Ok(engine.start_job(job).await)
 }
 
 /// Fails if a name is taken. Returns the objects, for people.

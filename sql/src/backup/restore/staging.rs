@@ -1,8 +1,7 @@
-//! [`Staging`]: loads the rows of a backup under new storage ids, applies the recorded changes, and builds indexes.
+//! [`Staging`]: loads the rows of a backup under new storage ids, and applies the recorded changes.
 //!
 //! Each transaction writes a note with its rows, so a job that continues repeats nothing that has committed.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -24,7 +23,6 @@ use crate::backup::files::rows::{RowsCodec, read_batches};
 use crate::backup::files::target::{Target, damaged};
 use crate::backup::files::versions;
 use crate::backup::full::parallel_files;
-use crate::engine::analyze::holds_rows;
 use crate::engine::jobs::Job;
 
 /// A transaction applies about this many bytes of changes.
@@ -35,7 +33,6 @@ const PREFETCHED_PARTS: usize = 4;
 const STORAGES_NOTE: &[u8] = b"storages";
 const FILE_NOTES: &[u8] = b"file/";
 const APPLIED_NOTE: &[u8] = b"applied";
-const INDEX_NOTES: &[u8] = b"index/";
 
 /// The new storage ids, by those in the backup.
 #[derive(Default, Serialize, Deserialize)]
@@ -99,6 +96,10 @@ impl StorageMap {
         )
     }
 
+    pub(super) fn staged_storage(&self, storage: u32) -> Option<u32> {
+        self.tables.get(&storage).copied()
+    }
+
     fn staged_table(&self, table: &TableDesc) -> Option<Arc<TableDesc>> {
         let storage = *self
             .tables
@@ -136,6 +137,23 @@ impl StorageMap {
     }
 }
 
+/// What a restore tells its statement.
+#[derive(Clone)]
+pub(super) struct RestoreOutcome {
+    pub(super) text: String,
+    pub(super) notices: Vec<String>,
+}
+
+impl RestoreOutcome {
+    /// Adds notices, and counts them in the text, which a client without notices sees too.
+    pub(super) fn add_faults(&mut self, kind: &str, notices: Vec<String>) {
+        if !notices.is_empty() {
+            self.text = format!("{}; {kind}: {}", self.text, notices.len());
+        }
+        self.notices.extend(notices);
+    }
+}
+
 /// The steps that fill the staged storage.
 pub(super) struct Staging<'a> {
     pub(super) job: &'a Job,
@@ -146,14 +164,14 @@ pub(super) struct Staging<'a> {
 }
 
 impl Staging<'_> {
-    fn begin_step(&self, status: &str, total: u64) {
+    pub(super) fn begin_step(&self, status: &str, total: u64) {
         self.job.report(|progress| {
             (progress.status, progress.done, progress.total) = (status.into(), 0, total)
         });
     }
 
     /// Runs work on several threads.
-    async fn in_parallel<F>(&self, tasks: Vec<F>) -> Result<(), SqlError>
+    pub(super) async fn in_parallel<F>(&self, tasks: Vec<F>) -> Result<(), SqlError>
     where
         F: Future<Output = Result<(), SqlError>> + Send,
     {
@@ -294,67 +312,6 @@ impl Staging<'_> {
         txn.put_all(puts).await?;
         self.job.put_note(&txn, APPLIED_NOTE, &applied)?;
         Ok(txn.commit().await.map(drop)?)
-    }
-
-    /// Builds the indexes of staged catalogs.
-    pub(super) async fn build_indexes(
-        &self,
-        catalogs: &[&Arc<CatalogSnapshot>],
-    ) -> Result<(), SqlError> {
-        let built = BTreeSet::<(u32, u32)>::from_iter(self.job.notes(INDEX_NOTES).await?);
-        let rows = BTreeMap::from_iter(self.backup.manifest.tables.iter().filter_map(|table| {
-            let rows: u64 = table.files.iter().map(|own| own.rows).sum();
-            Some((*self.map.tables.get(&table.storage)?, rows))
-        }));
-        let mut builds = Vec::new();
-        for &catalog in catalogs {
-            for table in catalog.tables.values().filter(|own| holds_rows(own)) {
-                let indexes = table.indexes.iter().enumerate();
-                let missing = indexes.filter(|(_, own)| {
-                    !key::is_primary(own) && !built.contains(&(table.storage, own.id))
-                });
-                builds.extend(missing.map(|(at, _)| (catalog, table, at)));
-            }
-        }
-        // The longest builds begin first, so that the others run beside them.
-        builds.sort_by_key(|(_, table, _)| Reverse(rows.get(&table.storage)));
-        let tasks = Vec::from_iter(builds.into_iter().map(|(catalog, table, at)| {
-            self.build_index(Arc::clone(catalog), Arc::clone(table), at)
-                .boxed()
-        }));
-        self.begin_step("building indexes", tasks.len() as u64);
-        self.in_parallel(tasks).await
-    }
-
-    async fn build_index(
-        &self,
-        catalog: Arc<CatalogSnapshot>,
-        table: Arc<TableDesc>,
-        at: usize,
-    ) -> Result<(), SqlError> {
-        let (txn, Some(index)) = (self.job.begin().await?, table.indexes.get(at).cloned()) else {
-            return Ok(());
-        };
-        let name = [
-            INDEX_NOTES,
-            &table.storage.to_be_bytes(),
-            &index.id.to_be_bytes(),
-        ]
-        .concat();
-        self.job.put_note(&txn, &name, &(table.storage, index.id))?;
-        // No other transaction writes staged rows.
-        let runner = self.job.runner(catalog.database, txn.unvalidated())?;
-        let building = async move {
-            let cx = runner.context(&catalog, Arc::from([]));
-            runner
-                .interrupts
-                .run(pontoon_exec::backfill_index(&table, &index, &cx))
-                .await?;
-            Ok(txn.commit().await.map(drop)?)
-        };
-        self.job.engine.on_long_thread(building).await?;
-        self.job.report(|progress| progress.done += 1);
-        Ok(())
     }
 }
 

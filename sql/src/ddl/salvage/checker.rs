@@ -89,7 +89,7 @@ fn has_rows(table: &TableDesc) -> bool {
 }
 
 /// Whether a failure lies in the rows or their definitions, rather than in the store or its resources.
-pub(super) fn is_violation(error: &SqlError) -> bool {
+pub(crate) fn is_violation(error: &SqlError) -> bool {
     let classes = [b"40", b"53", b"57", b"58"];
     !classes
         .iter()
@@ -97,7 +97,7 @@ pub(super) fn is_violation(error: &SqlError) -> bool {
 }
 
 /// An error with its detail, on one line.
-pub(super) fn described(error: &SqlError) -> String {
+pub(crate) fn described(error: &SqlError) -> String {
     match &error.detail {
         Some(detail) => format!("{}: {}", error.message, detail.trim_end_matches('.')),
         None => error.message.to_string(),

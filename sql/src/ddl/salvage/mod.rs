@@ -12,5 +12,5 @@ mod constraints;
 mod ids;
 mod rows;
 
-pub(crate) use checker::check;
 pub use checker::{Finding, SalvageChecks};
+pub(crate) use checker::{check, described, is_violation};

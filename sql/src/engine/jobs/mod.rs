@@ -9,11 +9,13 @@
 //! * `store`: the rows. `job`: what the code of a kind may do.
 //! * `control`: creates, pauses, resumes, cancels and awaits jobs. `scheduler`: claims and runs them.
 //! * `client`: the session that a job acts for. `import`: the job that a session runs itself.
+//! * `nodes`: what a kind may know about the nodes.
 
 mod client;
 mod control;
 mod import;
 mod job;
+mod nodes;
 mod scheduler;
 mod store;
 
@@ -22,4 +24,5 @@ pub(crate) use control::NewJob;
 pub(crate) use import::{AbandonedImport, ImportJob};
 pub(crate) use job::{Job, JobKind, is_transient};
 pub(crate) use scheduler::NodeJobs;
+pub(crate) use store::backup_history_key;
 pub use store::{BackupStatus, ScheduleStatus};

@@ -74,6 +74,8 @@ pub(crate) struct NodeJobs {
     backup_status: Mutex<BackupStatus>,
     /// Why the schedule that the node was started with does not exist.
     schedule_error: Mutex<Option<String>>,
+    /// What tells the node's data directory from a copy.
+    pub(super) data_directory: OnceLock<String>,
 }
 
 impl Engine {

@@ -7,6 +7,7 @@
 //! jobs ‖ 'n' ‖ id (4) ‖ name     a note
 //! jobs ‖ 'c' ‖ id (4)            the claim; only locked
 //! jobs ‖ 'b'                     the status of backups
+//! jobs ‖ 'h' ‖ target            the history of the backups in a target
 //! ```
 
 use pontoon_base::error::SqlError;
@@ -29,6 +30,7 @@ pub(super) enum JobRows {
     Notes = b'n',
     Claim = b'c',
     BackupStatus = b'b',
+    BackupHistory = b'h',
 }
 
 impl JobRows {
@@ -141,6 +143,13 @@ pub(super) async fn all_jobs(txn: &Txn) -> Result<Vec<(JobRecord, JobProgress)>,
     }
     all.sort_by_key(|(record, _)| record.created_at);
     Ok(all)
+}
+
+/// The key of the cluster's history in the target with this id.
+pub(crate) fn backup_history_key(target: &str) -> Key {
+    [&JobRows::BackupHistory.prefix()[..], target.as_bytes()]
+        .concat()
+        .into()
 }
 
 /// What the backups of a cluster cover. Times are milliseconds since 1970.

@@ -224,3 +224,39 @@ async fn a_paused_job_continues_and_a_cancelled_one_leaves_nothing() {
     let all = "SELECT count(*), count(DISTINCT id) FROM t WHERE md5 > ''";
     assert_eq!(connect_to(&engine, "copy").first_row(all).await, "600|600");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_series_of_a_restored_cluster_expires_unless_its_cluster_goes_on() {
+    for is_abandoned in [true, false] {
+        let folder = tempfile::tempdir().unwrap();
+        let (url, (_old, mut old)) = (folder.path().display().to_string(), node().await);
+        old.first_row("CREATE TABLE t AS SELECT 1 AS id").await;
+        for _ in 0..3 {
+            old.first_row(&format!("BACKUP TO '{url}'")).await;
+        }
+        let listed = crate::backup::list_backups(&url, None).await.unwrap();
+        let (series, (_new, mut new)) = (folder.path().join(&listed[0].series), node().await);
+        new.first_row(&format!("RESTORE FROM '{url}'")).await;
+        if !is_abandoned {
+            old.first_row(&format!("BACKUP TO '{url}' WITH (incremental)"))
+                .await;
+        }
+        let schedule =
+            format!("SCHEDULE BACKUP TO '{url}' WITH (full_every = '1 s', keep = '1 s')");
+        new.first_row(&schedule).await;
+        // Each expiry of the new series is followed by one of the old.
+        let mut oldest = std::collections::BTreeSet::new();
+        while oldest.len() < 4 {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            let all = crate::backup::list_backups(&url, None)
+                .await
+                .unwrap_or_default();
+            oldest.extend(
+                all.into_iter()
+                    .find(|own| own.series != listed[0].series)
+                    .map(|own| own.from),
+            );
+        }
+        assert_eq!(manifests(&series), if is_abandoned { 1 } else { 3 });
+    }
+}
