@@ -132,6 +132,9 @@ fn the_other_nodes_take_over_from_a_frozen_leader_and_its_transactions() {
         println!("{status}");
         assert!(site.leaders().values().all(|leader| leader != "n1"));
         wait_for("the disk of n1 hangs", || cluster.nodes[2].whole_log());
+        let events = "SELECT count(*) FROM pontoon_internal.events WHERE kind = 'disk_hanging'";
+        let count = || retry(|| cluster.client(2).scalar(events)).unwrap();
+        assert_eq!(wait_for("1", count), "1");
         site.disk.thaw();
         site.assert_catches_up();
         committing.join().unwrap();
