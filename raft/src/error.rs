@@ -128,8 +128,8 @@ pub enum OpenError {
     /// The state machine's data is ahead of the log: synced log records are gone, so votes and
     /// acknowledgements may be forgotten. The replica must not run; replace it under a new replica id.
     #[error(
-        "group {group}: data has applied {applied} but the log ends at {last}; the raft log has \
-         lost records, so this store is unusable: restore the log file or replace the store"
+        "group {group}: data has applied {applied} but the log ends at {last}, so the raft log has \
+         lost records"
     )]
     LogBehindData {
         /// The group.
@@ -142,9 +142,8 @@ pub enum OpenError {
     /// The log has been purged beyond what the data holds: the data was lost or replaced by an
     /// older copy. The replica must not run; replace it under a new replica id.
     #[error(
-        "group {group}: data has applied {} but the log is purged up to {purged}; the data is \
-         older than the raft log allows, so this store is unusable: restore the data or replace \
-         the store",
+        "group {group}: data has applied {} but the log is purged up to {purged}, so the data has \
+         lost writes",
         applied.unwrap_or_default()
     )]
     DataBehindLog {
@@ -174,12 +173,7 @@ pub enum OpenError {
 pub enum LogOpenError {
     /// A synced part of the log is corrupt. Acknowledged records after that offset are lost on this store, so
     /// it must not serve.
-    #[error(
-        "raft log is damaged: {} at offset {offset}: {reason}; do not start this store again: \
-         restore the file, or replace the store by a new one so that its replicas are rebuilt \
-         from the others",
-        path.display()
-    )]
+    #[error("raft log is damaged: {} at offset {offset}: {reason}", path.display())]
     Damaged {
         /// The segment file.
         path: PathBuf,
@@ -189,12 +183,7 @@ pub enum LogOpenError {
         reason: String,
     },
     /// A whole segment is gone.
-    #[error(
-        "raft log is damaged: {} is missing; do not start this store again: \
-         restore the file, or replace the store by a new one so that its replicas are rebuilt \
-         from the others",
-        path.display()
-    )]
+    #[error("raft log is damaged: {} is missing", path.display())]
     Missing {
         /// The segment file that should be there.
         path: PathBuf,

@@ -3,7 +3,7 @@
 //! A peer whose store was restored from an old copy lacks entries that it has acknowledged, and has
 //! forgotten its votes. openraft would replicate to it as before. The leader detects such a peer by an
 //! answer: the peer lacks an entry that it has acknowledged in the same term. From then on the leader
-//! sends it no entries, only [`crate::transport::LogLost`], on which the peer stops with a fatal error.
+//! sends it no entries, only [`crate::transport::LogLost`], on which the peer gives up its store.
 //!
 //! Invariant: within a term only the leader changes the log of its peers, and it never removes an entry
 //! that a peer has acknowledged. So a peer that lacks one has lost it.

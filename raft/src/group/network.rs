@@ -179,8 +179,8 @@ impl Connection {
         if missing.is_some_and(|missing| self.acknowledged.note_missing_entry(term, peer, missing))
         {
             tracing::error!(
-                "{} lacks writes that it has acknowledged: its data directory is an old copy. \
-                 Decommission it, and join a node with an empty directory.",
+                "{} lacks writes that it has acknowledged: its data directory is an old copy, \
+                 and must be rebuilt",
                 self.to.node_store.node
             );
         }

@@ -122,8 +122,7 @@ impl GroupInner {
             core.log_loss.get_or_init(|| {
                 format!(
                     "the raft log ends at {end}, and this replica has acknowledged entries up to \
-                     {acknowledged}: the data directory is an old copy; \
-                     remove it and let the node join the cluster as a new one"
+                     {acknowledged}: the data directory is an old copy"
                 )
             });
         }

@@ -25,6 +25,12 @@ pub trait HostEvents: Send + Sync + 'static {
     /// The disk failed. Nothing more will be made durable; the process should end.
     fn fatal(&self, error: StorageError);
 
+    /// A leader has shown that the log lacks entries that it has acknowledged: the store is an older copy of
+    /// itself. It may have forgotten votes too, so none of its replicas may run again.
+    fn log_lost(&self, error: StorageError) {
+        self.fatal(error);
+    }
+
     /// A replica has failed. It is reopened from disk, unless [`Self::fatal`] follows.
     fn group_down(&self, group: GroupId, reason: String) {
         let _ = (group, reason);
@@ -124,6 +130,11 @@ impl HostInner {
 
     /// Supervises a replica that runs under openraft; `core` is its openraft instance.
     async fn supervise_core(&self, group: &Arc<GroupInner>, core: Arc<Core>) {
+        if let Some(reason) = core.log_loss.get() {
+            let error = StorageError::new(format!("range {}: {reason}", group.id.0));
+            group.stop().await;
+            return self.events.log_lost(error);
+        }
         let failure = match core.failure() {
             Some(failure) => failure,
             None => match compact_log(&core, &group.host_context).await {

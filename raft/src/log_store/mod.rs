@@ -8,8 +8,8 @@
 //! ```
 //! Modules: `engine` (traits), `wal` (the log and its thread), `shared` (queue and groups), `index`
 //! (per-group index), `store` (write path), `recover` (recovery), `record`, `frame` and `manifest` (formats),
-//! `spares` (unused segment files), `disk` (file system trait, implemented by `file` and `sim_disk`),
-//! `direct` (direct I/O).
+//! `spares` (unused segment files), `end` (the synced end), `disk` (file system trait, implemented by `file` and
+//! `sim_disk`), `direct` (direct I/O).
 //!
 //! `docs/internals/raft-log.md` explains why the log is not kept in an embedded key-value store.
 //!
@@ -20,6 +20,7 @@ mod direct;
 mod disk;
 #[cfg(test)]
 mod encoding_test;
+mod end;
 mod engine;
 mod file;
 mod frame;

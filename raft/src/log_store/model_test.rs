@@ -423,7 +423,7 @@ fn a_file_that_is_short_or_missing_is_refused_or_harmless() {
 }
 
 #[test]
-fn damage_in_the_middle_is_refused_with_advice() {
+fn damage_in_the_middle_is_refused_with_its_file() {
     let (disk, _) = finished_log(5);
     let name = "segment-000001";
     let mut bytes = disk.contents(name).unwrap();
@@ -432,7 +432,38 @@ fn damage_in_the_middle_is_refused_with_advice() {
     let error = open(&disk).err().expect("must be refused");
     let text = error.to_string();
     assert!(matches!(error, LogOpenError::Damaged { .. }), "{text}");
-    assert!(text.contains("replace the store"), "{text}");
+    assert!(text.contains(name), "{text}");
+}
+
+#[test]
+fn a_last_frame_that_is_zeroed_or_a_last_segment_that_is_an_older_copy_is_refused() {
+    let disk = SimDisk::new(1);
+    let (log, logs) = open(&disk).unwrap();
+    let (name, mut copies) = ("segment-000000", Vec::new());
+    for term in 1..=2 {
+        let vote = Vote {
+            term,
+            ..Vote::default()
+        };
+        logs[0].save_vote(vote, Box::new(|written| written.unwrap()));
+        // Unlike `pump`, this writes no marker after the frame.
+        logs[0].write_inline();
+        copies.push(disk.contents(name).unwrap());
+    }
+    disk.kill();
+    drop(log);
+    assert_ne!(copies[0], copies[1]);
+    let intact = disk.duplicate(1);
+    assert_eq!(
+        read_back(&open(&intact).unwrap().1[0]).vote.unwrap().term,
+        2
+    );
+    disk.overwrite(name, copies.swap_remove(0));
+    let text = open(&disk).err().expect("must be refused").to_string();
+    assert!(
+        text.contains(name) && text.contains("are missing"),
+        "{text}"
+    );
 }
 
 #[test]
@@ -518,8 +549,8 @@ fn a_shrink_frees_padding_and_purged_entries_without_an_append() {
     files_after_shrink();
     assert_eq!(disk.syncs(), syncs, "a compacted log is left alone");
     logs[0].purge(position(1_990));
-    // The manifest, two spares, and one or two segments.
-    assert!(files_after_shrink() <= 5);
+    // The manifest, the end, two spares, and one or two segments.
+    assert!(files_after_shrink() <= 6);
 }
 
 #[test]

@@ -2,7 +2,8 @@
 //!
 //! A valid log has the manifest's segments `oldest..=highest`, with no gap in their sequence numbers or in
 //! the log sequence numbers (LSNs) of their records. Only the tail of the last segment may be invalid, with
-//! no valid frame after it: that is a torn write, which was never acknowledged. Anything else is corruption.
+//! no valid frame after it and not before the end that the [`EndFile`] records: that is a torn write, which was
+//! never acknowledged. Anything else is corruption.
 //!
 //! A *slot* is the number in the name of a segment file. Files are recycled, so slots are not in log order. A
 //! *frame* is a checksummed batch of records that is written at once.
@@ -14,6 +15,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::disk::{Disk, DiskFile};
+use super::end::EndFile;
 use super::frame::{self, BLOCK_MIN, BadHead, ChecksumSeed, Head, SEGMENT_HEAD_BYTES};
 use super::index::Location;
 use super::manifest::{self, Manifest};
@@ -213,6 +215,19 @@ impl Recovery<'_> {
             let Some(slot) = self.slots.get(slot_number) else {
                 continue;
             };
+            // The segment before this one has ended at a bad frame.
+            if let (Some(lsn), Ok(head), Some((_, before))) = (
+                replay.lsn,
+                slot.head,
+                sequences.range(..sequence).next_back(),
+            ) && head.lsn != lsn
+            {
+                let reason = format!(
+                    "it ends before record {lsn}, and the next segment begins with {}",
+                    head.lsn
+                );
+                return Err(self.damaged(&segment_file_name(*before), tail, reason));
+            }
             tail = self.read_segment(&mut replay, *slot_number, slot, is_last, &mut buffer)?;
             let segment = RecoveredSegment {
                 slot: *slot_number,
@@ -223,6 +238,12 @@ impl Recovery<'_> {
             };
             segments.insert(*sequence, segment);
         }
+        let lsn = replay.lsn.unwrap_or(1);
+        if let Some(end) = EndFile::read(self.disk, manifest.nonce).filter(|end| *end > lsn) {
+            let name = segment_file_name(manifest.slot);
+            let reason = format!("the synced records {lsn} to {} are missing", end - 1);
+            return Err(self.damaged(&name, tail, reason));
+        }
         let used: BTreeSet<u64> = sequences.values().copied().collect();
         let next_slot = self.slots.keys().next_back().map_or(0, |slot| slot + 1);
         self.slots.retain(|slot, _| !used.contains(slot));
@@ -231,7 +252,6 @@ impl Recovery<'_> {
             .into_iter()
             .map(|(slot, found)| (slot, found.file, found.length));
         let free = free.collect();
-        let lsn = replay.lsn.unwrap_or(1);
         let groups = replay.finish(|reason| LogOpenError::Damaged {
             path: self.disk.path(manifest::NAME),
             offset: 0,
@@ -359,10 +379,6 @@ impl Recovery<'_> {
             return Err(self.damaged(&name, end, "the file has been truncated"));
         }
         let mut lsn = *replay.lsn.get_or_insert(head.lsn);
-        if head.lsn != lsn {
-            let reason = format!("the segment begins with record {}, not {lsn}", head.lsn);
-            return Err(self.damaged(&name, 0, reason));
-        }
         let bytes = self.read_file(number, slot, std::mem::take(buffer))?;
         let mut at = SEGMENT_HEAD_BYTES;
         while let Some(frame) = frame::read(&bytes.slice(at.min(bytes.len())..), head.checksum_seed)

@@ -115,6 +115,8 @@ pub(super) struct Shared {
     pub(super) files: RwLock<BTreeMap<u64, Arc<dyn DiskFile>>>,
     /// The first failure; nothing is written after it.
     pub(super) failed: OnceLock<StorageError>,
+    /// The first read that has found other bytes than were written.
+    pub(super) damage: OnceLock<String>,
     pub(super) stats: Stats,
 }
 
@@ -132,6 +134,7 @@ impl Shared {
             groups: RwLock::new(BTreeMap::new()),
             files: RwLock::new(BTreeMap::new()),
             failed: OnceLock::new(),
+            damage: OnceLock::new(),
             stats: Stats::default(),
         })
     }
@@ -191,16 +194,24 @@ impl Shared {
         let file = self.files.read().get(&location.segment).cloned();
         let file = file.ok_or_else(|| read_error("the segment is gone"))?;
         let mut bytes = vec![0; location.length as usize];
-        file.read_at(u64::from(location.offset), &mut bytes)
-            .map_err(|error| read_error(&error.to_string()))?;
+        let damaged = |reason: &str| {
+            let error = read_error(reason);
+            self.damage.get_or_init(|| error.message.clone());
+            error
+        };
+        let read = file.read_at(u64::from(location.offset), &mut bytes);
+        read.map_err(|error| match error.kind() {
+            std::io::ErrorKind::UnexpectedEof => damaged("the file is cut"),
+            _ => read_error(&error.to_string()),
+        })?;
         match record::take(&mut Bytes::from(bytes)) {
             Ok((found, Record::Entry(entry), _))
                 if found == group && entry.position == position =>
             {
                 Ok(entry)
             }
-            Ok(_) => Err(read_error("found a different record")),
-            Err(error) => Err(read_error(&error.to_string())),
+            Ok(_) => Err(damaged("found a different record")),
+            Err(error) => Err(damaged(&error.to_string())),
         }
     }
 }

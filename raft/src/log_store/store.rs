@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::disk::{Disk, DiskFile};
+use super::end::EndFile;
 use super::engine::Done;
 use super::frame::{self, ChecksumSeed, FRAME_HEADER_BYTES, Head, SEGMENT_HEAD_BYTES};
 use super::index::{BytesBySegment, EntrySource, Location};
@@ -95,6 +96,7 @@ pub(super) struct Store {
     spares: Arc<Spares>,
     manifest: Manifest,
     manifest_file: Arc<dyn DiskFile>,
+    end_file: EndFile,
     segments: BTreeMap<u64, Segment>,
     /// Files of freed segments. They become spares once the manifest on disk no longer names them.
     released: Vec<Spare>,
@@ -173,6 +175,7 @@ impl Store {
         }
         let current = segments.keys().next_back().copied().unwrap_or(0);
         let mut store = Self {
+            end_file: EndFile::open(&*disk, recovered.manifest.nonce),
             disk,
             options,
             shared,
@@ -370,6 +373,7 @@ impl Store {
         }
         self.tail += self.buffer.len();
         self.lsn += self.pending_frame.count;
+        self.end_file.set(self.lsn);
         self.has_end_marker = false;
         self.complete(at);
         Ok(true)

@@ -110,6 +110,11 @@ impl RaftLog {
         Ok(log)
     }
 
+    /// The error of the first read that has found a damaged entry. The next [`Self::open`] names its file.
+    pub fn damage(&self) -> Option<String> {
+        self.shared.damage.get().cloned()
+    }
+
     /// Recovers or creates the log, without starting a writer. `nonce` seeds the checksums of a new log; with
     /// `preallocates`, a background thread creates segment files ahead of need.
     fn on_disk(
