@@ -49,6 +49,14 @@ pub struct DbConfig {
     /// Called before a replica allocates its Raft group. The server uses it to pause transparent huge pages,
     /// which would make the group's large, mostly untouched queues resident.
     pub before_raft_group_alloc: fn(),
+    /// Replaces the process with a new run of itself, which checks the store. Called when damage shows.
+    pub restart_process: fn() -> !,
+    /// Opens the store although tables fail their checksums. Reads of the damaged blocks still fail.
+    pub allows_damage: bool,
+    /// A range's replicas are first compared this long after the start of its leader's node, or after its creation.
+    pub compare_after_ms: u64,
+    /// The interval between comparisons of a range's replicas; 0 disables them.
+    pub compare_interval_ms: u64,
     /// The cluster version of a store in memory. A data directory replaces it by its own.
     pub cluster_version: ClusterVersion,
 }
@@ -118,6 +126,10 @@ impl Default for DbConfig {
             placement: PlacementConfig::default(),
             disk_reserve_bytes: None,
             before_raft_group_alloc: || {},
+            restart_process: || crate::shell::abort("it is damaged"),
+            allows_damage: false,
+            compare_after_ms: 60_000,
+            compare_interval_ms: 6 * 3_600 * 1_000,
             cluster_version: ClusterVersion::LATEST,
         }
     }

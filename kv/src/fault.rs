@@ -42,6 +42,10 @@ pub(crate) enum Fault {
     LeadsOnHangingDisk,
     /// A node whose disk hangs keeps the locks of its transactions.
     KeepsLocksOfHangingNode,
+    /// An emptied store opens the replica ids that it has had before.
+    ReopensLostReplicas,
+    /// A leader whose rows differ from those of the majority removes one of the others.
+    TrustsLeadersRows,
     /// A late intent is written despite a rollback record.
     IntentAfterRollback,
     /// A large transaction takes its commit timestamp while its primary intent is still marked open, which

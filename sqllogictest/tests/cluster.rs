@@ -14,6 +14,8 @@ mod batches;
 mod bulk_loads;
 #[path = "cluster/clock.rs"]
 mod clock;
+#[path = "cluster/damage.rs"]
+mod damage;
 #[path = "cluster/databases.rs"]
 mod databases;
 #[path = "cluster/days/mod.rs"]

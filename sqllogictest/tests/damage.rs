@@ -1,21 +1,19 @@
-//! With one bit flipped in its data directory, a node refuses to start, returns an error, or returns correct
-//! results. It never returns a wrong result.
+//! A single node with one damaged file refuses to start, fails the statements that read the damage, or answers
+//! rightly. It never gives a wrong answer, also about the last commit before a kill.
 //!
-//! `PONTOON_FLIPS=n` sets how many bits are flipped, each in a separate copy of the directory;
-//! `PONTOON_SEED=n` selects their positions.
-//!
-//! The last writes are not checked: a damaged last record of the Raft log looks like an unacknowledged write
-//! that a power failure interrupted.
+//! `PONTOON_DAMAGES=n` sets how many damages are tried, each in a copy of a directory, and `PONTOON_SEED=n` draws
+//! them. `cluster/damage.rs` does the same to a node of a cluster.
 
 #![cfg(test)]
-#![expect(clippy::cast_possible_truncation, reason = "tests cast small numbers")]
 
 use std::fs::{self, OpenOptions};
-use std::io::{Read, Seek, SeekFrom, Write};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use pontoon_sqllogictest::server::{PontoonNode, ServerControlError};
+use pontoon_sqllogictest::server::{
+    DamageDone, Damager, PontoonNode, ServerControlError, copy_data_dir, files_below,
+};
 use pontoon_sqllogictest::wire::{Client, WireError};
 
 fn env_number(name: &str, default: u64) -> u64 {
@@ -23,202 +21,238 @@ fn env_number(name: &str, default: u64) -> u64 {
     given.unwrap_or(default)
 }
 
-/// A seeded pseudo-random number generator. Algorithm: splitmix64 (Steele, Lea, Flood 2014).
-struct SplitMix(u64);
-
-impl SplitMix {
-    fn below(&mut self, end: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % end
-    }
-}
-
-fn files_below(folder: &Path, found: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            files_below(&path, found);
-        } else {
-            found.push(path);
-        }
-    }
-}
-
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap() {
-        let path = entry.unwrap().path();
-        let target = to.join(path.file_name().unwrap());
-        if path.is_dir() {
-            copy(&path, &target);
-        } else {
-            fs::copy(&path, &target).unwrap();
-        }
-    }
-}
-
-/// Flips a random bit in the used part of a random file. The Raft log and the data store are equally likely,
-/// as are the files within each.
-fn flip(store: &Path, random: &mut SplitMix) -> String {
-    let folder = ["raftlog", "data"][random.below(2) as usize];
-    let mut files = Vec::new();
-    files_below(&store.join(folder), &mut files);
-    files.sort();
-    // Files may be preallocated; the rest is zeros.
-    let used = |path: PathBuf| {
-        let bytes = fs::read(&path).unwrap();
-        let last = bytes.iter().rposition(|byte| *byte != 0)?;
-        Some((path, last as u64 + 1))
-    };
-    let used: Vec<(PathBuf, u64)> = files.into_iter().filter_map(used).collect();
-    let (path, length) = &used[random.below(used.len() as u64) as usize];
-    let at = random.below(*length);
-    let bit = random.below(8);
-    let mut file = OpenOptions::new()
-        .read(true)
-        .write(true)
-        .open(path)
-        .unwrap();
-    let mut byte = [0];
-    file.seek(SeekFrom::Start(at)).unwrap();
-    file.read_exact(&mut byte).unwrap();
-    byte[0] ^= 1 << bit;
-    file.seek(SeekFrom::Start(at)).unwrap();
-    file.write_all(&byte).unwrap();
-    let shown = path.strip_prefix(store).unwrap().display();
-    format!("bit {bit} of byte {at} of {shown}")
-}
-
-/// The behaviour of a node with a damaged directory.
-#[derive(Debug)]
-enum Reaction {
-    /// The node refuses to start, and prints the reason.
-    Refused(String),
-    /// The node starts, and a query fails.
-    Failed(String),
-    /// The node returns correct results.
-    Correct,
-}
-
 type Rows = Vec<Vec<Option<String>>>;
 
 const QUERIES: [&str; 3] = [
-    "SELECT id, v, n FROM kept ORDER BY id",
+    "SELECT id, md5(v), n FROM kept ORDER BY id",
     "SELECT id FROM kept WHERE n BETWEEN 100 AND 200 ORDER BY n, id",
-    "SELECT count(*), sum(n) FROM kept",
+    "SELECT count(*), sum(id) FROM last",
 ];
 
 fn answers(client: &mut Client) -> Result<Vec<Rows>, WireError> {
-    QUERIES
-        .iter()
-        .map(|query| client.query(query).map(|outcome| outcome.rows))
-        .collect()
+    let answer = |query: &&str| client.query(query).map(|outcome| outcome.rows);
+    QUERIES.iter().map(answer).collect()
 }
 
-fn probe(data: &Path, expected: &[Rows]) -> Reaction {
-    let node = match PontoonNode::start_in(data) {
-        Ok(node) => node,
-        Err(ServerControlError::Ended { output, .. }) => return Reaction::Refused(output),
-        Err(other) => panic!("the node neither starts nor exits: {other}"),
-    };
-    let found = Client::connect(&node.address()).and_then(|mut client| {
-        let found = answers(&mut client)?;
-        client.query("INSERT INTO kept VALUES (-1, 'new', 0)")?;
-        client.query("DELETE FROM kept WHERE id = -1")?;
-        Ok(found)
-    });
-    match found {
-        Ok(found) => {
-            assert!(found == expected, "a wrong result\n{}", node.log_tail());
-            Reaction::Correct
-        }
-        Err(error) => Reaction::Failed(format!("{error}\n{}", node.log_tail())),
+fn run(node: &PontoonNode, statements: &str) {
+    let mut client = Client::connect(&node.address()).unwrap();
+    for statement in statements.split(';') {
+        client.query(statement).unwrap();
     }
 }
 
-#[test]
-fn a_flipped_bit_never_causes_a_wrong_result() {
-    let flips = env_number("PONTOON_FLIPS", 12);
-    let mut random = SplitMix(env_number("PONTOON_SEED", 1));
-    let folder = tempfile::tempdir().unwrap();
-    let original = folder.path().join("original");
-    let mut node = PontoonNode::start_in(&original).unwrap();
-    let mut client = Client::connect(&node.address()).unwrap();
-    client
-        .query("CREATE TABLE kept (id int PRIMARY KEY, v text NOT NULL, n int NOT NULL)")
-        .unwrap();
-    client.query("CREATE INDEX ON kept (n)").unwrap();
-    client
-        .query(
-            "INSERT INTO kept SELECT i, md5(i::text), i * 7 % 1000 FROM generate_series(1, 5000) i",
-        )
-        .unwrap();
-    // Spreads the data over the store's SSTables, its journal and the Raft log.
+fn stop(node: &mut PontoonNode) {
     node.terminate().unwrap();
-    node.wait_for_exit().unwrap();
-    node.start_again().unwrap();
-    let mut client = Client::connect(&node.address()).unwrap();
-    client
-        .query("UPDATE kept SET v = v || v WHERE id % 5 = 0")
-        .unwrap();
-    std::thread::sleep(Duration::from_millis(1_500));
-    client.query("DELETE FROM kept WHERE id % 11 = 0").unwrap();
-    client
-        .query("INSERT INTO kept SELECT i, 'late', 150 FROM generate_series(9001, 9100) i")
-        .unwrap();
-    let expected = answers(&mut client).unwrap();
-    client
-        .query("CREATE TABLE last (id int PRIMARY KEY)")
-        .unwrap();
-    for id in 0..20 {
-        client
-            .query(&format!("INSERT INTO last VALUES ({id})"))
-            .unwrap();
-    }
-    node.kill9().unwrap();
-    let (mut refused, mut failed, mut correct) = (0, 0, 0);
-    for _ in 0..flips {
-        let data = folder.path().join("damaged");
-        copy(&original, &data);
-        let what = flip(&data.join("store"), &mut random);
-        // Identifies the flip if an assertion in `probe` fails.
-        println!("{what}");
-        match probe(&data, &expected) {
-            Reaction::Refused(why) => {
-                refused += 1;
-                let reason = why.lines().find(|line| line.starts_with("pontoon: "));
-                println!("  {}", reason.unwrap_or_else(|| panic!("no reason: {why}")));
-            }
-            Reaction::Failed(why) => {
-                failed += 1;
-                println!("  {why}");
-            }
-            Reaction::Correct => correct += 1,
+    assert_eq!(node.wait_for_exit().unwrap(), Some(0));
+}
+
+/// The directories of one node at three moments.
+struct Directories {
+    folder: tempfile::TempDir,
+    /// The answers after the last commit.
+    expected: Vec<Rows>,
+}
+
+impl Directories {
+    /// Leaves `older`, then `killed` with rows in tables, the journal and the Raft log, then `stopped`. With
+    /// `fills_journal`, `killed` has two journals.
+    fn make(fills_journal: bool) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let path = |name: &str| folder.path().join(name);
+        let mut node =
+            PontoonNode::start_with(&path("stopped"), &["--disk-reserve-bytes", "1MiB"]).unwrap();
+        run(
+            &node,
+            "CREATE TABLE kept (id int PRIMARY KEY, v text NOT NULL, n int NOT NULL);
+             CREATE INDEX ON kept (n);
+             CREATE TABLE last (id int PRIMARY KEY);
+             INSERT INTO kept SELECT i, md5(i::text), i * 7 % 1000 FROM generate_series(1, 3000) i",
+        );
+        stop(&mut node);
+        node.start_again().unwrap();
+        run(&node, "UPDATE kept SET v = v || v WHERE id % 5 = 0");
+        node.kill9().unwrap();
+        copy_data_dir(&path("stopped"), &path("older")).unwrap();
+        node.start_again().unwrap();
+        let mut first = 10_000;
+        while fills_journal && journals(node.data_dir()).len() < 2 {
+            let insert = format!(
+                "INSERT INTO kept SELECT i, repeat(md5(i::text), 100), 0 FROM generate_series({first}, {first} + 499) i"
+            );
+            run(&node, &insert);
+            first += 500;
         }
-        fs::remove_dir_all(&data).unwrap();
-        let _ = fs::remove_file(data.with_extension("log"));
+        run(&node, "DELETE FROM kept WHERE id % 11 = 0 AND id < 4000");
+        let mut client = Client::connect(&node.address()).unwrap();
+        let mut expected = answers(&mut client).unwrap();
+        for id in 1..=20 {
+            client
+                .query(&format!("INSERT INTO last VALUES ({id})"))
+                .unwrap();
+        }
+        node.kill9().unwrap();
+        expected[2] = vec![vec![Some("20".to_owned()), Some("210".to_owned())]];
+        copy_data_dir(&path("stopped"), &path("killed")).unwrap();
+        node.start_again().unwrap();
+        stop(&mut node);
+        Self { folder, expected }
     }
-    println!("{flips} flips: {refused} refused, {failed} with errors, {correct} correct");
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    /// A fresh copy of a directory.
+    fn copy(&self, name: &str) -> PathBuf {
+        let copy = self.path("copy");
+        let _ = fs::remove_dir_all(&copy);
+        let _ = fs::remove_file(copy.with_extension("log"));
+        copy_data_dir(&self.path(name), &copy).unwrap();
+        copy
+    }
+
+    /// Starts a node on a directory; the error is its refusal, or that of a statement.
+    fn probe(&self, data: &Path) -> Result<(), String> {
+        let node = match PontoonNode::start_with(data, &["--disk-reserve-bytes", "1MiB"]) {
+            Ok(node) => node,
+            Err(ServerControlError::Ended { output, .. }) => return Err(output),
+            Err(other) => panic!("the node neither starts nor exits: {other}"),
+        };
+        let mut client = Client::connect(&node.address()).unwrap();
+        let found = answers(&mut client).map_err(|error| format!("{error:?}"))?;
+        assert!(
+            found == self.expected,
+            "a wrong result\n{}",
+            node.log_tail()
+        );
+        client.query("INSERT INTO last VALUES (-1)").unwrap();
+        Ok(())
+    }
+
+    fn try_damages(&self, count: u64) {
+        let (mut damager, mut refused) = (Damager::new(env_number("PONTOON_SEED", 1)), 0);
+        for (name, older) in [("killed", "older"), ("stopped", "killed")]
+            .into_iter()
+            .cycle()
+            .take(count.try_into().unwrap())
+        {
+            let data = self.copy(name);
+            let DamageDone { path, what } = damager.damage(&data, &self.path(older)).unwrap();
+            // Identifies the damage if an assertion fails.
+            println!("{name}: {} {what}", path.display());
+            let Err(why) = self.probe(&data) else {
+                continue;
+            };
+            println!("  refused");
+            refused += 1;
+            // A flipped digit makes the name of another format.
+            if !why.contains("written by another version") {
+                let file = match path.extension().is_some_and(|kept| kept == "kept") {
+                    true => path.with_extension("jnl"),
+                    false => path,
+                };
+                let is_named = why.contains(&*file.to_string_lossy())
+                    || file.ends_with("witness")
+                    || file.ends_with("manifest");
+                assert!(
+                    is_named && why.contains("is damaged") && why.contains("pontoon restore"),
+                    "{why}"
+                );
+            }
+        }
+        println!(
+            "{count} damages: {refused} refused, {} with right answers",
+            count - refused
+        );
+    }
+}
+
+fn journals(data: &Path) -> Vec<PathBuf> {
+    let mut files = files_below(data, Path::new("store/data")).unwrap_or_default();
+    files.retain(|path| path.extension().is_some_and(|extension| extension == "jnl"));
+    files
+}
+
+fn zero_block(path: &Path, at: u64) {
+    let file = OpenOptions::new().write(true).open(path).unwrap();
+    file.write_all_at(&[0; 4 << 10], at).unwrap();
+}
+
+/// The table with the most bytes, which holds the rows of `kept`.
+fn largest_table(data: &Path) -> (PathBuf, u64) {
+    let tables = files_below(data, Path::new("store/data/keyspaces/1/tables")).unwrap();
+    let sized = tables
+        .into_iter()
+        .map(|path| (fs::metadata(data.join(&path)).unwrap().len(), path));
+    sized.max().map(|(bytes, path)| (path, bytes)).unwrap()
 }
 
 #[test]
-fn an_undamaged_copy_returns_correct_results() {
-    let folder = tempfile::tempdir().unwrap();
-    let original = folder.path().join("original");
-    let mut node = PontoonNode::start_in(&original).unwrap();
-    let mut client = Client::connect(&node.address()).unwrap();
-    client
-        .query("CREATE TABLE kept (id int PRIMARY KEY, v text NOT NULL, n int NOT NULL)")
-        .unwrap();
-    client
-        .query("INSERT INTO kept VALUES (1, 'one', 150)")
-        .unwrap();
-    let expected = answers(&mut client).unwrap();
+fn a_damaged_file_never_causes_a_wrong_result() {
+    let directories = Directories::make(false);
+    for name in ["killed", "stopped"] {
+        assert_eq!(directories.probe(&directories.copy(name)), Ok(()));
+    }
+    directories.try_damages(env_number("PONTOON_DAMAGES", 16));
+}
+
+#[test]
+fn damage_of_an_older_journal_is_refused_and_its_loss_repaired() {
+    let directories = Directories::make(true);
+    let data = directories.copy("killed");
+    let [older, _] = &journals(&data)[..] else {
+        panic!("{:?}", journals(&data));
+    };
+    zero_block(&data.join(older), 40 << 20);
+    let why = directories.probe(&data).unwrap_err();
+    assert!(
+        why.contains(&format!("{} is damaged", older.display())),
+        "{why}"
+    );
+    let data = directories.copy("killed");
+    fs::remove_file(data.join(older)).unwrap();
+    assert_eq!(directories.probe(&data), Ok(()));
+    directories.try_damages(env_number("PONTOON_DAMAGES", 0) / 4);
+}
+
+#[test]
+fn a_table_that_is_damaged_while_the_node_runs_is_named_and_the_rest_can_be_read() {
+    let directories = Directories::make(false);
+    let data = directories.copy("stopped");
+    let mut node = PontoonNode::start_in(&data).unwrap();
+    let (table, bytes) = largest_table(&data);
+    let intact = fs::read(data.join(&table)).unwrap();
+    zero_block(&data.join(&table), bytes / 2);
+    let named = format!("{} is damaged", table.display());
+    let fails_only_there = |node: &PontoonNode| {
+        let mut client = Client::connect(&node.address()).unwrap();
+        let error = format!("{:?}", answers(&mut client).unwrap_err());
+        assert!(error.contains("XX001") && error.contains(&named), "{error}");
+        assert_eq!(
+            client.query(QUERIES[2]).unwrap().rows,
+            directories.expected[2]
+        );
+    };
+    fails_only_there(&node);
+    let since = Instant::now();
+    while !node.admin_page("/health").unwrap().contains(&named) {
+        assert!(
+            since.elapsed() < Duration::from_secs(60),
+            "{}",
+            node.log_tail()
+        );
+        std::thread::sleep(Duration::from_millis(100));
+    }
     node.kill9().unwrap();
-    let data = folder.path().join("copy");
-    copy(&original, &data);
-    assert!(matches!(probe(&data, &expected), Reaction::Correct));
+    let (code, output) = PontoonNode::expect_refusal(&data).unwrap();
+    assert!(
+        code == Some(1) && output.contains(&named) && output.contains("--allow-damage"),
+        "{output}"
+    );
+    node.set_flags(&["--insecure", "--allow-damage"]);
+    node.start_again().unwrap();
+    fails_only_there(&node);
+    node.kill9().unwrap();
+    fs::write(data.join(&table), intact).unwrap();
+    assert_eq!(directories.probe(&data), Ok(()));
 }

@@ -66,7 +66,7 @@ pub enum Error {
     /// The disk is full; nothing was written (53100).
     #[error("no space left in the data directory")]
     DiskFull,
-    /// The store is damaged or cannot be used; the node must not serve (58030, XX001).
+    /// The store cannot be read or written (58030).
     #[error("{message}")]
     Storage {
         /// What failed, which file, what to do.
@@ -106,6 +106,12 @@ pub enum Error {
     /// A session lock that fences the commit may have passed to another session. Nothing was committed (57P01).
     #[error("could not commit because the advisory locks of this session were lost")]
     SessionLockLost,
+    /// A file of the store does not hold what was written to it (XX001).
+    #[error("{message}")]
+    Damaged {
+        /// Which file, and how it shows.
+        message: String,
+    },
 }
 
 /// The kind of conflict between two transactions.

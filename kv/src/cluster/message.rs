@@ -134,6 +134,33 @@ pub enum Call {
     ChangeClock(ClockChange),
     /// Tells a node the sender's troubles, and asks for its own.
     Notice(Notice),
+    /// Requests the node's initialized replicas, unless its store is in trouble.
+    SoundReplicas,
+    /// Compares the replicas of a range that the node leads, in one piece of its keys.
+    Compare {
+        /// The range.
+        range: u64,
+        /// The generation of the bounds that the caller knows; the request is refused at another.
+        generation: u64,
+        /// The first key of the piece; empty for the first piece.
+        from: Bytes,
+    },
+    /// Requests the digest of what a replica has captured for a comparison.
+    Digest {
+        /// The range.
+        range: u64,
+        /// The replica.
+        replica: ReplicaId,
+        /// The id of the capture.
+        id: Timestamp,
+    },
+    /// Permanently removes a replica that differs from the majority of its range.
+    RemoveDamaged {
+        /// The range.
+        range: u64,
+        /// The replica.
+        replica: ReplicaId,
+    },
 }
 
 /// SHA-256 of the secret of a join token.
@@ -379,6 +406,27 @@ pub enum CallAnswer {
     Clock(ClockReport),
     /// To [`Call::Notice`].
     Notice(Notice),
+    /// To [`Call::SoundReplicas`]: each with its range.
+    Replicas(Vec<(u64, ReplicaId)>),
+    /// To [`Call::Compare`].
+    Compared(Comparison),
+    /// To [`Call::Digest`]; `None` if the rows are being erased.
+    Digest(Option<u128>),
+}
+
+/// The voters of a range, by the result of comparing one piece of its keys.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Comparison {
+    /// The first key of the next piece, if there is one.
+    pub next: Option<Bytes>,
+    /// The largest group with equal rows.
+    pub equal: Vec<NodeId>,
+    /// Those with other rows.
+    pub different: Vec<NodeId>,
+    /// Those that are down or behind.
+    pub unanswered: Vec<NodeId>,
+    /// The equal ones are a majority, so the different ones are removed and rebuilt.
+    pub is_decided: bool,
 }
 
 /// A session that waits for a row lock.

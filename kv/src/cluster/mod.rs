@@ -19,6 +19,7 @@
 //! * `row`, `NodeRow`: the rows of the system range; a node's row holds its addresses, locality and roles.
 //! * `NodeState`: a node's lifecycle state. `NodeStatus`: the coordinator's view of a node.
 //! * `Trouble`: what is wrong with a node that still runs. A `Notice` tells the other nodes.
+//! * `Comparison`: which replicas of a range have equal rows.
 //! * `Usage`: a node's disk capacity and usage.
 //! * `RangeLocation`: a range's bounds and members. `Peer`: a replica with its `NodeAndStore`.
 //! * `Peers`: the transport to other nodes.
@@ -40,8 +41,8 @@ mod watch;
 
 pub(crate) use coordinator_hint::CoordinatorHint;
 pub use message::{
-    Blocked, Call, CallAnswer, ChangeKind, Denial, JoinClient, JoinRequest, Joined, NotJoined,
-    OpenReplica, OperatorAction, OperatorRequest, Overview, RangeChange, RangeReport,
+    Blocked, Call, CallAnswer, ChangeKind, Comparison, Denial, JoinClient, JoinRequest, Joined,
+    NotJoined, OpenReplica, OperatorAction, OperatorRequest, Overview, RangeChange, RangeReport,
     RunningChange, Secret, TokenHash,
 };
 pub use peers::{PeerError, Peers, Recipient};

@@ -34,6 +34,10 @@ pub enum TroubleKind {
     DiskFails,
     /// The store cannot go on, and the process ends.
     StoreFailed,
+    /// A table of the store is damaged, and the node cannot leave for a rebuild yet.
+    Damaged,
+    /// The store was emptied because of damage, and lacks some of its replicas.
+    Rebuilding,
 }
 
 impl TroubleKind {
@@ -48,6 +52,8 @@ impl TroubleKind {
             Self::DiskHangs => "disk hangs",
             Self::DiskFails => "disk fails",
             Self::StoreFailed => "store failed",
+            Self::Damaged => "damaged",
+            Self::Rebuilding => "rebuilding",
         }
     }
 
@@ -61,6 +67,14 @@ impl TroubleKind {
             Self::StoreFailed => {
                 format!("Check the disk and the log of {node}, then start it again or replace it.")
             }
+            Self::Damaged => format!(
+                "Check the disk of {node}. The node is rebuilt as soon as all its ranges have a majority \
+                 without it. If they cannot, restore a backup into a new directory with pontoon restore."
+            ),
+            Self::Rebuilding => format!(
+                "Check the disk of {node}, and stop no other node until the rebuild ends; pontoon range ls \
+                 shows its progress."
+            ),
         }
     }
 }
@@ -82,6 +96,8 @@ impl Trouble {
             TroubleKind::DiskHangs => format!("the disk of {node} hangs: {detail}"),
             TroubleKind::DiskFails => format!("the disk of {node} fails: {detail}"),
             TroubleKind::StoreFailed => format!("the store of {node} has failed: {detail}"),
+            TroubleKind::Damaged => format!("the store of {node} is damaged: {detail}"),
+            TroubleKind::Rebuilding => format!("the store of {node} is being rebuilt: {detail}"),
         }
     }
 }
@@ -102,6 +118,12 @@ pub struct Notice {
 }
 
 impl Notice {
+    /// Whether reads of the node's store may fail on damage.
+    pub fn is_damaged(&self) -> bool {
+        let mut troubles = self.troubles.iter();
+        troubles.any(|trouble| trouble.kind == TroubleKind::Damaged)
+    }
+
     /// Whether a trouble keeps the node from using its disk.
     pub fn disables_disk(&self) -> bool {
         let mut troubles = self.troubles.iter();

@@ -38,6 +38,7 @@ impl ClusterVersion {
             Feature::Clocks => Self(4),
             Feature::Troubles => Self(4),
             Feature::BackupHistories => Self(4),
+            Feature::Repairs => Self(4),
         }
     }
 
@@ -111,6 +112,8 @@ pub enum Feature {
     Troubles,
     /// Backups take turns at their location, and name their series after a history.
     BackupHistories,
+    /// Replicas are compared, and a damaged store is emptied and rebuilt under its node's id.
+    Repairs,
 }
 
 impl NodeRow {

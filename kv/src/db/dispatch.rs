@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use pontoon_raft::{LogPosition, ReplicaId};
 
-use crate::cluster::{Call, CallAnswer, OpenReplica};
+use crate::cluster::{Call, CallAnswer, Feature, OpenReplica};
 use crate::db::node::Node;
 use crate::error::Error;
 use crate::oracle::OracleReading;
@@ -20,7 +21,21 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 impl Node {
     /// Handles a request from another node or from this one.
     pub fn answer(&self, call: Call) -> BoxFuture<'_, Result<CallAnswer, Refusal>> {
-        Box::pin(self.dispatch(call))
+        Box::pin(self.dispatch(call).map_err(|refusal| {
+            match refusal {
+                // An earlier release cannot decode that variant.
+                Refusal::Error(Error::Damaged { message })
+                    if !self
+                        .router
+                        .view_cache
+                        .cluster_version()
+                        .supports(Feature::Repairs) =>
+                {
+                    Error::Storage { message }.into()
+                }
+                refusal => refusal,
+            }
+        }))
     }
 
     #[expect(clippy::too_many_lines, reason = "one arm for each request")]
@@ -126,6 +141,19 @@ impl Node {
                 replica.state().inherit_locks(locks);
                 Ok(CallAnswer::Done)
             }
+            Call::SoundReplicas => Ok(CallAnswer::Replicas(self.store.sound_replicas())),
+            Call::Compare {
+                range,
+                generation,
+                from,
+            } => Box::pin(self.store.compare_piece(range, generation, from))
+                .await
+                .map(CallAnswer::Compared),
+            Call::Digest { range, replica, id } => {
+                let digest = self.store.digest(range, replica, id);
+                digest.await.map(CallAnswer::Digest)
+            }
+            Call::RemoveDamaged { range, replica } => self.remove_damaged(range, replica).await,
             Call::Drain => {
                 let remaining = self.store.drain(DRAIN_TIMEOUT).await;
                 Ok(CallAnswer::Drained(remaining as u64))
@@ -140,6 +168,14 @@ impl Node {
         let open = async move { store.open_member(&request).await };
         let opened = self.router.runtime.run_to_completion(open).await?;
         Ok(opened.map_or(CallAnswer::Closed, CallAnswer::Opened))
+    }
+
+    /// Removes a replica whose rows are wrong, even if the request is cancelled.
+    async fn remove_damaged(&self, range: u64, replica: ReplicaId) -> Result<CallAnswer, Refusal> {
+        let store = Arc::clone(&self.store);
+        let remove = async move { store.remove_damaged(range, replica).await };
+        self.router.runtime.run_to_completion(remove).await?;
+        Ok(CallAnswer::Done)
     }
 
     /// Stops a replica that is no longer a member of its range, and deletes its data. `removed_at` is the log

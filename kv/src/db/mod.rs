@@ -15,6 +15,8 @@
 //! * `NodeParts`: a node's dependencies. `Bootstrap`: whether the node creates the initial ranges, waits
 //!   to be one of their replicas, or joins later.
 //! * `clock`: the real times and the ages of timestamps.
+//! * `guard`: finds damage while the node runs. `damaged_start`: empties a damaged store, or refuses it.
+//! * `node_record`: what those two know of the node without its engine.
 //! * `discard`: erases all versions of a span at once, to free disk space.
 //! * `events`: writes the node's events to the cluster.
 //! * `migrate`: brings a store of an earlier data format up to date.
@@ -26,12 +28,15 @@
 //! * `DataStats`: the metrics of a node's key-value layer.
 
 mod clock;
+mod damaged_start;
 mod discard;
 mod dispatch;
 mod events;
+mod guard;
 mod handle;
 mod migrate;
 mod node;
+mod node_record;
 mod open;
 mod parts;
 mod ranges;

@@ -24,7 +24,7 @@ use crate::txn::{self, TxnContext};
 pub struct Node {
     /// The random id of its cluster.
     pub cluster: u64,
-    tasks: Mutex<Vec<JoinHandle<()>>>,
+    pub(super) tasks: Mutex<Vec<JoinHandle<()>>>,
     /// Heartbeats, and the coordination of the cluster.
     pub coordinator: Arc<Coordinator>,
     /// The replicas of this node.
@@ -67,9 +67,14 @@ impl Node {
         let runtime = Runtime::current()?;
         let (replica_events, events) = tokio::sync::mpsc::channel(REPLICA_EVENTS_MAX);
         let opener = parts.open_storage(&runtime, replica_events).await?;
-        let (ranges, removed_ranges) = opener
+        let opened = opener
             .open_stored(&*parts.log, parts.initial_ranges())
-            .await?;
+            .await;
+        if opened.is_err() {
+            // The process may go on to wait for a rebuild, and the replicas that have opened must not.
+            opener.host.shutdown().await;
+        }
+        let (ranges, removed_ranges) = opened?;
         let oracle = parts.oracle(&runtime, &ranges);
         let router = parts.router(&runtime, ranges, &oracle);
         let store = parts.store(&router, opener, oracle);

@@ -4,10 +4,12 @@
 //! ```text
 //! D/LOCK       held by the running process, with its pid
 //! D/VERSION    the format of the directory
+//! D/NODE       the node's identity and the addresses of the others, for a start with a damaged engine
 //! D/raftlog/   the Raft log, synced by its own thread
 //! D/data/      the engine, synced periodically
 //! D/incoming/  snapshots that are being received
 //! D/scratch/   data that spills from memory
+//! D/damaged/   the files of a store that was emptied, until it is rebuilt
 //! D/ballast    space to release when the disk is full (crate::storage::DiskBudget)
 //! ```
 //!
@@ -26,7 +28,7 @@ use pontoon_raft::log_store::{LogOptions, RaftLog};
 use pontoon_raft::shell::{SystemClock, entropy_seed};
 use pontoon_raft::transport::{Envelope, Reply};
 use pontoon_raft::{
-    HostEvents, NodeAndStore, NodeId, Peer, ReplicaId, StorageError, StoreId, Transport,
+    HostEvents, LogOpenError, NodeAndStore, NodeId, Peer, ReplicaId, StoreId, Transport,
     TransportError,
 };
 
@@ -35,16 +37,21 @@ use crate::cluster::{
     decode_row, encode_row,
 };
 use crate::config::DbConfig;
+use crate::db::damaged_start::DamagedStart;
+use crate::db::guard::StoreGuard;
 use crate::db::migrate;
 use crate::db::node::Node;
+use crate::db::node_record::{NodeRecord, RecordedNode, StoreCondition};
 use crate::db::{Bootstrap, NodeParts};
 use crate::error::Error;
 use crate::keys::meta;
 use crate::shell::disk::DirectoryVolume;
 use crate::shell::disk_sensor::DirectorySensor;
+use crate::shell::integrity::TableScope;
 use crate::shell::scratch::ScratchDirectory;
 use crate::shell::spool::FileSpool;
-use crate::shell::{DataDirectory, Runtime, Volume, abort, random_id};
+use crate::shell::store_files::StoreFiles;
+use crate::shell::{DataDirectory, Runtime, Volume, random_id};
 use crate::storage::{Engine, FjallEngine, Reserve, Space, WriteBatch};
 use crate::store::WatchdogParts;
 
@@ -55,15 +62,6 @@ impl Transport for NoTransport {
     fn send(&self, _: Envelope, _: Duration) -> BoxFuture<'static, Result<Reply, TransportError>> {
         let reason = "this node has no peers".to_owned();
         Box::pin(async { Err(TransportError::Unreachable { reason }) })
-    }
-}
-
-/// Aborts the process on a fatal storage error.
-struct EndProcess;
-
-impl HostEvents for EndProcess {
-    fn fatal(&self, error: StorageError) {
-        abort(&error.message);
     }
 }
 
@@ -105,7 +103,15 @@ pub(super) struct Identity {
 }
 
 impl Identity {
-    fn encode(&self) -> Bytes {
+    /// The identity of the same node after its store was emptied, which must not create the cluster's ranges again.
+    pub(super) fn as_joined(self) -> Self {
+        Self {
+            creates_cluster: false,
+            ..self
+        }
+    }
+
+    pub(super) fn encode(&self) -> Bytes {
         let mut encoded = Vec::with_capacity(33);
         for number in [
             self.node_store.node.0,
@@ -119,7 +125,7 @@ impl Identity {
         encoded.into()
     }
 
-    fn decode(mut stored: Bytes) -> Result<Self, Error> {
+    pub(super) fn decode(mut stored: Bytes) -> Result<Self, Error> {
         let mut number = || {
             stored.try_get_u64().map_err(|_| Error::Storage {
                 message: "the identity of the store is damaged".into(),
@@ -228,20 +234,32 @@ struct OpenDirectory {
     identity: Option<Identity>,
 }
 
-/// Opens the directory and the engine. Blocks on the disk.
-fn open_store(path: &Path, mut config: DbConfig) -> Result<OpenDirectory, Error> {
-    let directory = Arc::new(DataDirectory::open(path)?);
-    let volume = Arc::new(DirectoryVolume::open(path));
+/// Opens the engine. Blocks on the disk.
+fn open_store(
+    directory: Arc<DataDirectory>,
+    record: &NodeRecord,
+    mut config: DbConfig,
+) -> Result<OpenDirectory, Error> {
+    let volume = Arc::new(DirectoryVolume::open(&directory.join("")));
     let volume_bytes = volume.total_bytes().unwrap_or_default();
     if volume_bytes > 0 {
         config.fit(volume_bytes);
     }
-    let engine = Arc::new(FjallEngine::open_within(
-        Arc::clone(&directory),
-        config.engine,
-    )?);
+    let recorded = record.read();
+    let scope = match recorded.as_ref().map(|recorded| &recorded.condition) {
+        _ if config.allows_damage => TableScope::Skipped,
+        Some(StoreCondition::Suspect(table)) => TableScope::AndSuspect(table.clone()),
+        _ => TableScope::Newest,
+    };
+    let engine = FjallEngine::open_within(Arc::clone(&directory), config.engine, &scope)?;
+    let engine = Arc::new(engine);
     migrate::move_intents(&*engine)?;
     let identity = Identity::of(&*engine)?;
+    if identity.is_none() && recorded.is_some() {
+        let path = record.files.engine_path();
+        let message = format!("{} is damaged: its files are missing", path.display());
+        return Err(Error::Damaged { message });
+    }
     let version = engine.get(Space::Meta, meta::CLUSTER_VERSION)?;
     config.cluster_version = ClusterVersion::decode(version.as_deref())?;
     Ok(OpenDirectory {
@@ -291,27 +309,48 @@ fn open_log(
     engine: &dyn Engine,
     node_store: NodeAndStore,
     segment_bytes: u64,
+    guard: &Arc<StoreGuard>,
 ) -> Result<Arc<RaftLog>, Error> {
     let path = directory.join("raftlog");
     if !path.is_dir() && has_applied(engine)? {
-        let message = format!(
-            "the raft log {} is missing; this store is unusable: restore the directory or replace \
-             the store",
-            path.display()
-        );
-        return Err(Error::Storage { message });
+        let message = format!("raft log is damaged: {} is missing", path.display());
+        return Err(Error::Damaged { message });
     }
+    let options = LogOptions {
+        segment_bytes,
+        ..LogOptions::new(node_store.store)
+    };
+    let events = Arc::clone(guard);
     let log = RaftLog::open(
         &path,
-        LogOptions {
-            segment_bytes,
-            ..LogOptions::new(node_store.store)
-        },
-        Box::new(|error| abort(&error.message)),
+        options,
+        Box::new(move |error| events.fatal(error.clone())),
     );
-    log.map_err(|error| Error::Storage {
-        message: error.to_string(),
-    })
+    let log = log.map_err(|error| match (error.to_string(), error) {
+        (message, LogOpenError::Damaged { .. } | LogOpenError::Missing { .. }) => {
+            Error::Damaged { message }
+        }
+        (message, _) => Error::Storage { message },
+    })?;
+    guard.log.get_or_init(|| Arc::downgrade(&log));
+    Ok(log)
+}
+
+/// Copies the identity and the view of a store that has opened to its record. Blocks on the disk.
+fn renew_record(record: &NodeRecord, engine: &dyn Engine, config: &DbConfig) -> Result<(), Error> {
+    let stored = |key| engine.get(Space::Meta, key);
+    let view = stored(meta::VIEW_CACHE)?;
+    let renewed = RecordedNode {
+        identity: stored(meta::STORE)?.unwrap_or_default(),
+        view: view.map_or_else(|| ViewCache::default().encode(), Ok)?,
+        cluster_version: config.cluster_version.0,
+        condition: StoreCondition::Sound,
+    };
+    match record.change(|recorded| *recorded = renewed) {
+        // A node must start on a full disk.
+        Err(Error::DiskFull) => Ok(()),
+        changed => changed,
+    }
 }
 
 /// Whether a replica of the store has applied anything.
@@ -425,10 +464,8 @@ const JOIN_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The error after a library has panicked on damaged data. Its message is already on standard error.
 fn panicked() -> Error {
-    Error::Storage {
-        message: "reading the store ended unexpectedly; its files may be damaged: check the disk, \
-                  then restore the directory or replace the store"
-            .into(),
+    Error::Damaged {
+        message: "reading the store has ended unexpectedly, so its files count as damaged".into(),
     }
 }
 
@@ -436,12 +473,66 @@ fn panicked() -> Error {
 pub(super) fn open(
     path: &Path,
     config: DbConfig,
-    mut cluster_options: Option<ClusterOptions>,
+    cluster_options: Option<ClusterOptions>,
 ) -> BoxFuture<'_, Result<Arc<Node>, Error>> {
     Box::pin(async move {
-        let runtime = Runtime::current()?;
-        let path = path.to_path_buf();
-        let opened = runtime.blocking(move || open_store(&path, config)).await;
+        let (runtime, path) = (Runtime::current()?, path.to_path_buf());
+        let lock = move || {
+            let directory = Arc::new(DataDirectory::open(&path)?);
+            Ok((
+                directory,
+                Arc::new(NodeRecord::open(StoreFiles::new(&path))),
+            ))
+        };
+        let (directory, record) = runtime.try_blocking(lock).await?;
+        let damaged_start = DamagedStart::new(&runtime, &record, &config, cluster_options.as_ref());
+        damaged_start.empty_if_marked().await?;
+        let (locked, shared_record) = (Arc::clone(&directory), Arc::clone(&record));
+        let opened = runtime
+            .blocking(move || open_store(locked, &shared_record, config))
+            .await;
+        let started = match opened.unwrap_or_else(|| Err(panicked())) {
+            Ok(opened) => start_guarded(&runtime, opened, record, cluster_options).await,
+            Err(error) => Err(error),
+        };
+        match started {
+            Err(Error::Damaged { message }) => Err(damaged_start.give_up_store(message).await),
+            started => started,
+        }
+    })
+}
+
+/// Starts the node and its guard. An error that a damaged table has caused names that table.
+async fn start_guarded(
+    runtime: &Runtime,
+    opened: OpenDirectory,
+    record: Arc<NodeRecord>,
+    cluster_options: Option<ClusterOptions>,
+) -> Result<Arc<Node>, Error> {
+    let guard = Arc::new(StoreGuard::new(&record, &opened.engine, &opened.config));
+    let engine = Arc::clone(&opened.engine);
+    match start(runtime, opened, &guard, cluster_options).await {
+        Ok(node) => {
+            let task = runtime.spawn(guard.run(Arc::downgrade(&node), runtime.clone()));
+            node.tasks.lock().push(task);
+            Ok(node)
+        }
+        Err(error) => {
+            let damage = runtime.blocking(move || guard.search()).await.flatten();
+            drop(engine);
+            Err(damage.map_or(error, Error::from))
+        }
+    }
+}
+
+/// Establishes the identity, opens the log and starts the node.
+fn start<'a>(
+    runtime: &'a Runtime,
+    opened: OpenDirectory,
+    guard: &'a Arc<StoreGuard>,
+    mut cluster_options: Option<ClusterOptions>,
+) -> BoxFuture<'a, Result<Arc<Node>, Error>> {
+    Box::pin(async move {
         let OpenDirectory {
             directory,
             engine,
@@ -449,16 +540,25 @@ pub(super) fn open(
             volume_bytes,
             config,
             identity,
-        } = opened.ok_or_else(panicked)??;
+        } = opened;
         let is_new = identity.is_none();
         let identity =
-            establish_identity(&runtime, &*engine, identity, &mut cluster_options).await?;
+            establish_identity(runtime, &*engine, identity, &mut cluster_options).await?;
         let node_store = identity.node_store;
         let log = {
             let engine = Arc::clone(&engine);
             let log_directory = Arc::clone(&directory);
-            let segment_bytes = config.log_segment_bytes;
-            let opened = move || open_log(&log_directory, &*engine, node_store, segment_bytes);
+            let (config, guard) = (config.clone(), Arc::clone(guard));
+            let opened = move || {
+                renew_record(&guard.record, &*engine, &config)?;
+                open_log(
+                    &log_directory,
+                    &*engine,
+                    node_store,
+                    config.log_segment_bytes,
+                    &guard,
+                )
+            };
             runtime.blocking(opened).await.ok_or_else(panicked)??
         };
         let me = Peer {
@@ -491,7 +591,7 @@ pub(super) fn open(
             spool,
             transport,
             clock: SystemClock::new(),
-            events: Arc::new(EndProcess),
+            events: Arc::clone(guard) as _,
             seed: entropy_seed(),
             me,
             bootstrap: if identity.creates_cluster {

@@ -214,6 +214,7 @@ impl NodeParts {
             full_nodes: FullNodes::default(),
             opener,
             replica_mutex: tokio::sync::Mutex::default(),
+            comparison_mutex: tokio::sync::Mutex::default(),
             engine: Arc::clone(&self.engine),
         })
     }

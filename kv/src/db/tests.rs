@@ -427,13 +427,13 @@ async fn a_store_without_its_log_does_not_serve() {
         directory.path().join("aside"),
     );
     std::fs::rename(&log, &aside).unwrap();
-    let Err(Error::Storage { message }) = open(directory.path()).await else {
+    let Err(Error::Damaged { message }) = open(directory.path()).await else {
         panic!("opened")
     };
     assert!(message.contains("raftlog"), "{message}");
     // An empty log is rejected too.
     std::fs::create_dir(&log).unwrap();
-    let Err(Error::Storage { message }) = open(directory.path()).await else {
+    let Err(Error::Damaged { message }) = open(directory.path()).await else {
         panic!("opened")
     };
     assert!(message.contains("log"), "{message}");

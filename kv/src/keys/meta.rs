@@ -14,6 +14,7 @@
 //! v                     the cluster version, as last learned
 //! e                     the events that were queued at the last shutdown; absent while the node runs
 //! x                     never has a value
+//! y                     of a store that was emptied: the highest replica id that it never opens, and the damage
 //! r ‖ range id (8) ‖ a  applied position and membership of the replica
 //! r ‖ range id (8) ‖ d  descriptor of the range as applied
 //! r ‖ range id (8) ‖ f  initial members of the range, if it was split off here
@@ -142,6 +143,9 @@ pub const CLUSTER_VERSION: &[u8] = b"v";
 
 /// The events that were queued when the node shut down.
 pub const SAVED_EVENTS: &[u8] = b"e";
+
+/// The mark of a store that was emptied for a rebuild.
+pub const EMPTIED: &[u8] = b"y";
 
 /// The *kind*, or last byte, of the per-range key that holds the applied position.
 pub const APPLIED: u8 = b'a';

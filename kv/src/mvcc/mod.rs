@@ -54,7 +54,6 @@ pub use intent::{CommitProtocolMark, Intent, Outcome, Record};
 pub(crate) use loaded::LoadCommits;
 pub use read::{committed_by, get, newest, newest_in_span, newest_of, newest_stored, version_at};
 pub use scan::VersionScan;
-#[cfg(test)]
 pub(crate) use version::decode_history_key;
 pub use version::{HEADER_LEN, Header, Version, encode_version, history_key};
 pub(crate) use version::{PENDING, history_bound};

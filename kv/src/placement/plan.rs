@@ -141,7 +141,7 @@ pub(super) struct PlanningState<'a> {
     pub(super) placement_config: &'a PlacementConfig,
     pub(super) rules: &'a Rules,
     /// [`PlannerInput::lost`].
-    lost: &'a BTreeSet<(u64, ReplicaId)>,
+    pub(super) lost: &'a BTreeSet<(u64, ReplicaId)>,
     pub(super) node_states: BTreeMap<NodeId, PlannedNode<'a>>,
 }
 
@@ -264,6 +264,10 @@ impl Members {
         let mut kept = self.to_keep.len() + self.to_replace.len();
         if range.descriptor.range == SYSTEM_RANGE {
             kept = kept.min(self.to_keep.len().max(plan.placement_config.replicas));
+        }
+        // Two voters are what `drop_lost_voters` leaves of three, also if the third node then fails.
+        if kept == 2 && plan.node_states.len() > 2 {
+            kept = 3;
         }
         possible.max(round_down_to_odd(kept.min(factor)))
     }
@@ -509,7 +513,8 @@ impl<'a> PlanningState<'a> {
             };
             return Some((ChangeKind::Add(node), why));
         }
-        self.change_voters(range, &members, target)
+        self.drop_lost_voters(range, &members)
+            .or_else(|| self.change_voters(range, &members, target))
     }
 
     /// The best leadership transfer target: by leader preference, then by fewest leaderships.

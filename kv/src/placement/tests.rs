@@ -345,6 +345,28 @@ fn a_member_that_is_lost_is_replaced() {
 }
 
 #[test]
+fn a_lost_member_is_replaced_on_its_own_node_and_two_voters_never_become_one() {
+    for does_node_fail in [false, true] {
+        let mut model = Model::new(3, 3);
+        model.settle();
+        let range = &mut model.planner_input.ranges[2];
+        let voters = range.membership.voters();
+        let lost = *voters.iter().find(|r| **r != range.leader.replica).unwrap();
+        let (number, node) = (range.descriptor.range, range.membership.members[&lost].node);
+        if does_node_fail {
+            range.membership.members.remove(&lost);
+            range.membership.configs[0].remove(&lost);
+            model.planner_input.nodes[node.0 as usize - 1].0.alive = false;
+        }
+        model.planner_input.lost.insert((number, lost));
+        model.settle();
+        let voters = model.planner_input.ranges[2].membership.voters();
+        assert!(!voters.contains(&lost), "{voters:?}");
+        assert_eq!(voters.len(), if does_node_fail { 2 } else { 3 });
+    }
+}
+
+#[test]
 fn decommissioning_moves_replicas_and_draining_moves_only_leaders() {
     let mut model = Model::new(4, 12);
     model.settle();

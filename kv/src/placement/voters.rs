@@ -8,6 +8,24 @@ use crate::cluster::{ChangeKind, RangeReport};
 use crate::placement::plan::{Members, PlanningState, has_caught_up};
 
 impl PlanningState<'_> {
+    /// Removes the voters that their nodes have deleted, if no replacement is under way and those nodes can take one.
+    /// A node holds one replica of a range, so the removal must come first. It costs nothing: a lost voter is silent.
+    pub(super) fn drop_lost_voters(
+        &self,
+        range: &RangeReport,
+        members: &Members,
+    ) -> Option<(ChangeKind, &'static str)> {
+        let all = range.membership.voters();
+        let mut voters = all.clone();
+        voters.retain(|voter| {
+            let node_state = self.node_state(range, *voter);
+            !self.lost.contains(&(range.descriptor.range, *voter))
+                || node_state.is_none_or(|node_state| !node_state.accepts_replicas)
+        });
+        (members.learners.is_empty() && voters != all && voters.contains(&range.leader.replica))
+            .then_some((ChangeKind::Voters(voters), "a node has lost its replica"))
+    }
+
     /// The next step towards `target` voters, and its reason: promotes learners, and removes surplus voters
     /// and misplaced ones (their node has deleted them, or is no longer allowed to hold them). The leader is
     /// never removed: leadership is transferred first.

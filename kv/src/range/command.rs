@@ -16,6 +16,7 @@
 //! abort merge: length (4) ‖ first key ‖ range (8) ‖ generation (8)
 //! resolve: start (8) ‖ length (4) ‖ primary ‖ change of the record ‖ rows as in commit
 //!          ‖ count (4) ‖ { length (4) ‖ key }
+//! capture: id (8) ‖ length (4) ‖ first key ‖ length (4) ‖ end key
 //! load, resolve load: see `bulk::entries`
 //! change of the record: 0, 1 (removed), or 2 ‖ length (4) ‖ record
 //! ```
@@ -28,7 +29,7 @@ use bytes::{Buf, Bytes};
 
 use pontoon_raft::LogPosition;
 
-use crate::keys::{ENGINE_KEY_BYTES_MAX, meta};
+use crate::keys::{ENGINE_KEY_BYTES_MAX, Span, meta};
 use crate::mvcc::{CommitProtocolMark, Replaced, Write};
 use crate::range::bulk::{LoadRows, ResolveLoad};
 use crate::range::descriptor::{Descriptor, Frozen};
@@ -57,6 +58,7 @@ const MARKED_PREWRITE: u8 = 12;
 const CLEAR_OPEN_MARK: u8 = 13;
 const LOAD: u8 = 14;
 const RESOLVE_LOAD: u8 = 15;
+const CAPTURE: u8 = 16;
 // Flags of a committed row; with 0, each replica looks up the replaced version.
 const REPLACES_NOTHING: u8 = 1;
 const REPLACES_VERSION: u8 = 2;
@@ -112,6 +114,8 @@ pub enum Body {
     Load(LoadRows),
     /// Commits or removes pending rows.
     ResolveLoad(ResolveLoad),
+    /// Changes nothing. Each replica keeps a view of the span under this id, for a comparison.
+    Capture(Timestamp, Span),
 }
 
 /// A merge with the right neighbour.
@@ -249,6 +253,7 @@ impl Body {
             | Self::CatalogChange(_)
             | Self::SafePoint(_)
             | Self::Freeze(_)
+            | Self::Capture(..)
             | Self::Unfreeze => None,
         }
     }
@@ -315,6 +320,11 @@ impl Command {
                 put_bytes(&mut to, &frozen.start);
             }
             Body::Unfreeze => {}
+            Body::Capture(id, span) => {
+                to.extend_from_slice(&id.0.to_be_bytes());
+                put_bytes(&mut to, &span.start);
+                put_bytes(&mut to, &span.end);
+            }
             Body::Merge(merge_right) => merge_right.put(&mut to),
             Body::AbortMerge(abort) => {
                 put_bytes(&mut to, &abort.start);
@@ -328,6 +338,11 @@ impl Command {
     /// Whether an encoded command writes or resolves pending rows.
     pub(super) fn is_of_load(encoded: &[u8]) -> bool {
         matches!(encoded, [VERSION, LOAD | RESOLVE_LOAD, ..])
+    }
+
+    /// Whether an encoded command is a [`Body::Capture`].
+    pub(super) fn is_capture(encoded: &[u8]) -> bool {
+        matches!(encoded, [VERSION, CAPTURE, ..])
     }
 
     /// The tag of its body.
@@ -348,6 +363,7 @@ impl Command {
             Body::AbortMerge(_) => ABORT_MERGE,
             Body::Load(_) => LOAD,
             Body::ResolveLoad(_) => RESOLVE_LOAD,
+            Body::Capture(..) => CAPTURE,
         }
     }
 
@@ -392,6 +408,13 @@ impl Command {
             }),
             LOAD => Body::Load(LoadRows::take(&mut from).ok_or(Unreadable)?),
             RESOLVE_LOAD => Body::ResolveLoad(ResolveLoad::take(&mut from).ok_or(Unreadable)?),
+            CAPTURE => Body::Capture(
+                Timestamp(from.try_get_u64().map_err(|_| Unreadable)?),
+                Span {
+                    start: take_bytes(&mut from).ok_or(Unreadable)?,
+                    end: take_bytes(&mut from).ok_or(Unreadable)?,
+                },
+            ),
             _ => return Err(Unreadable),
         };
         if from.is_empty() {

@@ -106,6 +106,7 @@ fn other_commands() -> Vec<(&'static str, Body)> {
         ("split", Body::Split(Split { child: 58, key })),
         ("freeze", Body::Freeze(frozen)),
         ("unfreeze", Body::Unfreeze),
+        ("capture", Body::Capture(Timestamp(5), Span::point(b"k"))),
         ("merge", Body::Merge(merge)),
     ]
 }

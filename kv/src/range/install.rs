@@ -156,22 +156,41 @@ pub(super) fn is_interrupted(engine: &dyn Engine, range: u64) -> Result<bool, Er
 /// opened; blocks on the disk.
 ///
 /// # Errors
-/// [`Error::Storage`] when the snapshot of an interrupted installation is missing or damaged.
+/// [`Error::Damaged`] when the snapshot of an interrupted installation is missing or damaged.
 pub(crate) fn finish(engine: &dyn Engine, spool: &dyn SnapshotSpool) -> Result<(), Error> {
     let (from, to) = meta::ranges();
     let mut rows = engine.snapshot().scan(Space::Meta, from, to, false);
     while let Some((key, mark)) = rows.next()? {
         if let Some((range, meta::INSTALLING)) = meta::decode_range_key(&key) {
-            finish_one(engine, spool, range, mark).map_err(|error| Error::Storage {
-                message: format!(
-                    "range {range} was being replaced by a snapshot, which could not be installed: \
-                     {error}; the store is unusable: check the disk, then restore the directory or \
-                     replace the store"
-                ),
+            let failed = |error| {
+                format!(
+                    "range {range} was being replaced by a snapshot, which could not be installed: {error}"
+                )
+            };
+            let read = read_through(spool, range, mark.clone());
+            read.map_err(|error| Error::Damaged {
+                message: failed(error),
+            })?;
+            let finished = finish_one(engine, spool, range, mark);
+            finished.map_err(|error| Error::Storage {
+                message: failed(error),
             })?;
         }
     }
     spool.keep_only(&[]);
+    Ok(())
+}
+
+/// Checks all chunks of the snapshot that the stored marker `mark` names.
+fn read_through(
+    spool: &dyn SnapshotSpool,
+    range: u64,
+    mut mark: Bytes,
+) -> Result<(), StorageError> {
+    let spool_id = mark.try_get_u64().map_err(|_| snapshot::malformed())?;
+    let chunks = spool.find(GroupId(range), spool_id)?;
+    let mut chunks = chunks.ok_or_else(|| StorageError::new("its file is missing"))?;
+    while chunks.next()?.is_some() {}
     Ok(())
 }
 

@@ -23,6 +23,7 @@ use crate::mvcc::{self, Header, Intent, Replaced};
 use crate::range::bulk::apply::{is_applied_alone, is_ingested, stage_split};
 use crate::range::command::{Body, Command, Merge, Outcome, Prewrite, RecordChange, Split};
 use crate::range::descriptor::Descriptor;
+use crate::range::digest::Capture;
 use crate::range::state::{EventSlots, RangeState, ReplicaEvent, encode_applied, read_applied};
 use crate::range::{install, snapshot};
 use crate::storage::{INGESTED_BYTES_MIN, Lookup, Space, WriteBatch};
@@ -287,6 +288,9 @@ impl RangeMachine {
                 let merge_outcome =
                     meta::merge_outcome(&abort.start, abort.right, abort.generation);
                 effects.batch.put(Space::Meta, merge_outcome, MERGE_ABORTED);
+            }
+            Body::Capture(id, span) => {
+                *self.state.capture.lock() = Some((*id, Capture::take(&self.state, span.clone())));
             }
             Body::Window(bound) => effects.window = effects.window.max(*bound),
             Body::CatalogChange(at) => {
@@ -584,6 +588,7 @@ fn lies_in(body: &Body, span: &Span) -> bool {
         | Body::Unfreeze
         // `stage_merge` checks the bounds itself.
         | Body::Merge(_) => true,
+        Body::Capture(_, captured) => span.covers(captured),
         Body::Load(rows) => span.covers(&rows.span()),
         Body::ResolveLoad(resolve) => span.covers(&resolve.span),
         Body::AbortMerge(abort) => span.contains(&abort.start),

@@ -19,6 +19,7 @@
 //! A multi-range transaction writes intents in each range and records its outcome at one key ([`two_phase`]).
 //!
 //! * `admission`: admission control by free disk space.
+//! * `Capture`: a view by whose digest replicas compare a span. `first_piece`: chooses that span.
 //! * `erase`: physically deletes every version in a replica, outside any transaction, to free disk space.
 //! * `closed`: follower reads at closed timestamps. `many`: multi-key reads.
 //! * `install`: installs Raft snapshots. `stored`: the storage size of a span.
@@ -50,6 +51,7 @@ mod changes;
 mod closed;
 mod command;
 mod descriptor;
+mod digest;
 mod erase;
 mod evaluate;
 mod event_counter;
@@ -81,6 +83,9 @@ pub use command::{AbortMerge, Body, COMMAND_BYTES_MAX, Command, Outcome, VALUE_B
 pub(crate) use command::{Merge, Split};
 pub(crate) use descriptor::SYSTEM_RANGE;
 pub use descriptor::{Descriptor, Frozen};
+#[cfg(test)]
+pub(crate) use digest::Capture;
+pub(crate) use digest::first_piece;
 pub(crate) use erase::{erase, holds_bytes, remove_with_files};
 pub(crate) use evaluate::commit_reading;
 pub use evaluate::{CommitRequest, ReadEntry};

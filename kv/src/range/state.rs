@@ -17,6 +17,7 @@ use crate::keys::{Span, meta};
 use crate::mvcc::DeadSpans;
 use crate::range::change_log::ChangeLog;
 use crate::range::descriptor::Descriptor;
+use crate::range::digest::Capture;
 use crate::range::event_counter::EventCounter;
 use crate::range::heartbeats::TxnHeartbeats;
 use crate::range::intents::Intents;
@@ -50,6 +51,8 @@ pub struct RangeState {
     pub(crate) records: AtomicUsize,
     /// Heartbeats of the transactions whose record belongs in this range.
     pub(crate) heartbeats: TxnHeartbeats,
+    /// The last capture for a comparison, with its id, until the leader asks for its digest.
+    pub(crate) capture: Mutex<Option<(Timestamp, Capture)>>,
     /// The fault that a test injects, if any.
     pub(crate) planted: Planted,
     /// For tests: maximum delay between evaluating and proposing some commands, so that leadership can move
@@ -197,6 +200,7 @@ impl RangeState {
             intents,
             records: AtomicUsize::new(records),
             heartbeats: TxnHeartbeats::default(),
+            capture: Mutex::default(),
             voter_with_full_disk: AtomicU64::new(0),
             #[cfg(test)]
             proposal_delay_ms: AtomicU64::default(),

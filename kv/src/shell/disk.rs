@@ -95,19 +95,27 @@ impl Volume for DirectoryVolume {
     }
 }
 
-/// The numbers of the journal files, `NUMBER.jnl`, in a directory.
-fn journals(directory: &Path) -> io::Result<Vec<u64>> {
-    let number = |entry: io::Result<fs::DirEntry>| {
-        let name = entry.ok()?.file_name();
-        name.to_str()?.strip_suffix(".jnl")?.parse().ok()
-    };
-    Ok(fs::read_dir(directory)?.filter_map(number).collect())
+/// The numbers of the files `NUMBER.EXTENSION` in a directory, in order.
+pub(super) fn numbered_files(directory: &Path, extension: &str) -> io::Result<Vec<u64>> {
+    let mut numbers = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let name = entry?.file_name();
+        let stem = name
+            .to_str()
+            .and_then(|name| name.strip_suffix(extension)?.strip_suffix('.'));
+        numbers.extend(stem.and_then(|stem| stem.parse::<u64>().ok()));
+    }
+    numbers.sort_unstable();
+    Ok(numbers)
 }
 
-/// The journal that fjall writes to, or will write to once the database is opened.
-pub(super) fn newest_journal(directory: &Path) -> io::Result<Option<PathBuf>> {
-    let newest = journals(directory)?.into_iter().max();
-    Ok(newest.map(|number| directory.join(format!("{number}.jnl"))))
+/// The numbers of the journal files in a directory, in order.
+pub(super) fn journals(directory: &Path) -> io::Result<Vec<u64>> {
+    numbered_files(directory, "jnl")
+}
+
+pub(super) fn journal_path(directory: &Path, number: u64) -> PathBuf {
+    directory.join(format!("{number}.jnl"))
 }
 
 /// Evicts a closed database's journals from the page cache, so that recovery does not take the pages of a
@@ -115,19 +123,19 @@ pub(super) fn newest_journal(directory: &Path) -> io::Result<Option<PathBuf>> {
 /// sync.
 pub(crate) fn evict_journals_from_page_cache(directory: &Path) -> io::Result<()> {
     for number in journals(directory)? {
-        evict_from_page_cache(&File::open(directory.join(format!("{number}.jnl")))?);
+        evict_from_page_cache(&File::open(journal_path(directory, number))?);
     }
     Ok(())
 }
 
 /// Replaces the journals in `directory` with an empty one, as fjall does after flushing their
 /// contents. The database must be closed and fully flushed.
-pub(crate) fn restart_journal(directory: &Path) -> io::Result<()> {
+pub(super) fn restart_journal(directory: &Path) -> io::Result<()> {
     let old = journals(directory)?;
     let Some(newest) = old.iter().max() else {
         return Ok(());
     };
-    let path = |number: u64| directory.join(format!("{number}.jnl"));
+    let path = |number: u64| journal_path(directory, number);
     // Create the new one first: without any journal, fjall restarts its sequence numbers.
     File::create_new(path(newest + 1))?.sync_all()?;
     File::open(directory)?.sync_all()?;
@@ -232,7 +240,7 @@ impl JournalSpace {
             preallocated.left = 0;
             preallocated.journal = newest.unwrap_or_default();
         }
-        let path = self.directory.join(format!("{}.jnl", preallocated.journal));
+        let path = journal_path(&self.directory, preallocated.journal);
         let missing = wanted.saturating_sub(preallocated.left);
         let allocated = OpenOptions::new().write(true).open(&path).and_then(|file| {
             // A new journal is sparse and has its full length from the start, so its block count

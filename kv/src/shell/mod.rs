@@ -6,7 +6,7 @@
 //! * `Volume`: the store's file system. `flush_space`: blocks writes whose flush would not fit on it.
 //! * `DiskSensor`: shows the disk's pending operations and errors. `own_thread`: a task apart from the runtime.
 //! * `copy`: copies the directory of a stopped store.
-//! * `journal`: repairs the engine's write-ahead log after a power failure.
+//! * `integrity`: checks the engine's files. `store_files`: the files with which a damaged store is rebuilt.
 //! * `scratch`: temporary files for spilled data. `spool`: the files of incoming Raft snapshots.
 
 #![expect(
@@ -20,10 +20,11 @@ pub(crate) mod copy;
 pub(crate) mod disk;
 pub(crate) mod disk_sensor;
 pub(crate) mod flush_space;
-pub(crate) mod journal;
+pub(crate) mod integrity;
 mod own_thread;
 pub(crate) mod scratch;
 pub(crate) mod spool;
+pub(crate) mod store_files;
 
 pub use disk::Volume;
 pub use disk_sensor::{DiskSample, DiskSensor, PendingIo};
@@ -32,6 +33,7 @@ pub use scratch::{Scratch, ScratchFile};
 use std::fs::{self, File, OpenOptions};
 use std::future::Future;
 use std::io::{self, Read, Seek, Write};
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -266,7 +268,20 @@ impl DataDirectory {
         fs::create_dir_all(path).map_err(|error| cannot("create", path, &error))?;
         let lock = lock(path)?;
         let version = path.join("VERSION");
-        match fs::read_to_string(&version) {
+        let found = fs::read(&version).map(|found| String::from_utf8_lossy(&found).into_owned());
+        let names_a_format = found.as_ref().is_ok_and(|found| {
+            let number = found.trim().strip_prefix("pontoon ");
+            number.is_some_and(|number| number.parse::<NonZeroU32>().is_ok())
+        });
+        match found {
+            // The record shows that this is a store. The cluster version still keeps out an earlier release.
+            _ if !names_a_format && store_files::StoreFiles::new(path).read_node().is_some() => {
+                tracing::warn!(
+                    "{} is damaged or missing, and is written again",
+                    version.display()
+                );
+                write_durably(path, &version, &format_line(FORMAT))?;
+            }
             Ok(found) if known_format(&found) >= Some(FORMAT_MIGRATED) => {}
             // Marked before the first change, so that an older release never opens a migrated store.
             Ok(found) if known_format(&found).is_some() => {
@@ -308,6 +323,11 @@ impl DataDirectory {
     pub(crate) fn join(&self, name: &str) -> PathBuf {
         self.path.join(name)
     }
+}
+
+/// Makes the names in a directory durable.
+fn sync_directory(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
 }
 
 fn lock(path: &Path) -> Result<File, Error> {

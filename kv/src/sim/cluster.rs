@@ -29,8 +29,8 @@ use crate::keys::Key;
 use crate::placement::PlacementConfig;
 use crate::sim::clients::initial_split_keys;
 use crate::sim::clocks::{self, WallClocks};
-use crate::storage::{MemoryEngine, MemoryScratch};
-use crate::store::WatchdogParts;
+use crate::storage::{Engine, MemoryEngine, MemoryScratch, WriteBatch};
+use crate::store::{SpareCheck, WatchdogParts, stage_emptied};
 
 /// Under `Stress::Large`, the delay between taking a commit timestamp and writing the transaction record:
 /// long enough for readers to meet the intents.
@@ -58,6 +58,9 @@ const LATE_MAX_MS: u64 = 1_000;
 /// The maximum delay before a node closes a merged-away range.
 const CLOSES_LATE_MS: u64 = 1_000;
 
+/// How long a node with a damaged store waits for the others; they take 4 s to count it as down.
+const SPARED_WITHIN: Duration = Duration::from_secs(6);
+
 /// The configuration of a simulated cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Shape {
@@ -84,6 +87,8 @@ pub(super) enum Stress {
     Large,
     /// Wall clocks jump, and the nodes compare them.
     Clocks,
+    /// Nodes lose their stores, and replicas are compared.
+    Damage,
 }
 
 impl Shape {
@@ -194,6 +199,12 @@ fn config(shape: Shape) -> DbConfig {
         persist_interval_ms: 300,
         request_timeout_ms: 400,
         txn_bytes_max: 1 << 20,
+        compare_after_ms: 2_000,
+        compare_interval_ms: if shape.stress == Stress::Damage {
+            3_000
+        } else {
+            0
+        },
         ..DbConfig::default()
     }
 }
@@ -643,6 +654,10 @@ impl Cluster {
             let late = &started.router.planted.decides_late_ms;
             late.store(DECIDES_LATE_MS, Ordering::Relaxed);
         }
+        // An emptied store starts without replicas.
+        if let Bug::Protocol(fault) = self.inner.bug {
+            started.router.planted.plant(fault);
+        }
         for replica in started.router.replicas() {
             if matches!(
                 self.stress(),
@@ -654,7 +669,6 @@ impl Cluster {
             if let Bug::Protocol(fault) = self.inner.bug {
                 let (state, oracle) = (replica.state(), &started.store.oracle);
                 for component in [
-                    &started.router.planted,
                     &oracle.planted,
                     &oracle.window().planted,
                     &state.planted,
@@ -698,6 +712,43 @@ impl Cluster {
     /// Makes the disk of a node hang, or work again.
     pub(super) fn set_hanging(&self, node: usize, hangs: bool) {
         self.inner.slots.lock()[node].disk.set_hanging(hangs);
+    }
+
+    /// Stops a node, and starts it again as after damage: with an emptied store if the others can spare it within a
+    /// few seconds, which it returns.
+    pub(super) async fn lose_store(&self, node: usize) -> bool {
+        let Some(db) = self.db(node) else {
+            return false;
+        };
+        self.crash(node).await;
+        let peers = SimPeers {
+            cluster: Arc::downgrade(&self.inner),
+            node,
+            incarnation: self.inner.slots.lock()[node].incarnation,
+        };
+        let router = &db.node().router;
+        let check = SpareCheck {
+            runtime: &router.runtime,
+            peers: &peers,
+            view_cache: &router.view_cache,
+            node: router.id(),
+        };
+        let spared = tokio::time::timeout(SPARED_WITHIN, async {
+            while check.why_needed_while_down().await.is_some() {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        });
+        let is_spared = spared.await.is_ok();
+        if is_spared {
+            let (engine, mut batch) = (MemoryEngine::with_crashes(), WriteBatch::default());
+            stage_emptied("the simulator has lost it", &mut batch);
+            engine.write(batch).and_then(|()| engine.persist()).unwrap();
+            let disk = SimDisk::new(self.draw(0..u64::MAX));
+            let slot = &mut self.inner.slots.lock()[node];
+            (slot.disk, slot.engine, slot.empty) = (disk, Arc::new(engine), true);
+        }
+        self.start(node, false).await;
+        is_spared
     }
 
     /// Partitions a node from the others.

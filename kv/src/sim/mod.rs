@@ -32,6 +32,7 @@
 //! * `bounds` tests that ranges never overlap, `past` historical reads, and `references` foreign keys.
 //! * `table_locks` tests that a migration under a table lock loses no row, and `loads` that loads are atomic.
 //! * `hanging_disks` tests that the other nodes take over from one whose disk hangs.
+//! * `damage` loses stores and changes rows, and tests that the cluster rebuilds them.
 //! * `watcher` checks metadata watches, which deliver the changes of the cluster metadata.
 //! * `written` copies a table by listing the versions that commits have written.
 //! * `events` tests the event log.
@@ -51,6 +52,7 @@ mod check;
 mod clients;
 mod clocks;
 mod cluster;
+mod damage;
 mod deadline;
 mod events;
 mod fence;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,11 +12,13 @@ use tokio::time::Instant;
 
 use crate::db::Db;
 use crate::keys::{self, Span};
+use crate::range::{Capture, Replica};
 use crate::sim::check::check;
 use crate::sim::clients::{
     Client, End, History, Operation, REGISTERS, initial_split_keys, later_split_keys,
 };
 use crate::sim::cluster::{Bug, Cluster, Shape, Stress};
+use crate::sim::damage::compare_sound_replicas;
 use crate::sim::invariants::check_cluster;
 use crate::sim::panics::Panics;
 use crate::sim::watcher::{Watcher, change_metadata};
@@ -200,12 +203,19 @@ pub(super) async fn faults(cluster: &Cluster, seed: u64, until: Instant) {
         tokio::time::sleep(Duration::from_millis(pause_ms)).await;
         let node = rng.random_range(0..cluster.nodes());
         let down = Duration::from_millis(rng.random_range(1..1_200));
+        if stress == Stress::Damage {
+            compare_sound_replicas(cluster);
+            if rng.random_range(0..4) == 0 {
+                cluster.lose_store(node).await;
+                continue;
+            }
+        }
         let (round_trips, range_changes, network_faults) = match stress {
-            Stress::None | Stress::Large => (0, 0, 0),
             Stress::Clocks => {
                 super::clocks::disturb(cluster, node);
                 (2, 0, 0)
             }
+            Stress::None | Stress::Large | Stress::Damage => (0, 0, 0),
             Stress::Moves => (2, 4, 0),
             Stress::LeaderRoundTrips => (9, 0, 0),
             Stress::LossyNetwork => (0, 0, 9),
@@ -370,8 +380,8 @@ fn dump(cluster: &Cluster) -> String {
     text
 }
 
-/// The node of each voter of a range, with the range's span.
-type Members = Vec<(Db, Span)>;
+/// The node of each voter of a range, with the range's span and the replica.
+type Members = Vec<(Db, Span, Arc<Replica>)>;
 
 /// The voters of all ranges if they have applied the same entries; otherwise the first mismatch.
 fn caught_up_voters(nodes: &[Db]) -> Result<Vec<Members>, String> {
@@ -398,7 +408,7 @@ fn caught_up_voters(nodes: &[Db]) -> Result<Vec<Members>, String> {
                     return Err(format!("{replica} of range {range} is behind"));
                 }
                 positions.insert(local.state().applied().position);
-                members.push((node.clone(), span.clone()));
+                members.push((node.clone(), span.clone(), local));
             }
             if positions.len() > 1 {
                 return Err(format!("members of range {range} are at {positions:?}"));
@@ -424,10 +434,16 @@ fn compare(ranges: &[Members]) -> Result<(), String> {
     for members in ranges {
         let rows: Vec<_> = members
             .iter()
-            .map(|(db, span)| live_rows(db, span))
+            .map(|(db, span, _)| live_rows(db, span))
             .collect();
         if rows.windows(2).any(|pair| pair[0] != pair[1]) {
             return Err("the replicas differ".into());
+        }
+        let digest = |(_, span, replica): &(Db, Span, Arc<Replica>)| {
+            Capture::take(replica.state(), span.clone()).digest().ok()
+        };
+        if members.iter().map(digest).collect::<BTreeSet<_>>().len() > 1 {
+            return Err("the digests of the replicas differ".into());
         }
         let mut headers = rows
             .iter()

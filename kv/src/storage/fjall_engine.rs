@@ -1,7 +1,8 @@
 //! [`Engine`] on fjall, an LSM tree. Here a *table* is an SSTable, and the *journal* is fjall's WAL.
 //!
 //! A write leaves its batch in the journal's buffer, unsynced, because the Raft log replays writes lost in a
-//! crash. [`Engine::persist`] syncs. Snapshots are fjall's.
+//! crash. [`Engine::persist`] syncs, and tells the [`Witness`], against which the next start checks the files.
+//! Snapshots are fjall's.
 //!
 //! Disk: running out of space in a write, flush or compaction poisons fjall. So journal blocks are
 //! preallocated ([`JournalSpace`]), and [`Engine::prepare_disk`] reports the space that flushes and
@@ -24,10 +25,10 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::error::Error;
 use crate::keys::{self, ENGINE_KEY_BYTES_MAX};
-use crate::shell::disk::{JournalSpace, evict_journals_from_page_cache, is_full, restart_journal};
+use crate::shell::disk::{JournalSpace, evict_journals_from_page_cache, is_full};
 use crate::shell::disk_sensor::{self, StoreIo};
 use crate::shell::flush_space::FlushSpace;
-use crate::shell::journal::{SyncedMark, cut_unsynced};
+use crate::shell::integrity::{CheckError, TableScope, Witness, check_all_tables, check_files};
 use crate::shell::{DataDirectory, wait_for};
 use crate::storage::engine::{
     Cursor, DiskNeeds, Engine, EngineSnapshot, INGESTED_BYTES_MIN, Space, WriteBatch, bounds,
@@ -36,6 +37,7 @@ use crate::storage::engine::{
 use crate::storage::keyspaces::{Keyspaces, memtable_limit};
 use crate::storage::level_zero::{self, Cost};
 use crate::storage::merged::TreeView;
+use crate::storage::table_checks::{TableChecks, is_damage};
 use crate::storage::{block_cache, estimate};
 
 /// How much memory and how many threads the database may use.
@@ -74,8 +76,8 @@ impl Default for FjallConfig {
 pub struct FjallEngine {
     database: Database,
     spaces: Keyspaces,
-    /// Records how far the journal is synced.
-    synced: SyncedMark,
+    checks: Arc<TableChecks>,
+    witness: Arc<Witness>,
     path: PathBuf,
     journal: JournalSpace,
     /// Blocks writers while the disk has no space for a flush.
@@ -100,7 +102,7 @@ pub struct FjallEngine {
 /// fjall replays the whole journal at startup, including flushed entries: four microseconds per
 /// small commit, for up to 64 MB. If everything is flushed, an empty journal is equivalent.
 struct JournalCleanup {
-    path: PathBuf,
+    witness: Arc<Witness>,
     /// Everything was in tables when the database was flushed, and nothing was written since.
     is_journal_obsolete: AtomicBool,
 }
@@ -108,7 +110,7 @@ struct JournalCleanup {
 impl Drop for JournalCleanup {
     fn drop(&mut self) {
         if self.is_journal_obsolete.load(Ordering::Acquire)
-            && let Err(error) = restart_journal(&self.path)
+            && let Err(error) = self.witness.clear_journals()
         {
             tracing::warn!("could not clear the journal, so the next start takes longer: {error}");
         }
@@ -149,51 +151,46 @@ impl FjallEngine {
     pub(crate) fn open_within(
         directory: Arc<DataDirectory>,
         config: FjallConfig,
+        scope: &TableScope,
     ) -> Result<Self, Error> {
-        let mut engine = Self::open(&directory.join("data"), config)?;
+        let mut engine = Self::open_checking(&directory.join("data"), config, scope)?;
         engine._directory = Some(directory);
         Ok(engine)
     }
 
     /// Opens the database in a directory, creating it when there is none.
+    ///
+    /// # Errors
+    /// [`Error::Damaged`] if a file fails its checks.
     pub fn open(path: &Path, config: FjallConfig) -> Result<Self, Error> {
+        Self::open_checking(path, config, &TableScope::Newest)
+    }
+
+    fn open_checking(path: &Path, config: FjallConfig, scope: &TableScope) -> Result<Self, Error> {
         let fail = |error| storage_error(path, "open", &error);
         if path.exists() {
             evict_journals_from_page_cache(path).map_err(|error| fail(error.into()))?;
         }
-        let open = || {
-            Database::builder(path)
-                .cache_size(config.cache_bytes)
-                .worker_threads(config.workers.max(1))
-                .max_cached_files(Some(config.files_max.max(1)))
-                .max_journaling_size(config.journal_bytes_max.max(JOURNAL_FILE_BYTES))
-                .manual_journal_persist(true)
-                .open()
-        };
-        let database = match open() {
-            Err(fjall::Error::JournalRecovery(hole))
-                if cut_unsynced(path).map_err(|error| fail(error.into()))? =>
-            {
-                tracing::debug!(%hole, "truncated the journal");
-                tracing::info!("recovering the last writes before a crash from the Raft log");
-                open()
-            }
-            opened => opened,
-        };
-        let database = database.map_err(fail)?;
-        let sync = || {
-            let next = database.seqno();
-            database.persist(PersistMode::SyncData).map(|()| next)
-        };
-        let synced = SyncedMark::open(path, sync).map_err(fail)?;
+        let checked = check_files(path, scope)?;
+        let database = Database::builder(path)
+            .cache_size(config.cache_bytes)
+            .worker_threads(config.workers.max(1))
+            .max_cached_files(Some(config.files_max.max(1)))
+            .max_journaling_size(config.journal_bytes_max.max(JOURNAL_FILE_BYTES))
+            .manual_journal_persist(true)
+            .open();
+        let database = database.map_err(|error| open_error(path, &error))?;
         let memtable_bytes = config.memtable_bytes.max(1 << 20);
-
         let spaces = Keyspaces::open(&database, memtable_bytes).map_err(fail)?;
+        database.persist(PersistMode::SyncData).map_err(fail)?;
+        let (in_tables, seqno) = (spaces.seqno_in_tables(), database.seqno());
+        let witness = Arc::new(checked.start_witness(in_tables, seqno, || spaces.versions())?);
         let directory = path.to_path_buf();
         Ok(Self {
             database,
+            checks: Arc::new(TableChecks::new(spaces.all().map(Keyspace::clone).into())),
             spaces,
-            synced,
+            witness: Arc::clone(&witness),
             path: path.to_path_buf(),
             journal: JournalSpace::new(path),
             flushes: FlushSpace::new(move || fs2::available_space(&directory).ok()),
@@ -203,11 +200,24 @@ impl FjallEngine {
             journals_max: (config.journal_bytes_max / JOURNAL_FILE_BYTES) as usize + 2,
             rewritten_bytes: AtomicU64::new(0),
             journal_cleanup: JournalCleanup {
-                path: path.to_path_buf(),
+                witness,
                 is_journal_obsolete: AtomicBool::new(false),
             },
             _directory: None,
         })
+    }
+}
+
+/// Names the damaged file, if that is what keeps fjall from opening the database.
+fn open_error(path: &Path, error: &fjall::Error) -> Error {
+    if !is_damage(error) {
+        return storage_error(path, "open", error);
+    }
+    match check_all_tables(path) {
+        Err(CheckError::Damaged(damage)) => damage.into(),
+        _ => Error::Damaged {
+            message: format!("{} is damaged: {error}", path.display()),
+        },
     }
 }
 
@@ -243,16 +253,26 @@ fn storage_error(path: &Path, action: &str, error: &fjall::Error) -> Error {
     }
 }
 
-pub(super) fn read_error(error: &fjall::Error) -> Error {
-    if let fjall::Error::Io(io) | fjall::Error::Storage(fjall::LsmError::Io(io)) = error {
-        disk_sensor::note_error("read the store", io);
-    }
-    Error::Storage {
-        message: format!("could not read the data of the store: {error}"),
-    }
-}
-
 impl FjallEngine {
+    /// The checks of its tables.
+    pub(crate) fn table_checks(&self) -> &TableChecks {
+        &self.checks
+    }
+
+    /// Notes and converts an error of the open database.
+    fn failed(&self, action: &str, error: &fjall::Error) -> Error {
+        self.checks.note_write_error(error);
+        storage_error(&self.path, action, error)
+    }
+
+    /// Frees the space of the journals that fjall has deleted, which the witness holds until the next sync.
+    fn release_deleted_journals(&self) -> Result<(), Error> {
+        match self.witness.journal_count() > self.database.journal_count() {
+            true => self.persist(),
+            false => Ok(()),
+        }
+    }
+
     /// Whether a keyspace has at least `tables` level-0 tables while a compaction runs. Without a
     /// running compaction the count may not drop until the next flush, so callers must not wait for
     /// it.
@@ -314,7 +334,7 @@ impl FjallEngine {
     fn flush_memtables(&self) -> Result<(), Error> {
         self.spaces.all().into_iter().try_for_each(|space| {
             let flushed = space.rotate_memtable_and_wait();
-            flushed.map_err(|error| storage_error(&self.path, "flush", &error))
+            flushed.map_err(|error| self.failed("flush", &error))
         })
     }
 
@@ -323,7 +343,7 @@ impl FjallEngine {
     /// Invariant: when the tables are added, the journal is synced and the keyspace's memtables are empty. fjall
     /// would flush them without a sync, so that a crash kept a batch in this keyspace and lost it in the others.
     fn write_tables(&self, keyspace: &Keyspace, rows: &[(Bytes, Bytes)]) -> Result<(), Error> {
-        let fail = |error| storage_error(&self.path, "write", &error);
+        let fail = |error| self.failed("write", &error);
         let empty_level_zero = |allowed| {
             let snapshots = &self.database.supervisor.snapshot_tracker;
             level_zero::empty(keyspace, allowed, snapshots.get_seqno_safe_to_gc()).map_err(fail)
@@ -346,7 +366,13 @@ impl FjallEngine {
             // Also reports a flush that has failed.
             self.persist()?;
             if wait_for(FLUSH_ACCOUNTING_TIMEOUT, is_flushed) {
-                return tables.finish().map_err(fail);
+                self.witness
+                    .begin_ingestion()
+                    .map_err(|error| fail(error.into()))?;
+                let finished = tables.finish().map_err(fail);
+                self.witness
+                    .end_ingestion(self.database.seqno(), || self.spaces.versions());
+                return finished;
             }
         }
     }
@@ -358,7 +384,8 @@ impl FjallEngine {
     /// the newest table may have been removed.
     fn delete_unused_files(&self) -> Result<(), Error> {
         self.touch(&Space::ALL)?;
-        self.flush_memtables()
+        self.flush_memtables()?;
+        self.release_deleted_journals()
     }
 
     /// Gives each of the keyspaces something to flush, without changing data.
@@ -381,7 +408,7 @@ impl Engine for FjallEngine {
             .spaces
             .of(space)
             .get(key)
-            .map_err(|error| read_error(&error))?;
+            .map_err(|error| self.checks.read_error(&error))?;
         Ok(value.map(Bytes::from))
     }
 
@@ -390,6 +417,7 @@ impl Engine for FjallEngine {
         Box::new(Snapshot {
             snapshot,
             spaces: self.spaces.clone(),
+            checks: Arc::clone(&self.checks),
             newest,
         })
     }
@@ -421,7 +449,7 @@ impl Engine for FjallEngine {
         self.journal_cleanup
             .is_journal_obsolete
             .store(false, Ordering::Release);
-        written.map_err(|error| storage_error(&self.path, "write", &error))
+        written.map_err(|error| self.failed("write", &error))
     }
 
     fn ingest(&self, space: Space, rows: &[(Bytes, Bytes)]) -> Result<(), Error> {
@@ -475,8 +503,9 @@ impl Engine for FjallEngine {
         self.syncs.fetch_add(1, Ordering::AcqRel);
         let synced = self.database.persist(PersistMode::SyncData);
         self.syncs.fetch_sub(1, Ordering::AcqRel);
-        let marked = synced.and_then(|()| Ok(self.synced.set(next)?));
-        marked.map_err(|error| storage_error(&self.path, "sync", &error))
+        synced.map_err(|error| self.failed("sync", &error))?;
+        self.witness.advance(next, || self.spaces.versions());
+        Ok(())
     }
 
     fn flush(&self) -> Result<(), Error> {
@@ -486,6 +515,8 @@ impl Engine for FjallEngine {
         let nothing_left = wait_for(FLUSH_ACCOUNTING_TIMEOUT, || {
             self.database.write_buffer_size() == 0
         });
+        // Without the journal, only the new versions hold the writes.
+        self.persist()?;
         self.journal_cleanup
             .is_journal_obsolete
             .store(nothing_left, Ordering::Release);
@@ -504,18 +535,20 @@ impl Engine for FjallEngine {
     }
 
     fn release_stale(&self) -> Result<(), Error> {
+        self.release_deleted_journals()?;
         let has_former = |space: &&Keyspace| space.tree.version_free_list_len() > 0;
         for space in self.spaces.all().into_iter().filter(has_former) {
             let oldest = self.advance_watermark();
             // `maintenance` keeps the tree version that a snapshot at `oldest` reads, and all later ones.
             let mut versions = space.tree.get_version_history_lock();
             let dropped = versions.maintenance(space.path(), oldest);
-            dropped.map_err(|error| storage_error(&self.path, "clean", &error.into()))?;
+            dropped.map_err(|error| self.failed("clean", &error.into()))?;
         }
         Ok(())
     }
 
     fn release_journals(&self) -> Result<(), Error> {
+        self.release_deleted_journals()?;
         if self.database.journal_count() <= self.journals_max || !self.flush_fits() {
             return Ok(());
         }
@@ -526,7 +559,7 @@ impl Engine for FjallEngine {
         self.touch(&idle)?;
         for space in idle {
             let sealed = self.spaces.of(space).rotate_memtable();
-            sealed.map_err(|error| storage_error(&self.path, "flush", &error))?;
+            sealed.map_err(|error| self.failed("flush", &error))?;
         }
         Ok(())
     }
@@ -549,7 +582,7 @@ impl Engine for FjallEngine {
         }
         let tree = &self.spaces.of(space).tree;
         let dropped = tree.drop_range::<&[u8], _>(bounds(start, end));
-        dropped.map_err(|error| storage_error(&self.path, "write", &error.into()))
+        dropped.map_err(|error| self.failed("write", &error.into()))
     }
 
     fn shrink(&self, spare_bytes: u64) -> Result<(), Error> {
@@ -568,7 +601,7 @@ impl Engine for FjallEngine {
                 self.rewritten_bytes.store(bytes, Ordering::Release);
                 let compacted = space.major_compact();
                 self.rewritten_bytes.store(0, Ordering::Release);
-                compacted.map_err(|error| storage_error(&self.path, "merge", &error))?;
+                compacted.map_err(|error| self.failed("merge", &error))?;
                 self.delete_unused_files()?;
             }
         }
@@ -588,7 +621,7 @@ impl Engine for FjallEngine {
     fn span_bytes(&self, space: Space, start: &[u8], end: &[u8]) -> Result<u64, Error> {
         let keyspace = self.spaces.of(space);
         let in_files = estimate::in_files(keyspace, start, end);
-        let in_files = in_files.map_err(|error| read_error(&error.into()))?;
+        let in_files = in_files.map_err(|error| self.checks.read_error(&error.into()))?;
         if in_files < ESTIMATED_BYTES_MIN || !(1..=ENGINE_KEY_BYTES_MAX).contains(&start.len()) {
             return count_bytes(&*self.snapshot(), space, start, end);
         }
@@ -615,6 +648,7 @@ impl Engine for FjallEngine {
 struct Snapshot {
     snapshot: fjall::Snapshot,
     spaces: Keyspaces,
+    checks: Arc<TableChecks>,
     newest: Option<TreeView>,
 }
 
@@ -625,7 +659,9 @@ impl EngineSnapshot for Snapshot {
         }
         let _io = disk_sensor::mark(StoreIo::Read);
         let value = self.snapshot.get(self.spaces.of(space), key);
-        Ok(value.map_err(|error| read_error(&error))?.map(Bytes::from))
+        Ok(value
+            .map_err(|error| self.checks.read_error(&error))?
+            .map(Bytes::from))
     }
 
     fn scan(&self, space: Space, start: &[u8], end: &[u8], reverse: bool) -> Box<dyn Cursor> {
@@ -633,7 +669,7 @@ impl EngineSnapshot for Snapshot {
             && let Some(rows) = self
                 .newest
                 .as_ref()
-                .and_then(|view| view.scan(start, end, reverse))
+                .and_then(|view| view.scan((start, end), reverse, &self.checks))
         {
             return rows;
         }
@@ -642,6 +678,7 @@ impl EngineSnapshot for Snapshot {
         Box::new(FjallCursor {
             rows: Mutex::new(rows),
             reverse,
+            checks: Arc::clone(&self.checks),
         })
     }
 }
@@ -650,6 +687,7 @@ struct FjallCursor {
     /// Never locked: it makes the cursor `Sync`, which fjall's iterator is not.
     rows: Mutex<fjall::Iter>,
     reverse: bool,
+    checks: Arc<TableChecks>,
 }
 
 impl FjallCursor {
@@ -668,14 +706,18 @@ impl Cursor for FjallCursor {
         let Some(guard) = self.step() else {
             return Ok(None);
         };
-        let (key, value) = guard.into_inner().map_err(|error| read_error(&error))?;
+        let (key, value) = guard
+            .into_inner()
+            .map_err(|error| self.checks.read_error(&error))?;
         Ok(Some((Bytes::from(key), Bytes::from(value))))
     }
 
     fn for_each(&mut self, visit: &mut dyn FnMut(&[u8], &[u8]) -> bool) -> Result<bool, Error> {
         let _io = disk_sensor::mark(StoreIo::Scan);
         while let Some(guard) = self.step() {
-            let (key, value) = guard.into_inner().map_err(|error| read_error(&error))?;
+            let (key, value) = guard
+                .into_inner()
+                .map_err(|error| self.checks.read_error(&error))?;
             if !visit(&key, &value) {
                 return Ok(true);
             }

@@ -5,8 +5,9 @@
 
 use fjall::config::{BlockSizePolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry};
 use fjall::config::{BloomConstructionPolicy, PartitioningPolicy, PinningPolicy};
-use fjall::{CompressionType, Database, Keyspace, KeyspaceCreateOptions};
+use fjall::{AbstractTree, CompressionType, Database, Keyspace, KeyspaceCreateOptions};
 
+use crate::shell::integrity::Versions;
 use crate::storage::engine::Space;
 
 /// The memtable size of the keyspaces whose entries are soon overwritten or deleted, so that most of them
@@ -51,6 +52,20 @@ impl Keyspaces {
     /// In the order of [`Space::ALL`].
     pub(super) fn all(&self) -> [&Keyspace; Space::ALL.len()] {
         Space::ALL.map(|space| self.of(space))
+    }
+
+    /// The current version of each keyspace, which is durable.
+    pub(super) fn versions(&self) -> Versions {
+        let version = |space: &Keyspace| (space.id(), space.tree.current_version().id());
+        self.all().into_iter().map(version).collect()
+    }
+
+    /// The highest sequence number in the tables.
+    pub(super) fn seqno_in_tables(&self) -> Option<u64> {
+        let highest = self
+            .all()
+            .map(|space| space.tree.get_highest_persisted_seqno());
+        highest.into_iter().max().flatten()
     }
 }
 

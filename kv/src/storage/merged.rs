@@ -15,7 +15,7 @@ use lsm_tree::{AbstractTree, InternalValue, Memtable, SeqNo, Table, UserKey, Val
 use parking_lot::Mutex;
 
 use super::engine::Cursor;
-use super::fjall_engine::read_error;
+use super::table_checks::TableChecks;
 use crate::error::Error;
 use crate::keys::ENGINE_KEY_BYTES_MAX;
 use crate::shell::disk_sensor::{self, StoreIo};
@@ -190,6 +190,7 @@ struct MergedCursor {
     extent: Extent,
     /// Those that have not ended. Never locked: it makes the cursor `Sync`.
     runs: Mutex<Vec<RunCursor>>,
+    checks: Arc<TableChecks>,
 }
 
 impl MergedCursor {
@@ -202,7 +203,10 @@ impl MergedCursor {
             } else {
                 run.next_ascending(extent)
             };
-            (run.head, run.is_passed) = (next.map_err(|error| read_error(&error.into()))?, false);
+            (run.head, run.is_passed) = (
+                next.map_err(|error| self.checks.read_error(&error.into()))?,
+                false,
+            );
         }
         runs.retain(|run| run.head.is_some());
         let heads = runs
@@ -266,7 +270,7 @@ impl Cursor for MergedCursor {
             // A loaded table is usually one run, which needs no merge.
             if let ([only], false) = (self.runs.get_mut().as_mut_slice(), self.extent.reverse) {
                 let more = only.visit_ascending(&self.extent, visit);
-                if more.map_err(|error| read_error(&error.into()))? {
+                if more.map_err(|error| self.checks.read_error(&error.into()))? {
                     return Ok(true);
                 }
                 self.runs.get_mut().clear();
@@ -329,7 +333,12 @@ impl TreeView {
     }
 
     /// `None` if a bound is empty or longer than any key; lsm-tree panics on those.
-    pub(super) fn scan(&self, start: &[u8], end: &[u8], reverse: bool) -> Option<Box<dyn Cursor>> {
+    pub(super) fn scan(
+        &self,
+        (start, end): (&[u8], &[u8]),
+        reverse: bool,
+        checks: &Arc<TableChecks>,
+    ) -> Option<Box<dyn Cursor>> {
         if ![start, end]
             .iter()
             .all(|bound| (1..=ENGINE_KEY_BYTES_MAX).contains(&bound.len()))
@@ -356,6 +365,7 @@ impl TreeView {
         Some(Box::new(MergedCursor {
             runs: Mutex::new(runs.collect()),
             extent,
+            checks: Arc::clone(checks),
         }))
     }
 }
@@ -420,7 +430,13 @@ mod tests {
                         .filter(|(key, _)| (&start..&end).contains(&key)),
                 );
                 for reverse in [false, true] {
-                    let mut cursor = view.scan(&start, &end, reverse).unwrap();
+                    let mut cursor = view
+                        .scan(
+                            (&start, &end),
+                            reverse,
+                            &Arc::new(TableChecks::new(Vec::new())),
+                        )
+                        .unwrap();
                     let found = std::iter::from_fn(|| cursor.next().unwrap())
                         .map(|(key, value)| (key.to_vec(), value.to_vec()));
                     assert_eq!(

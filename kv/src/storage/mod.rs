@@ -19,6 +19,7 @@
 //! * `DiskStats`: the free space and the state of the `DiskBudget`, for metrics and other users of the disk.
 //! * `merged`: scans the newest versions without stepping over overwritten entries.
 //! * `estimate`: the approximate size of a span. `scratch`: in-memory temporary files.
+//! * `table_checks`: finds a damaged table. `TablePosition`: the progress of a pass over all tables.
 //! * `level_zero`: keeps ingested tables out of the compactions of flushed ones.
 //! * `block_cache`: empties the block cache of fjall, the LSM tree library behind `FjallEngine`.
 //! * `COMMIT_AMPLIFICATION`: the bytes of disk that one committed byte may take.
@@ -37,6 +38,7 @@ mod memory_engine;
 mod merged;
 mod row_cache;
 mod scratch;
+mod table_checks;
 
 pub use checked_scratch::CheckedScratch;
 pub use disk_budget::{
@@ -49,6 +51,9 @@ pub use lookup::Lookup;
 pub use memory_engine::MemoryEngine;
 pub use row_cache::RowCache;
 pub use scratch::MemoryScratch;
+pub(crate) use table_checks::TablePosition;
 
+#[cfg(test)]
+mod damage_tests;
 #[cfg(test)]
 mod tests;

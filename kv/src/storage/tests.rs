@@ -186,7 +186,7 @@ fn the_journal_is_truncated_at_a_hole_in_its_unsynced_tail() {
 fn a_hole_in_the_synced_journal_fails_the_open() {
     let directory = tempfile::tempdir().unwrap();
     let opened = open_with_a_hole(directory.path(), true);
-    assert!(matches!(opened.err(), Some(Error::Storage { .. })));
+    assert!(matches!(opened.err(), Some(Error::Damaged { .. })));
 }
 
 #[test]
@@ -233,7 +233,7 @@ fn a_flushed_engine_leaves_no_journal_to_read() {
     assert_eq!(engine.get(Space::Newest, b"a").unwrap().unwrap(), "5");
 }
 
-fn copy_directory(from: &Path, to: &Path) {
+pub(super) fn copy_directory(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();
@@ -253,11 +253,13 @@ fn memtables_from_before_a_kill_are_flushed() {
     let open = |path: &Path| FjallEngine::open(path, FjallConfig::default()).unwrap();
     let (killed, run) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     drop(open(killed.path()));
+    // It knows nothing of the journals that are put beside it.
+    std::fs::remove_file(killed.path().join("witness")).unwrap();
     for n in 0..JOURNALS {
         // A process that has just begun a journal, and is killed before it has flushed anything.
         let run = run.path().join(n.to_string());
         copy_directory(killed.path(), &run);
-        let journal = format!("{}.jnl", 1_000 + u64::from(n));
+        let journal = format!("{}.jnl", 1 + n);
         std::fs::File::create_new(run.join(&journal)).unwrap();
         let engine = open(&run);
         put(&engine, &[n], b"1");

@@ -107,6 +107,22 @@ impl Store {
         }
     }
 
+    /// A replica id above all that have been used.
+    pub(super) async fn draw_replica_id(&self) -> Result<ReplicaId, Error> {
+        // Bootstrap replicas do not take their ids from the counter: each has the id of its node. So the
+        // counter starts above every id that such a node can have.
+        let first = 1 + self
+            .router
+            .view_cache
+            .highest_node()
+            .0
+            .max(INITIAL_MEMBERS_MAX);
+        let number = self
+            .txn_context
+            .next_number(keys::next_replica_key(), first);
+        number.await.map(ReplicaId)
+    }
+
     /// Asks `node` to create an empty replica.
     async fn prepare_member(&self, replica: &Replica, node: NodeId) -> Result<Peer, Refusal> {
         let status = replica.group().status();
@@ -123,21 +139,9 @@ impl Store {
         if !self.router.view_cache.holds_data(node) {
             return Err(refuse(format!("{node} does not have the data role")));
         }
-        // Bootstrap replicas do not take their ids from the counter: each has the id of its node. So the
-        // counter starts above every id that such a node can have.
-        let first = 1 + self
-            .router
-            .view_cache
-            .highest_node()
-            .0
-            .max(INITIAL_MEMBERS_MAX);
-        let number = self
-            .txn_context
-            .next_number(keys::next_replica_key(), first)
-            .await?;
         let opening = OpenReplica {
             descriptor: replica.state().descriptor(),
-            replica: ReplicaId(number),
+            replica: self.draw_replica_id().await?,
         };
         if node == self.router.me.node_store.node {
             return Err(refuse(format!("{node} has a replica already")));

@@ -49,6 +49,8 @@ impl Store {
     /// Raises the safe point of the ranges inside `span` to `at`, and schedules the erasure of their
     /// versions. Returns whether both are complete on this node.
     pub(crate) async fn discard_local(&self, span: Span, at: Timestamp) -> Result<bool, Error> {
+        self.reclaim
+            .note_discarding(span.clone(), self.runtime.monotonic());
         let mut are_safe_points_raised = true;
         for replica in self.router.replicas() {
             let state = replica.state();

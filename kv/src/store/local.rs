@@ -17,7 +17,9 @@ use crate::shell::{Runtime, Volume};
 use crate::storage::{DiskBudget, Engine};
 use crate::store::reclaim::Reclaim;
 use crate::store::replicas::ReplicaOpener;
-use crate::store::{FullNodes, disk, gc, memory, merges, reclaim, sizes, splits, vacate};
+use crate::store::{
+    FullNodes, compare, disk, gc, memory, merges, rebuild, reclaim, sizes, splits, vacate,
+};
 use crate::txn::TxnContext;
 
 /// Owns the engine, the Raft host and the life cycle of a node's replicas.
@@ -42,6 +44,8 @@ pub struct Store {
     pub(crate) opener: ReplicaOpener,
     /// Held while a replica is opened or closed.
     pub(crate) replica_mutex: tokio::sync::Mutex<()>,
+    /// Held while this node compares a piece of a range that it leads.
+    pub(crate) comparison_mutex: tokio::sync::Mutex<()>,
     /// Dropped last: it holds the lock on the data directory, which also contains the log.
     pub(crate) engine: Arc<dyn Engine>,
 }
@@ -63,6 +67,13 @@ impl Store {
             runtime.spawn(sizes::split_ranges(store())),
             runtime.spawn(merges::resolve_frozen_ranges(store())),
         ];
+        if self.router.peers.is_some() {
+            tasks.push(runtime.spawn(rebuild::follow_rebuild(store())));
+            tasks.push(runtime.spawn(compare::drop_stale_captures(store())));
+            if self.router.config.compare_interval_ms > 0 {
+                tasks.push(runtime.spawn(compare::compare_in_background(store())));
+            }
+        }
         if !self.router.roles().data {
             tasks.push(runtime.spawn(vacate::log_remaining_replicas(store())));
         }

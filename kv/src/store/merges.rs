@@ -166,6 +166,12 @@ impl Store {
         if self.runtime.timeout(FREEZE_TIMEOUT, frozen).await.is_none() {
             return Err(refuse(format!("range {} is behind", wanted.range)));
         }
+        // A damaged replica may have frozen while it was being removed. From now on that is refused.
+        drop(self.replica_mutex.lock().await);
+        let current = self.router.ranges.of(wanted.range);
+        if !current.is_some_and(|current| Arc::ptr_eq(&current, &replica)) {
+            return Err(refuse(format!("range {} is not local", wanted.range)));
+        }
         Ok(self.sync_engine().await?)
     }
 

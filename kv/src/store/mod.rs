@@ -5,6 +5,8 @@
 //! hold the replicas.
 //!
 //! * `change`: executes changes of a range's membership, leader and bounds.
+//! * `compare`: compares replicas. `rebuild`: follows the rebuild of a store that `stage_emptied` has marked.
+//! * `SpareCheck`: whether the cluster can do without a node's replicas.
 //! * `drain`: transfers leaderships before shutdown.
 //! * `vacate`: logs progress while replicas move off a node without the `data` role.
 //! * `discard`: erases all versions of a span. `reclaim`: returns space to the file system.
@@ -16,6 +18,7 @@
 //! * `ReplicaOrigin`: the id of a stored replica, unless it is being removed.
 
 mod change;
+mod compare;
 mod discard;
 mod disk;
 mod disk_faults;
@@ -25,6 +28,7 @@ mod gc;
 mod local;
 mod memory;
 mod merges;
+mod rebuild;
 mod reclaim;
 mod replicas;
 mod report;
@@ -35,6 +39,7 @@ mod watchdog;
 
 pub(crate) use full_disks::FullNodes;
 pub use local::Store;
+pub(crate) use rebuild::{SpareCheck, stage_emptied};
 pub(crate) use replicas::{ReplicaOpener, ReplicaOrigin, open_error};
 pub use report::RangeMetrics;
 pub use watchdog::WatchdogParts;

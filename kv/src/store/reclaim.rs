@@ -28,6 +28,10 @@ const FILLING_WAIT_MAX: Duration = Duration::from_secs(15);
 /// The polling interval of that wait.
 const FILLING_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// A span counts as being discarded for this long after the last request, which its caller repeats until all nodes
+/// have erased it.
+const DISCARDING_FOR: Duration = Duration::from_secs(3_600);
+
 /// State shared by the jobs.
 #[derive(Debug, Default)]
 pub(crate) struct Reclaim {
@@ -35,6 +39,8 @@ pub(crate) struct Reclaim {
     /// have reached first.
     to_erase: Mutex<BTreeMap<Span, Timestamp>>,
     erase_requested: Notify,
+    /// The spans that are being discarded, each with the time of its last request.
+    discarding: Mutex<BTreeMap<Span, Duration>>,
     file_removal_requested: Notify,
     /// Number of jobs inside `Store::with_space`.
     running: AtomicUsize,
@@ -48,6 +54,22 @@ impl Reclaim {
     pub(super) fn request_erase(&self, span: Span, at: Timestamp) {
         self.to_erase.lock().insert(span, at);
         self.erase_requested.notify_one();
+    }
+
+    /// Notes a request to discard a span, which makes its replicas differ until all have erased it.
+    pub(super) fn note_discarding(&self, span: Span, now: Duration) {
+        let mut discarding = self.discarding.lock();
+        discarding.retain(|_, at| now < *at + DISCARDING_FOR);
+        discarding.insert(span, now);
+    }
+
+    /// Whether some keys of `span` are being discarded.
+    pub(super) fn is_discarding(&self, span: &Span, now: Duration) -> bool {
+        let discarding = self.discarding.lock();
+        let mut recent = discarding
+            .iter()
+            .filter(|(_, at)| now < **at + DISCARDING_FOR);
+        recent.any(|(discarded, _)| discarded.intersection(span).is_some())
     }
 
     /// Schedules the removal of unused Raft log and engine files.

@@ -29,7 +29,7 @@ use crate::range::{
 };
 use crate::shell::Runtime;
 use crate::storage::{DiskBudget, Engine, Space, WriteBatch};
-use crate::store::Store;
+use crate::store::{Store, rebuild};
 
 /// The dependencies for opening a replica.
 #[derive(Clone)]
@@ -124,7 +124,8 @@ fn decode_joined(mut stored: &[u8]) -> Result<(ReplicaId, Descriptor), Error> {
 fn tombstone_of(engine: &dyn Engine, range: u64) -> Result<Option<ReplicaId>, Error> {
     let stored = engine.get(Space::Meta, &meta::removed_replica(range))?;
     let number = stored.map(|mut stored| stored.try_get_u64().map_err(|_| Malformed));
-    Ok(number.transpose()?.map(ReplicaId))
+    let of_range = number.transpose()?.map(ReplicaId);
+    Ok(of_range.max(rebuild::closed_up_to(engine)?))
 }
 
 /// The ranges that were merged away but still have a Raft log.
@@ -467,6 +468,21 @@ impl Store {
         self.close(range, replica).await
     }
 
+    /// Permanently closes a replica that is still a member of its range, because its rows are wrong.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] if it is frozen: the merge may rely on it.
+    pub(crate) async fn remove_damaged(&self, range: u64, replica: ReplicaId) -> Result<(), Error> {
+        let _guard = self.replica_mutex.lock().await;
+        match self.router.ranges.of(range) {
+            Some(local) if local.state().is_frozen() => Err(Error::Unavailable {
+                message: format!("range {range} is about to be merged"),
+            }),
+            Some(_) => self.close(range, replica).await,
+            None => Ok(()),
+        }
+    }
+
     /// Writes a tombstone for the ids up to `replica`, and deletes the range's log and data, unless a newer
     /// replica is here. The caller holds `replica_mutex`.
     async fn close(&self, range: u64, replica: ReplicaId) -> Result<(), Error> {
@@ -569,7 +585,12 @@ fn unclaimed(engine: &dyn Engine, range: u64, span: Span) -> Result<Vec<Span>, E
 }
 
 pub(crate) fn open_error(error: &OpenError) -> Error {
-    Error::Storage {
-        message: error.to_string(),
+    match error {
+        OpenError::LogBehindData { .. } | OpenError::DataBehindLog { .. } => Error::Damaged {
+            message: format!("the folders raftlog and data of the store do not match: {error}"),
+        },
+        _ => Error::Storage {
+            message: error.to_string(),
+        },
     }
 }

@@ -180,10 +180,10 @@ async fn health(query: &str, sources: &PageSources) -> Page {
     let scope = parts.find_map(|part| part.strip_prefix("scope="));
     let scope = scope.unwrap_or("node");
     if let Some(own) = diagnosis.troubles.get(&node.id())
-        && own.disables_disk()
+        && (own.disables_disk() || own.is_damaged())
         && matches!(scope, "node" | "read" | "write")
     {
-        // A probe would block on the disk.
+        // A probe would block on the disk, or miss the damage.
         let serves = scope == "node" && !own.is_withdrawn;
         return Page::text(if serves { OK } else { UNAVAILABLE }, problem);
     }

@@ -248,6 +248,10 @@ pub(crate) struct NodeArguments {
     /// say; for when they lock everybody out.
     #[arg(long)]
     pub(crate) trust_loopback: bool,
+    /// Starts although files with rows are damaged, and leaves the store as it is, so that the rest can be
+    /// dumped. Statements that read the damage fail.
+    #[arg(long)]
+    pub(crate) allow_damage: bool,
     /// File with the first password of the role postgres, used if that has none. The variable
     /// PONTOON_PASSWORD does the same.
     #[arg(long, value_name = "FILE")]

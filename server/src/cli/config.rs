@@ -89,6 +89,7 @@ impl NodeConfig {
             },
             join_token,
             trusts_loopback: args.trust_loopback || file.trust_loopback.unwrap_or(false),
+            allows_damage: args.allow_damage || file.allow_damage.unwrap_or(false),
             first_password: first_password(
                 args.password_file.clone().or(file.password_file).as_deref(),
             )?,

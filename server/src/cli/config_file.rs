@@ -29,6 +29,7 @@ pub(super) struct File {
     pub(super) role: Option<Vec<Role>>,
     pub(super) insecure: Option<bool>,
     pub(super) trust_loopback: Option<bool>,
+    pub(super) allow_damage: Option<bool>,
     pub(super) password_file: Option<PathBuf>,
     pub(super) tls_client_ca: Option<PathBuf>,
     pub(super) tls_cert: Option<PathBuf>,

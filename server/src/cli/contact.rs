@@ -199,9 +199,19 @@ impl Contact {
         overview: &Overview,
         call: Call,
     ) -> Result<Option<CallAnswer>, Failure> {
-        let coordinator = overview.view.coordinator;
+        self.call_node(overview, overview.view.coordinator, call)
+            .await
+    }
+
+    /// The same for any node of `overview`; `None` if it does not lead what the request is about.
+    pub(super) async fn call_node(
+        &self,
+        overview: &Overview,
+        node: NodeId,
+        call: Call,
+    ) -> Result<Option<CallAnswer>, Failure> {
         let mut rows = overview.view.nodes.iter().map(|status| &status.row);
-        let row = rows.find(|row| row.node_store.node == coordinator);
+        let row = rows.find(|row| row.node_store.node == node);
         let address = row.map_or_else(|| self.host.clone(), |row| row.rpc.clone());
         let called = self.network.call(Recipient::Address(address.clone()), call);
         let reason = match self
@@ -216,8 +226,13 @@ impl Contact {
             Ok(Err(error)) => error.to_string(),
             Err(_) => "it does not answer".to_owned(),
         };
+        let role = if node == overview.view.coordinator {
+            "the coordinator "
+        } else {
+            ""
+        };
         Err(Failure::Message(format!(
-            "cannot reach the coordinator {coordinator} at {address}: {reason}"
+            "cannot reach {role}{node} at {address}: {reason}"
         )))
     }
 

@@ -15,6 +15,7 @@ mod args;
 mod backup;
 mod bundle;
 mod clock;
+mod compare;
 mod config;
 mod config_file;
 mod console;

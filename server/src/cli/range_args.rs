@@ -32,6 +32,11 @@ pub(crate) enum RangeAction {
         /// The number of the range, as `pontoon range ls` shows it.
         range: u64,
     },
+    /// Compare the rows of all replicas. A replica that differs from the majority is removed and rebuilt.
+    Compare {
+        /// The number of a range [default: all].
+        range: Option<u64>,
+    },
     /// Split a table or an index at given keys, and pin the splits against merges.
     Split {
         /// The table or index.

@@ -37,6 +37,7 @@ async fn execute(command: &RangeCommand) -> Result<(), Failure> {
     match &command.what {
         RangeAction::Ls { table } => contact.list_ranges(database, table.as_deref()).await,
         RangeAction::Status { .. }
+        | RangeAction::Compare { .. }
         | RangeAction::Merge { .. }
         | RangeAction::Move { .. }
         | RangeAction::Lead { .. }
@@ -47,6 +48,12 @@ async fn execute(command: &RangeCommand) -> Result<(), Failure> {
             Err(Failure::Message(message.to_owned()))
         }
         RangeAction::Status { range } => contact.show_range(*range).await,
+        RangeAction::Compare { range: None } => contact.compare(None).await,
+        RangeAction::Compare { range: Some(range) } => {
+            let overview = contact.fetch_full_overview().await?;
+            let span = find(&overview, *range)?.descriptor.span.clone();
+            contact.compare(Some(span)).await
+        }
         RangeAction::Split { of, at } => {
             contact
                 .split_or_unsplit(statement(database, of, "SPLIT AT", at))

@@ -44,6 +44,8 @@ pub(crate) struct NodeConfig {
     pub(crate) insecure: bool,
     /// Clients on loopback need no proof, whatever the host rules say.
     pub(crate) trusts_loopback: bool,
+    /// The store opens although tables fail their checksums.
+    pub(crate) allows_damage: bool,
     /// The password that the first superuser gets if it has none.
     pub(crate) first_password: Option<Password>,
     /// How the node communicates with other nodes.

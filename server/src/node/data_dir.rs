@@ -7,6 +7,7 @@
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Write};
 use std::net::SocketAddr;
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 use super::Failure;
@@ -58,7 +59,9 @@ impl DataDir {
                 "Run pontoon salvage again, with the same arguments.",
             ));
         }
-        if !path.join("FORMAT").exists() && !is_fresh(path).map_err(io_fail)? {
+        // Only a store that has run has this file, and the store checks its own format.
+        let has_run = path.join("store/NODE").exists();
+        if !path.join("FORMAT").exists() && !has_run && !is_fresh(path).map_err(io_fail)? {
             return Err(fail(
                 "it holds files that are not Pontoon's".to_owned(),
                 "Choose an empty or a new directory with --data-dir DIR.",
@@ -80,8 +83,16 @@ impl DataDir {
             }
             Err(TryLockError::Error(e)) => return Err(io_fail(e)),
         }
-        match fs::read_to_string(path.join("FORMAT")) {
+        match fs::read(path.join("FORMAT"))
+            .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
+        {
             Ok(text) if text == FORMAT => {}
+            Ok(text) if has_run && !names_a_format(&text) => {
+                tracing::warn!(
+                    "the file FORMAT of the data directory is damaged, and is written again"
+                );
+                write_format(path).map_err(io_fail)?;
+            }
             Ok(text) if text == FORMAT_1 => write_format(path).map_err(io_fail)?,
             Ok(text) => {
                 return Err(fail(
@@ -98,6 +109,14 @@ impl DataDir {
         }
         Ok(Self { _lock: lock })
     }
+}
+
+/// Whether a text has the form of [`FORMAT`], as that of any release has.
+fn names_a_format(text: &str) -> bool {
+    let number = text
+        .strip_prefix("pontoon data format ")
+        .and_then(|rest| rest.strip_suffix('\n'));
+    number.is_some_and(|number| number.parse::<NonZeroU32>().is_ok())
 }
 
 /// Checks, without changing it, that a directory is a node's and of a format that this release reads.

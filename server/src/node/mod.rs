@@ -22,6 +22,7 @@ mod joining;
 mod limits;
 mod memory;
 mod peers;
+mod restart;
 mod salvage_dir;
 mod start;
 

@@ -394,6 +394,8 @@ async fn open_store(
             ..FjallConfig::default()
         },
         before_raft_group_alloc: allocator::pause_huge_pages,
+        restart_process: super::restart::restart_process,
+        allows_damage: config.allows_damage,
         ..DbConfig::default()
     };
     let path = data_dir.join("store");

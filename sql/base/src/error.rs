@@ -474,6 +474,7 @@ impl From<pontoon_kv_api::Error> for SqlError {
             Kv::HistoryGone { .. } => SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
             Kv::LowDiskSpace { .. } | Kv::ReplicaFull { .. } | Kv::DiskFull => SqlState::DISK_FULL,
             Kv::Storage { .. } | Kv::NotAdmitted { .. } => SqlState::IO_ERROR,
+            Kv::Damaged { .. } => SqlState::DATA_CORRUPTED,
             Kv::Cancelled => SqlState::QUERY_CANCELED,
             Kv::SessionLockLost => SqlState::ADMIN_SHUTDOWN,
             Kv::KeyTooLong { .. } | Kv::ValueTooLong { .. } => SqlState::PROGRAM_LIMIT_EXCEEDED,
@@ -515,6 +516,10 @@ impl From<pontoon_kv_api::Error> for SqlError {
                 .with_hint(format!(
                     "Drop or truncate a table, enlarge the disk of n{node}, or add a node with free space."
                 )),
+            Kv::Damaged { .. } => error.with_hint(
+                "A cluster rebuilds the node from the others, so try again. On a single node, restore a \
+                 backup into a new data directory with pontoon restore.",
+            ),
             Kv::ValueTooLong { .. } => error.with_hint("Split the value over several rows."),
             Kv::TooLarge { .. } => error.with_hint("Split the work into several transactions."),
             _ => error,

@@ -15,6 +15,7 @@ use crate::error::Error;
 use crate::keys::{self, Span};
 use crate::shell::copy::copy_store;
 use crate::shell::disk::DirectoryVolume;
+use crate::shell::integrity::TableScope;
 use crate::shell::{DataDirectory, Volume};
 use crate::storage::{Engine, FjallEngine, Space};
 use crate::timestamp::Timestamp;
@@ -85,7 +86,7 @@ pub fn salvage(stores: &[PathBuf], work: &Path, into: &Path) -> Result<SalvageRe
     let survivors = open_copies(stores, work)?;
     let directory = Arc::new(DataDirectory::open(into)?);
     let free_bytes = DirectoryVolume::open(into).free_bytes();
-    let engine = FjallEngine::open_within(directory, engine_config())?;
+    let engine = FjallEngine::open_within(directory, engine_config(), &TableScope::Skipped)?;
     let report = salvage_into(&survivors, &engine, free_bytes.unwrap_or(u64::MAX))?;
     Identity::bootstrap().persist(&engine, None)?;
     engine.flush()?;

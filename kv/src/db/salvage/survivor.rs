@@ -17,6 +17,7 @@ use crate::keys::meta;
 use crate::mvcc::LoadCommits;
 use crate::range::{Descriptor, finish_installing, read_applied, stored_descriptors};
 use crate::shell::DataDirectory;
+use crate::shell::integrity::TableScope;
 use crate::shell::spool::FileSpool;
 use crate::storage::{Engine, FjallConfig, FjallEngine, Space};
 use crate::store::ReplicaOrigin;
@@ -65,7 +66,7 @@ impl Survivor {
     /// Opens a copy, and completes its interrupted snapshot installations. Also returns its cluster id.
     pub(super) fn open(path: &Path) -> Result<(Self, u64), Error> {
         let directory = Arc::new(DataDirectory::open(path)?);
-        let engine = FjallEngine::open_within(directory, engine_config())?;
+        let engine = FjallEngine::open_within(directory, engine_config(), &TableScope::Skipped)?;
         migrate::move_intents(&engine)?;
         let identity = Identity::of(&engine)?;
         let identity = identity.filter(|identity| identity.node_store != NodeAndStore::default());
