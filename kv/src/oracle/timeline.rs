@@ -69,8 +69,9 @@ impl Period {
 /// Most wall clocks contradict cluster time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Dispute {
-    /// The cluster time at which that began.
-    since_ms: i64,
+    /// The cluster times of the first and the last step of the clocks.
+    first_step_ms: i64,
+    last_step_ms: i64,
     skew_ms: i64,
 }
 
@@ -143,12 +144,17 @@ impl Timeline {
     /// # Errors
     /// If the time has none, or would have another one after the operator has confirmed the clocks.
     pub fn timestamp_at(&self, time_ms: i64, now: Timestamp) -> Result<Timestamp, UnknownTime> {
-        if let (Some(Dispute { since_ms, skew_ms }), Some(last)) =
-            (self.dispute, self.periods.last())
-        {
+        if let (Some(dispute), Some(last)) = (self.dispute, self.periods.last()) {
+            let skew_ms = dispute.skew_ms;
             let mut confirmed = self.clone();
-            let now_ms = confirmed.follow(millis_of(now), skew_ms, since_ms);
-            let moved = if skew_ms < 0 { last.from_ms } else { since_ms }..=now_ms + SKEW_MAX_MS;
+            let now_ms = confirmed.follow(millis_of(now), dispute);
+            // A time within a pause has the last timestamp before it.
+            let from_ms = if skew_ms < 0 {
+                last.from_ms
+            } else {
+                dispute.last_step_ms - 1
+            };
+            let moved = from_ms..=now_ms + SKEW_MAX_MS;
             let other = confirmed.undisputed_timestamp_at(time_ms).ok();
             if other.is_none_or(|other| moved.contains(&millis_of(other))) {
                 return Err(UnknownTime::Disputed { skew_ms });
@@ -202,21 +208,35 @@ impl Timeline {
             self.begin_period(now_ms, self.periods.is_empty().then_some(0));
             self.is_lower_bound = true;
         } else if self.periods.is_empty() || now_ms - self.until_ms > SKEW_MAX_MS {
-            self.begin_period(now_ms, None);
+            // The stop may hide a disputed step, which has made the timestamps after it wrong.
+            let is_hidden =
+                |step: &Dispute| (1..=now_ms - self.until_ms + SKEW_MAX_MS).contains(&step.skew_ms);
+            let hidden = self.dispute.filter(is_hidden);
+            self.begin_period(
+                now_ms,
+                hidden.map(|step| step.first_step_ms - self.lead_ms()),
+            );
         }
         if low > SKEW_MAX_MS && self.is_lower_bound {
             if let Some(last) = self.periods.last_mut() {
                 last.gap_ms += low;
             }
-            now_ms = self.follow(now_ms, low, 0);
+            now_ms = self.follow(
+                now_ms,
+                Dispute {
+                    first_step_ms: 0,
+                    last_step_ms: 0,
+                    skew_ms: low,
+                },
+            );
         } else if low > SKEW_MAX_MS || high < -SKEW_MAX_MS {
             let skew_ms = 0.clamp(low, high);
             let is_known = |known: &Dispute| (known.skew_ms - skew_ms).abs() <= SKEW_MAX_MS;
-            let since_ms = now_ms;
-            self.dispute = self
-                .dispute
-                .filter(is_known)
-                .or(Some(Dispute { since_ms, skew_ms }));
+            self.dispute = self.dispute.filter(is_known).or(Some(Dispute {
+                first_step_ms: self.dispute.map_or(now_ms, |earlier| earlier.first_step_ms),
+                last_step_ms: now_ms,
+                skew_ms,
+            }));
         } else {
             now_ms += 0.clamp(low, high);
             self.dispute = None;
@@ -229,7 +249,7 @@ impl Timeline {
     /// Accepts the time of clocks with this skew, and all gaps. Returns the cluster time from now on.
     pub(crate) fn confirm(&mut self, skew_ms: i64) -> i64 {
         if let Some(dispute) = self.dispute {
-            self.until_ms = self.follow(self.until_ms, skew_ms, dispute.since_ms);
+            self.until_ms = self.follow(self.until_ms, Dispute { skew_ms, ..dispute });
         }
         self.periods.iter_mut().for_each(|period| period.gap_ms = 0);
         self.until_ms
@@ -244,15 +264,21 @@ impl Timeline {
         self.until_ms
     }
 
-    /// Changes real time by `skew_ms`, and returns the cluster time from now on. A step forward may be a pause of
-    /// the machines at `since_ms`. A step back means that the whole period was wrong.
-    fn follow(&mut self, now_ms: i64, skew_ms: i64, since_ms: i64) -> i64 {
+    /// Changes real time by the skew of `clocks`, and returns the cluster time from now on. A step forward may be
+    /// a pause of the machines. A step back means that the whole period was wrong.
+    fn follow(&mut self, now_ms: i64, clocks: Dispute) -> i64 {
+        let Dispute {
+            first_step_ms,
+            last_step_ms,
+            skew_ms,
+        } = clocks;
+        let between_steps = (first_step_ms < last_step_ms).then(|| first_step_ms - self.lead_ms());
         (self.dispute, self.is_lower_bound) = (None, false);
         let lead_ms = self.lead_ms() - skew_ms;
         let gap_starts = self.periods.iter().map(|own| own.start_ms() - own.gap_ms);
         let gap_starts = Vec::from_iter(gap_starts);
         match self.periods.last_mut() {
-            Some(last) if skew_ms < 0 || since_ms <= last.from_ms => {
+            Some(last) if skew_ms < 0 || last_step_ms <= last.from_ms => {
                 last.lead_ms = lead_ms;
                 // Earlier periods that now end after its start were wrong too.
                 let is_before = |time_ms: &i64| *time_ms <= last.start_ms() + SKEW_MAX_MS;
@@ -262,7 +288,12 @@ impl Timeline {
                     last.unknown_since_ms = Some(right_until.min(known));
                 }
             }
-            _ => self.push_without_gap(since_ms, lead_ms),
+            _ => self.push(Period {
+                from_ms: last_step_ms,
+                lead_ms,
+                gap_ms: 0,
+                unknown_since_ms: between_steps,
+            }),
         }
         if lead_ms >= 0 {
             return now_ms;

@@ -215,3 +215,38 @@ fn skipped_timestamps_take_no_time() {
     node.run(HOUR);
     assert_eq!((node.skew(), node.aged(DAY)), (0, node.real_ms - DAY));
 }
+
+#[test]
+fn a_time_within_a_disputed_pause_is_refused() {
+    let mut node = Machine::founded();
+    let paused = node.real_ms;
+    node.real_ms += DAY;
+    node.run(2 * HOUR);
+    let disputed = Err(UnknownTime::Disputed { skew_ms: DAY });
+    assert_eq!(node.at(paused + 3 * HOUR), disputed);
+    assert_eq!(node.at(paused - HOUR), Ok(paused - HOUR));
+    node.confirm();
+    assert_eq!(node.at(paused + 3 * HOUR), Ok(paused - 1));
+}
+
+#[test]
+fn the_times_between_a_pause_and_a_second_pause_or_a_restart_stay_unknown() {
+    for restarts in [false, true] {
+        let mut node = Machine::founded();
+        let since_ms = node.real_ms;
+        node.real_ms += DAY;
+        node.run(HOUR);
+        if restarts {
+            node.restart_after(DAY);
+        } else {
+            node.real_ms += DAY;
+        }
+        let until_ms = node.real_ms;
+        node.run(HOUR);
+        node.confirm();
+        let unknown = Err(UnknownTime::Unrecorded { since_ms, until_ms });
+        assert_eq!(node.at(since_ms + DAY + HOUR / 2), unknown);
+        assert_eq!(node.at(since_ms), Ok(since_ms));
+        assert_eq!(node.at(node.real_ms), Ok(node.cluster_ms));
+    }
+}
