@@ -128,7 +128,8 @@ impl DamagedStart {
         let (Some(recorded), Some(contact)) = (self.record.read(), &self.contact) else {
             return Err(refusal(
                 damage,
-                "It knows of no other node that holds its data",
+                "It knows of no other node that holds its data. If it does belong to a cluster, remove it from the \
+                 cluster and join a new node, and do none of the following",
             ));
         };
         let identity = Identity::decode(recorded.identity.clone())?;

@@ -51,8 +51,10 @@ impl HostEvents for StoreGuard {
         if let Some(damage) = log.and_then(|log| log.damage()) {
             self.restart(&damage);
         }
-        if let Some(damage) = self.search().filter(|_| !self.allows_damage) {
-            self.mark_suspect(&damage);
+        // A disk that cannot take the mark has failed as a whole.
+        if let Some(damage) = self.search().filter(|_| !self.allows_damage)
+            && self.mark_suspect(&damage)
+        {
             self.restart(&damage.to_string());
         }
         abort(&error.message);
@@ -129,19 +131,21 @@ impl StoreGuard {
         (self.restart_process)()
     }
 
-    /// Makes the next start check the table. Blocks on the disk.
-    fn mark_suspect(&self, damage: &Damage) {
+    /// Makes the next start check the table; false if that fails. Blocks on the disk.
+    fn mark_suspect(&self, damage: &Damage) -> bool {
         let within = damage.path.strip_prefix(self.record.files.engine_path());
         let path = within.unwrap_or(&damage.path).to_owned();
-        if let Err(error) = self.record.set_condition(StoreCondition::Suspect(path)) {
-            tracing::warn!("could not record the damage for the next start: {error}");
-        }
+        let marked = self.record.set_condition(StoreCondition::Suspect(path));
+        let warn = |error: &Error| {
+            tracing::warn!("could not record the damage for the next start: {error}")
+        };
+        marked.inspect_err(warn).is_ok()
     }
 
     /// Runs until the node is dropped.
     pub(super) async fn run(self: Arc<Self>, node: Weak<Node>, runtime: Runtime) {
         let (mut pass, mut recorded) = (TablePass::default(), None);
-        let (mut has_old_files, mut damage) = (true, None);
+        let (mut has_old_files, mut damage, mut is_marked) = (true, None, false);
         loop {
             runtime.sleep(INTERVAL).await;
             let (Some(node), Some(engine)) = (node.upgrade(), self.engine.upgrade()) else {
@@ -152,7 +156,8 @@ impl StoreGuard {
                 has_old_files = !self.remove_old_files(&runtime).await;
             }
             if let Some(damage) = &damage {
-                self.leave_if_spare(&node, damage).await;
+                is_marked = is_marked || self.mark_in_background(&runtime, damage).await;
+                self.leave_if_spare(&node, damage, is_marked).await;
                 continue;
             }
             let checks = engine.table_checks();
@@ -165,14 +170,13 @@ impl StoreGuard {
                 if guard.search().is_none() && pass.paused_rounds == 0 {
                     pass.run_round(&engine);
                 }
-                let found = engine.table_checks().found().cloned();
-                found.iter().for_each(|damage| guard.mark_suspect(damage));
-                (pass, found)
+                (pass, engine.table_checks().found().cloned())
             };
             (pass, damage) = runtime.blocking(round).await.unwrap_or_default();
             if let Some(damage) = &damage {
+                is_marked = self.mark_in_background(&runtime, damage).await;
                 Self::report(&node, damage);
-                self.leave_if_spare(&node, damage).await;
+                self.leave_if_spare(&node, damage, is_marked).await;
             }
         }
     }
@@ -184,18 +188,26 @@ impl StoreGuard {
         troubles.set(TroubleKind::Damaged, Some(damage.to_string()));
     }
 
+    async fn mark_in_background(self: &Arc<Self>, runtime: &Runtime, damage: &Damage) -> bool {
+        let (guard, damage) = (Arc::clone(self), damage.clone());
+        runtime.blocking(move || guard.mark_suspect(&damage)).await == Some(true)
+    }
+
     /// Transfers the leaderships, and starts anew if the other nodes can rebuild the store.
-    async fn leave_if_spare(&self, node: &Node, damage: &Damage) {
+    async fn leave_if_spare(&self, node: &Node, damage: &Damage, is_marked: bool) {
         let router = &node.router;
-        let condition = self.record.read().map(|recorded| recorded.condition);
-        // Without the mark, the next start might not find the damage.
-        let is_replaceable = matches!(condition, Some(StoreCondition::Suspect(_)))
-            && !self.allows_damage
-            && why_irreplaceable(&router.view_cache, node.id()).is_none();
-        let Some(peers) = router.peers.as_deref().filter(|_| is_replaceable) else {
+        let has_others = router.view_cache.view().nodes.len() > 1;
+        let Some(peers) = router.peers.as_deref().filter(|_| has_others) else {
             return;
         };
         node.store.drain(DRAIN_TIME_MAX).await;
+        // Without the mark, the next start might not find the damage.
+        if !is_marked || self.allows_damage {
+            return;
+        }
+        if let Some(why) = why_irreplaceable(&router.view_cache, node.id()) {
+            return tracing::warn!("the damaged store cannot be rebuilt. {why}");
+        }
         let check = SpareCheck {
             runtime: &router.runtime,
             peers,

@@ -245,6 +245,10 @@ fn open_store(
     if volume_bytes > 0 {
         config.fit(volume_bytes);
     }
+    if config.allows_damage {
+        // A compaction that reads the damage would end the node.
+        config.engine.workers = 0;
+    }
     let recorded = record.read();
     let scope = match recorded.as_ref().map(|recorded| &recorded.condition) {
         _ if config.allows_damage => TableScope::Skipped,

@@ -52,14 +52,13 @@ impl StoreFiles {
         write().map_err(|error| cannot("write", &path, &error))
     }
 
-    /// Moves the replicas of a closed store to `damaged`, in place of any earlier ones. Removes them instead if the
-    /// disk lacks the space for their successors.
+    /// Moves the replicas of a closed store to `damaged`, where those of an unfinished rebuild take precedence.
+    /// Removes them instead if the disk lacks the space for their successors.
     pub(crate) fn set_replicas_aside(&self) -> Result<(), Error> {
-        self.remove_damaged()?;
         let aside = self.directory.join(DAMAGED);
         let mut bytes = 0;
         let mut set_aside = || {
-            fs::create_dir(&aside)?;
+            fs::create_dir_all(&aside)?;
             for name in REPLICA_FOLDERS {
                 bytes += move_entries(&self.directory.join(name), &aside.join(name))?;
             }
@@ -89,15 +88,21 @@ fn move_entries(from: &Path, to: &Path) -> io::Result<u64> {
     if !from.is_dir() {
         return Ok(0);
     }
-    fs::create_dir(to)?;
-    for entry in fs::read_dir(from)?.collect::<io::Result<Vec<_>>>()? {
-        let path = entry.path();
-        match fs::rename(&path, to.join(entry.file_name())) {
-            Err(error) if error.kind() == io::ErrorKind::CrossesDevices => match path.is_dir() {
-                true => fs::remove_dir_all(&path)?,
-                false => fs::remove_file(&path)?,
-            },
-            moved => moved?,
+    fs::create_dir_all(to)?;
+    let remove = |path: &Path| match path.is_dir() {
+        true => fs::remove_dir_all(path),
+        false => fs::remove_file(path),
+    };
+    let entries = fs::read_dir(from)?.collect::<io::Result<Vec<_>>>()?;
+    for entry in entries
+        .iter()
+        .filter(|entry| entry.file_name() != "lost+found")
+    {
+        let (path, target) = (entry.path(), to.join(entry.file_name()));
+        match (!target.exists()).then(|| fs::rename(&path, &target)) {
+            Some(Err(error)) if error.kind() == io::ErrorKind::CrossesDevices => remove(&path)?,
+            Some(moved) => moved?,
+            None => remove(&path)?,
         }
     }
     sync_directory(from)?;
@@ -110,4 +115,24 @@ fn allocated_bytes(path: &Path) -> io::Result<u64> {
     }
     let entries = fs::read_dir(path)?;
     entries.map(|entry| allocated_bytes(&entry?.path())).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_second_attempt_keeps_the_old_files_and_those_of_the_file_system() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name);
+        fs::create_dir_all(path("data/lost+found")).unwrap();
+        for content in ["old", "new"] {
+            fs::write(path("data/version"), content).unwrap();
+            StoreFiles::new(directory.path())
+                .set_replicas_aside()
+                .unwrap();
+            assert!(!path("data/version").exists() && path("data/lost+found").is_dir());
+            assert_eq!(fs::read(path("damaged/data/version")).unwrap(), b"old");
+        }
+    }
 }

@@ -255,3 +255,27 @@ fn a_read_and_a_pass_name_a_table_that_is_damaged_after_the_start() {
         assert_eq!(checks.found().unwrap().path, table);
     }
 }
+
+#[test]
+fn an_engine_without_workers_takes_writes_and_changes_no_table() {
+    let directory = tempfile::tempdir().unwrap();
+    drop(flushed(directory.path()));
+    let tables = || {
+        let all = files(directory.path(), Path::new("keyspaces/1/tables"));
+        std::collections::BTreeSet::from_iter(all)
+    };
+    let config = FjallConfig {
+        workers: 0,
+        ..FjallConfig::default()
+    };
+    let before = tables();
+    assert!(!before.is_empty());
+    for number in 10..16 {
+        let engine = FjallEngine::open(directory.path(), config).unwrap();
+        write(&engine, number..number + 1);
+        engine.flush().unwrap();
+        engine.shrink(u64::MAX).unwrap();
+    }
+    assert_eq!(tables(), before);
+    assert_eq!(content(&open(directory.path()).unwrap()).unwrap().len(), 17);
+}

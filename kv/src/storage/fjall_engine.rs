@@ -54,6 +54,8 @@ pub struct FjallConfig {
     /// One worker only flushes. It requeues any compaction that it receives, and spins while all
     /// others are busy, which takes a whole core if there is only one other. Also, up to one worker
     /// per keyspace can block on the full queue, so one more must remain to drain it.
+    ///
+    /// With none, the tables stay as they are, and writes stay in the journal and in memory.
     pub workers: usize,
     /// The maximum number of cached table file handles. Flushes and compactions briefly open a few
     /// more.
@@ -87,6 +89,7 @@ pub struct FjallEngine {
     /// Shared by writes, and exclusive while an ingestion adds its tables.
     write_gate: RwLock<()>,
     memtable_bytes: u64,
+    has_workers: bool,
     /// The most journal files that exist while fjall deletes them in time.
     journals_max: usize,
     /// Bytes of the keyspace that [`Engine::shrink`] is compacting.
@@ -174,7 +177,7 @@ impl FjallEngine {
         let checked = check_files(path, scope)?;
         let database = Database::builder(path)
             .cache_size(config.cache_bytes)
-            .worker_threads(config.workers.max(1))
+            .worker_threads_unchecked(config.workers)
             .max_cached_files(Some(config.files_max.max(1)))
             .max_journaling_size(config.journal_bytes_max.max(JOURNAL_FILE_BYTES))
             .manual_journal_persist(true)
@@ -197,6 +200,7 @@ impl FjallEngine {
             syncs: AtomicUsize::new(0),
             write_gate: RwLock::default(),
             memtable_bytes,
+            has_workers: config.workers > 0,
             journals_max: (config.journal_bytes_max / JOURNAL_FILE_BYTES) as usize + 2,
             rewritten_bytes: AtomicU64::new(0),
             journal_cleanup: JournalCleanup {
@@ -332,6 +336,9 @@ impl FjallEngine {
 
     /// Writes the memtables to tables, and waits for that.
     fn flush_memtables(&self) -> Result<(), Error> {
+        if !self.has_workers {
+            return Ok(());
+        }
         self.spaces.all().into_iter().try_for_each(|space| {
             let flushed = space.rotate_memtable_and_wait();
             flushed.map_err(|error| self.failed("flush", &error))
@@ -462,7 +469,8 @@ impl Engine for FjallEngine {
             2 * bytes as u64 + self.database.write_buffer_size() + self.compaction_bytes(keyspace)
         };
         // fjall panics on other keys. A batch takes any order, and waits for disk space.
-        if bytes >= INGESTED_BYTES_MIN
+        if self.has_workers
+            && bytes >= INGESTED_BYTES_MIN
             && rows.is_sorted_by(|(a, _), (b, _)| a < b)
             && rows
                 .iter()
@@ -549,7 +557,8 @@ impl Engine for FjallEngine {
 
     fn release_journals(&self) -> Result<(), Error> {
         self.release_deleted_journals()?;
-        if self.database.journal_count() <= self.journals_max || !self.flush_fits() {
+        let are_few = self.database.journal_count() <= self.journals_max;
+        if are_few || !self.has_workers || !self.flush_fits() {
             return Ok(());
         }
         // fjall deletes a journal once each keyspace in it has a table at least as new. A compaction that
@@ -586,7 +595,8 @@ impl Engine for FjallEngine {
     }
 
     fn shrink(&self, spare_bytes: u64) -> Result<(), Error> {
-        let Some(spare_bytes) = spare_bytes.checked_sub(self.database.write_buffer_size()) else {
+        let spare_bytes = spare_bytes.checked_sub(self.database.write_buffer_size());
+        let Some(spare_bytes) = spare_bytes.filter(|_| self.has_workers) else {
             return Ok(());
         };
         self.delete_unused_files()?;

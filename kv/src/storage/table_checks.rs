@@ -11,7 +11,7 @@ use lsm_tree::Table;
 
 use crate::error::Error;
 use crate::shell::disk_sensor;
-use crate::shell::integrity::{CheckError, Damage, TableFile};
+use crate::shell::integrity::{CheckError, Damage, TableFile, is_bad_sector};
 
 /// A read that fails looks through this many bytes of tables for the damaged one, so that its error can name it.
 const SEARCHED_BY_READ_BYTES_MAX: u64 = 64 << 20;
@@ -68,6 +68,8 @@ impl TableChecks {
         if !is_damage(error) {
             if let fjall::Error::Io(io) | fjall::Error::Storage(LsmError::Io(io)) = error {
                 disk_sensor::note_error("read the store", io);
+                self.is_suspected
+                    .fetch_or(is_bad_sector(io), Ordering::AcqRel);
             }
             let message = format!("could not read the data of the store: {error}");
             return Error::Storage { message };

@@ -163,11 +163,9 @@ impl Store {
             digests.push(match answer {
                 // The rows are being erased, by each replica in its own time.
                 Some(Ok(CallAnswer::Digest(None))) => {
-                    let equal = membership.voters();
-                    return Ok(Tally {
-                        equal,
-                        ..Tally::default()
-                    });
+                    return Err(refuse(format!(
+                        "dropped rows of range {range} are being erased; compare it later"
+                    )));
                 }
                 Some(Ok(CallAnswer::Digest(digest))) => (voter, digest),
                 _ => (voter, None),

@@ -62,10 +62,17 @@ fn damaged(path: &Path, reason: impl Into<String>) -> CheckError {
     })
 }
 
+/// Whether a read has failed with `EIO`, which is also how ZFS and btrfs report a wrong checksum.
+pub(crate) fn is_bad_sector(error: &io::Error) -> bool {
+    const EIO: i32 = 5;
+    error.raw_os_error() == Some(EIO)
+}
+
 /// Converts the errors of reading a file that must exist.
 fn unreadable(path: &Path) -> impl Fn(io::Error) -> CheckError {
     move |error| match error.kind() {
         io::ErrorKind::NotFound => damaged(path, "the file is missing"),
+        _ if is_bad_sector(&error) => damaged(path, format!("it cannot be read: {error}")),
         _ => CheckError::Unchecked(super::cannot("read", path, &error)),
     }
 }
