@@ -1,7 +1,7 @@
 //! The simulated cluster: starts, crashes and partitions nodes, carries their requests, injects bugs, and
 //! triggers splits, merges, replica moves and leader transfers.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -133,6 +133,8 @@ struct Inner {
     merged: AtomicUsize,
     /// The wall clocks under `Stress::Clocks`.
     clocks: WallClocks,
+    /// See [`Cluster::set_lag`].
+    lags: Mutex<BTreeMap<usize, Duration>>,
 }
 
 /// The ids of the node at index `node`: indexes start at 0, ids at 1.
@@ -264,7 +266,10 @@ impl Peers for SimPeers {
             Recipient::Node(node) => node.0 as usize - 1,
             Recipient::Address(address) => address.parse().unwrap_or(usize::MAX),
         };
-        async move {
+        let lag = cluster
+            .upgrade()
+            .and_then(|inner| inner.lags.lock().get(&from).copied());
+        let exchange = async move {
             let unreachable = || PeerError::Unreachable {
                 reason: format!("node {to} does not answer"),
             };
@@ -292,8 +297,13 @@ impl Peers for SimPeers {
             answer
                 .map_err(|_| PeerError::Lost)?
                 .map_err(PeerError::Refused)
-        }
-        .boxed()
+        };
+        let Some(lag) = lag else {
+            return exchange.boxed();
+        };
+        let late = tokio::spawn(tokio::time::sleep(lag).then(|()| exchange));
+        late.map(|answer| answer.unwrap_or(Err(PeerError::Lost)))
+            .boxed()
     }
 }
 
@@ -322,6 +332,7 @@ impl Cluster {
             failures: Mutex::default(),
             merged: AtomicUsize::default(),
             clocks: WallClocks::default(),
+            lags: Mutex::default(),
         };
         Self {
             inner: Arc::new(inner),
@@ -760,6 +771,15 @@ impl Cluster {
                 .filter(|o| *o != node)
                 .map(|o| (o.min(node), o.max(node))),
         );
+    }
+
+    /// Delays the requests that a node sends from now on. They arrive even if their sender gives up.
+    pub(super) fn set_lag(&self, node: usize, lag: Option<Duration>) {
+        let mut lags = self.inner.lags.lock();
+        match lag {
+            Some(lag) => lags.insert(node, lag),
+            None => lags.remove(&node),
+        };
     }
 
     /// Heals all partitions.

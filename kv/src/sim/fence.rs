@@ -60,13 +60,13 @@ async fn write(db: &Db, keys: &[Key], lock: &Arc<SessionLock>) -> Result<(), Err
 }
 
 /// Takes the lock, checks that the row stays the same, and writes it if the lock is exclusive.
-async fn use_lock(cluster: &Cluster, db: &Db) -> Option<()> {
+async fn use_lock(cluster: &Cluster, node: usize, db: &Db) -> Option<()> {
     let lock = SessionLock::new(&db.node().txn_context, LOCK_NAME, 0).await;
     let (lock, exclusive) = (Arc::new(lock.ok()?), cluster.draw(0..5) > 0);
     let taken = lock.take(exclusive, LockWait::Wait(Some(3_000))).await;
     taken.ok()?.then_some(())?;
     let first = read(db).await.ok()?;
-    sleep(Duration::from_millis(cluster.draw(0..600))).await;
+    sleep(Duration::from_millis(cluster.draw(0..700))).await;
     let second = read(db).await.ok()?;
     // An acknowledged commit proves that the lock was held until then.
     let proof = db.begin(TxnOptions::default()).await.ok()?;
@@ -80,21 +80,28 @@ async fn use_lock(cluster: &Cluster, db: &Db) -> Option<()> {
             cluster.fail(format!("{first:?} became {second:?} under the lock"));
         }
     }
-    let patience = Duration::from_millis(cluster.draw(5..400));
     let keys = written_keys(cluster);
-    let written = match exclusive {
-        true => timeout(patience, write(db, &keys, &lock)).await.ok(),
-        false => None,
+    // At some step of the commit the node's requests begin to lag, and the client gives up.
+    let give_up = async {
+        sleep(Duration::from_millis(cluster.draw(0..250))).await;
+        cluster.set_lag(node, Some(Duration::from_millis(cluster.draw(200..1_200))));
+        sleep(Duration::from_millis(60)).await;
     };
+    let written = tokio::select! {
+        biased;
+        written = write(db, &keys, &lock), if exclusive => written.ok(),
+        () = give_up => None,
+    };
+    cluster.set_lag(node, None);
     lock.unlock().await;
-    written?.ok()
+    written
 }
 
 async fn work(cluster: Cluster, node: usize, commits: Arc<AtomicUsize>) {
     loop {
         if let Some(db) = cluster.db(node) {
             // A call on a crashed node may never return.
-            let used = timeout(Duration::from_secs(20), use_lock(&cluster, &db)).await;
+            let used = timeout(Duration::from_secs(20), use_lock(&cluster, node, &db)).await;
             commits.fetch_add(usize::from(used == Ok(Some(()))), Ordering::Relaxed);
         }
         sleep(Duration::from_millis(cluster.draw(1..100))).await;
@@ -127,7 +134,6 @@ fn churn(seed: u64, bug: Bug) -> (Vec<String>, usize) {
     let commits = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&commits);
     let failures = with_three_nodes(seed, bug, |cluster| async move {
-        cluster.set_network(0.001, 3);
         let workers = (0..3).map(|node| work(cluster.clone(), node, Arc::clone(&counted)));
         let workers: Vec<_> = workers.map(tokio::spawn).collect();
         let _ = timeout(CHURN, inject_faults(&cluster)).await;
@@ -160,7 +166,7 @@ fn the_fence_holds_when_a_lock_passes_before_its_lease_ends() {
 #[test]
 fn locks_that_are_checked_only_before_a_commit_is_sent_are_found() {
     let bug = Bug::Protocol(Fault::UnfencedCommit);
-    let found = (0..200).find(|seed| !churn(*seed, bug).0.is_empty());
+    let found = (0..50).find(|seed| !churn(*seed, bug).0.is_empty());
     println!("seed {found:?}");
     assert!(found.is_some());
 }

@@ -16,8 +16,10 @@ pub(crate) struct BackupHealth {
 }
 
 impl BackupHealth {
-    pub(crate) fn of(status: BackupStatus) -> Self {
-        let now_ms = now_ms();
+    /// The times in `status` are those of timestamps, so their ages come from cluster time.
+    pub(crate) fn of(status: BackupStatus, db: &pontoon_kv::Db) -> Self {
+        let clocks = db.clock_status();
+        let now_ms = clocks.map_or_else(now_ms, |clocks| clocks.now_ms.cast_unsigned());
         Self { status, now_ms }
     }
 

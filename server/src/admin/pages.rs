@@ -55,7 +55,7 @@ pub(crate) struct PageSources {
 impl PageSources {
     pub(crate) fn backups(&self) -> BackupHealth {
         let status = self.engine.upgrade().map(|engine| engine.backup_status());
-        BackupHealth::of(status.unwrap_or_default())
+        BackupHealth::of(status.unwrap_or_default(), self.monitor.db())
     }
 }
 

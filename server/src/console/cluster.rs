@@ -107,7 +107,7 @@ pub(super) async fn report(State(console): State<Arc<Console>>, caller: Caller) 
         "has_majority": has_majority,
         "as_of": monitor.view_time_ms(),
         "checks": Vec::from_iter(checks.iter().map(Check::to_json)),
-        "backup": backup_json(&backups.unwrap_or_else(|| BackupHealth::of(Default::default()))),
+        "backup": backup_json(&backups.unwrap_or_else(|| BackupHealth::of(Default::default(), monitor.db()))),
         "nodes": Vec::from_iter(members(&diagnosis).map(|status| node_json(status, &diagnosis))),
     })))
 }

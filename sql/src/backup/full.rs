@@ -29,6 +29,7 @@ use super::files::target::{FORMAT, StoredFile, Target, TargetAccess};
 use super::files::versions;
 use super::history::{History, cluster_name};
 use super::scope::Scope;
+use super::timeline::copy_timeline;
 use crate::engine::Engine;
 use crate::engine::jobs::Job;
 use crate::engine::sequences::Position;
@@ -174,6 +175,7 @@ impl<'a> FullBackup<'a> {
         };
         let txn = db.fragment_reader(at, false);
         history.take_turn().await?;
+        copy_timeline(db, history.target, &series, &mut 0).await?;
         Ok(Self {
             txn,
             folder: full_folder(&series, at),

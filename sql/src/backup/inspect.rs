@@ -7,11 +7,11 @@ use pontoon_base::error::SqlError;
 use super::files::inventory::{Series, missing_changes};
 use super::files::location::Location;
 use super::files::manifest::Manifest;
-use super::files::names::time_text;
 use super::files::rows::read_batches;
 use super::files::target::{Target, damaged, is_damage};
 use super::files::versions;
 use super::full::parallel_files;
+use super::timeline::{read_timeline, real_time_text};
 
 /// How long before a full backup its chain of segments may begin.
 const RESTART_MS: u64 = 60_000;
@@ -69,6 +69,8 @@ pub fn list_backups<'a>(
             Vec::new(),
         );
         for series in Series::list(&target, "").await? {
+            let timeline = read_timeline(&target, &series.name).await?;
+            let time_text = |at| real_time_text(&timeline, at);
             let fulls = Vec::from_iter(series.finished());
             for (number, (at, path)) in fulls.iter().enumerate() {
                 let manifest = Manifest::read(&target, path).await?;
@@ -114,6 +116,8 @@ pub fn verify_backups<'a>(
             for (_, manifest) in series.finished() {
                 verify_full(&target, manifest, &mut found, progress).await?;
             }
+            let timeline = read_timeline(&target, &series.name).await;
+            found.faults.extend(timeline.err());
             let coverage = series.coverage();
             for (number, (start, end)) in coverage.iter().enumerate() {
                 for file in Vec::from_iter(series.chain(*start).flat_map(|(_, own)| own.0.values()))

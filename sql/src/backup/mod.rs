@@ -7,7 +7,7 @@
 //! * `full`, `record`: write a full backup, and a segment. `single`: the job of BACKUP. `schedule`: that of
 //!   SCHEDULE BACKUP. `restore`: that of RESTORE.
 //! * `history`: keeps copies of a cluster out of its series. `counters`: the positions of sequences.
-//! * `questions`: what nodes ask each other. `report`: events.
+//! * `questions`: what nodes ask each other. `report`: events. `timeline`: the real times of timestamps.
 //! * `inspect`: lists and verifies backups, without a cluster.
 
 mod counters;
@@ -23,12 +23,14 @@ pub(crate) mod restore;
 pub(crate) mod schedule;
 pub(crate) mod scope;
 pub(crate) mod single;
+mod timeline;
 
 use std::sync::Arc;
 
 pub(crate) use files::names::timestamp_named;
 pub(crate) use full::BackupWork;
 pub use inspect::{BackupSummary, Verification, list_backups, verify_backups};
+pub(crate) use timeline::timestamp_to_restore;
 
 use crate::engine::jobs::JobKind;
 

@@ -26,6 +26,7 @@ use super::files::names::PartName;
 use super::files::versions;
 use super::full::BackupWork;
 use super::history::History;
+use super::timeline::copy_timeline;
 use crate::engine::analyze::holds_rows;
 use crate::engine::jobs::Job;
 
@@ -134,6 +135,8 @@ pub(super) struct Recorder<'a> {
     position: Txn,
     /// The storage id of each table at the position, by the key of its descriptor.
     storages: BTreeMap<Key, u32>,
+    /// The revision of the timeline that the series has.
+    timeline_revision: u64,
 }
 
 impl<'a> Recorder<'a> {
@@ -158,6 +161,7 @@ impl<'a> Recorder<'a> {
             work,
             position,
             storages,
+            timeline_revision: 0,
         })
     }
 
@@ -175,6 +179,9 @@ impl<'a> Recorder<'a> {
         writes_empty: bool,
     ) -> BoxFuture<'_, Result<Option<SegmentSize>, SqlError>> {
         Box::pin(async move {
+            let db = &self.job.engine.db;
+            let (target, series) = (self.history.target, self.history.series(&self.work.scope));
+            copy_timeline(db, target, &series, &mut self.timeline_revision).await?;
             let (from, to) = (self.position(), self.job.engine.db.now().await?);
             let txn = self.job.engine.db.fragment_reader(to, false);
             let mut writer = SegmentWriter {

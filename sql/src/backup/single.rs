@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 
 use super::files::inventory::Series;
 use super::files::location::Location;
-use super::files::names::time_text;
 use super::files::target::Target;
 use super::full::{self, BackupWork, FullBackup};
 use super::history::History;
@@ -19,6 +18,7 @@ use super::options::{BackupOptions, check_passphrase};
 use super::questions::{self, KIND};
 use super::record::{Recorder, prepare_ranges};
 use super::scope::Scope;
+use super::timeline::real_time_text;
 use crate::engine::jobs::{Job, JobKind};
 use crate::engine::{BackupStatus, Engine};
 
@@ -187,7 +187,7 @@ async fn write_full(
     let rows: u64 = manifest.rows_files().map(|own| own.rows).sum();
     let (size, at) = (
         size_text(manifest.files().map(|own| own.bytes).sum()),
-        time_text(manifest.at),
+        real_time_text(&history.job.engine.db.timeline().await?, manifest.at),
     );
     Ok((manifest.at, format!("{rows} rows in {size}, as of {at}")))
 }
@@ -207,13 +207,14 @@ async fn write_increment(
     let recording = async {
         let mut recorder = Recorder::at(history, work, series.end_of_chain(full)).await?;
         let written = recorder.advance(true).await?.unwrap_or_default();
+        let timeline = history.job.engine.db.timeline().await?;
         let (size, at) = (size_text(written.bytes), recorder.position());
         Ok((
             at,
             format!(
                 "{} changes in {size}, up to {}",
                 written.versions,
-                time_text(at)
+                real_time_text(&timeline, at)
             ),
         ))
     };

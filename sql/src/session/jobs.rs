@@ -19,13 +19,13 @@ use pontoon_types::context::backend::Progress;
 use pontoon_types::context::job::{JobProgress, JobRecord, JobState};
 use pontoon_types::{Datum, Oid, PgType};
 
-use super::past::as_of_timestamp;
+use super::past::{AHEAD_MAX_MS, as_of_time};
 use super::state::{Session, read_only_error};
 use super::statement::{done, text_column};
 use crate::backup::options::BackupOptions;
 use crate::backup::restore::{self, RestoreRequest};
 use crate::backup::scope::Scope;
-use crate::backup::{BackupWork, schedule, single, timestamp_named};
+use crate::backup::{BackupWork, schedule, single, timestamp_named, timestamp_to_restore};
 use crate::ddl::alteration::online;
 use crate::ddl::{self, NewIndexBuild};
 use crate::engine::context::snapshot_named;
@@ -82,6 +82,7 @@ fn scope_of(
 /// The moment after AT: a time as for AS OF SYSTEM TIME, an exported snapshot, or a stamp from the name of a file.
 async fn moment_of(
     text: &str,
+    source: (&str, &BackupOptions),
     runner: &Runner,
     catalog: &Arc<CatalogSnapshot>,
 ) -> Result<Timestamp, SqlError> {
@@ -89,12 +90,22 @@ async fn moment_of(
         return Ok(exact);
     }
     let db = &runner.shared.engine.db;
-    let (now, timeline) = (db.now().await?, db.timeline().await?);
-    as_of_timestamp(&Datum::text(text), (now, &timeline), &*runner.eval(catalog)).map_err(|error| {
+    let now_ms = db.timeline().await?.time_of(db.now().await?);
+    let time = as_of_time(&Datum::text(text), now_ms, &*runner.eval(catalog));
+    let time = time
+        .ok()
+        .filter(|(time_ms, _)| *time_ms <= now_ms + AHEAD_MAX_MS.cast_signed());
+    let (time_ms, is_relative) = time.ok_or_else(|| {
         let message = format!("\"{text}\" is not a moment in the past");
-        SqlError::new(error.state, message)
+        SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
             .with_hint("Give a time, as in '2026-01-31 12:00:00+00' or '-10 minutes'.")
-    })
+    })?;
+    Box::pin(timestamp_to_restore(
+        &runner.shared.engine,
+        source,
+        (time_ms.min(now_ms), is_relative),
+    ))
+    .await
 }
 
 async fn start_job(
@@ -112,7 +123,7 @@ async fn start_job(
     } = statement;
     if let BackupAction::Restore(moment) = action {
         let moment = match moment {
-            Some(text) => Some(moment_of(text, runner, catalog).await?),
+            Some(text) => Some(moment_of(text, (url, options), runner, catalog).await?),
             None => None,
         };
         let request = RestoreRequest {

@@ -21,7 +21,7 @@ use crate::engine::context::snapshot_named;
 use crate::engine::run::{AS_OF_CLAUSE, Runner};
 
 /// Clock skew tolerance: a timestamp up to this far ahead of cluster time means now.
-const AHEAD_MAX_MS: u64 = 1_000;
+pub(super) const AHEAD_MAX_MS: u64 = 1_000;
 
 fn invalid(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message).with_hint(
@@ -65,7 +65,7 @@ pub(super) fn as_of_time(
 }
 
 /// Converts the value of an AS OF clause to a timestamp up to `now`.
-pub(super) fn as_of_timestamp(
+fn as_of_timestamp(
     value: &Datum,
     (now, timeline): (Timestamp, &Timeline),
     cx: &dyn EvalContext,

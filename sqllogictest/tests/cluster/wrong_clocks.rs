@@ -122,8 +122,12 @@ fn a_coordinator_with_a_wrong_clock_misleads_no_restore() {
 
     clocks[0].set_ahead(0);
     let node = &cluster.nodes[1];
-    let log = wait_for("the clock of n1 agrees", || cluster.nodes[0].whole_log());
-    assert!(log.contains("clock_jump"), "{log}");
+    let events = "SELECT string_agg(kind || ': ' || message, '; ') FROM pontoon_internal.events";
+    let events = wait_for("clock_back: the clock of n1", || answer(node, events));
+    assert!(
+        events.contains("clock_jump: the clock of n1 is 30 days ahead"),
+        "{events}"
+    );
     let after = insert(node, 4);
     insert(node, 5);
     execute(node, &backup);
@@ -189,9 +193,19 @@ fn timestamps_in_the_future_have_a_way_back() {
         moments.each_ref().map(|time| rows_as_of(&node, time)),
         ["1", "2", "3"]
     );
+    let future =
+        "SELECT count(*) FROM pontoon_internal.events WHERE event_time > now() + interval '1 hour'";
+    assert_eq!(answer(&node, future), "0");
     execute(&node, &backup);
     let restored = moments
         .each_ref()
         .map(|time| restored_rows(&node, location, time));
     assert_eq!(restored, ["1", "2", "3"]);
+
+    let other = PontoonNode::start_in(&folder.path().join("other")).unwrap();
+    let restored = moments
+        .each_ref()
+        .map(|time| restored_rows(&other, location, time));
+    assert_eq!(restored, ["1", "2", "3"]);
+    assert!(!wait_for_health(&other, "ok").contains("clock"));
 }

@@ -141,6 +141,10 @@ async fn await_clock(job: &Job, at: Timestamp) -> Result<(), SqlError> {
         if now > at {
             return Ok(());
         }
+        if behind > CLOCK_WAIT_MAX && job.engine.db.supports(pontoon_kv::Feature::Clocks) {
+            job.engine.db.skip_timestamps_to(at).await?;
+            continue;
+        }
         if behind > CLOCK_WAIT_MAX {
             let message = format!(
                 "the backup is of {}, but the cluster's time is {}",
