@@ -89,6 +89,7 @@ pub(crate) fn scan_written(
         bytes: 0,
         examined: 0,
         next_in_history: Bytes::new(),
+        keys_without_history: 0,
     };
     let mut start = Some(bounds.span.start.clone());
     while let Some(from) = start.take().filter(|from| *from < bounds.span.end) {
@@ -114,6 +115,8 @@ struct WrittenScan<'a> {
     examined: usize,
     /// The keys still to visit have no entry in `history` below this one. It saves new rows their seeks.
     next_in_history: Bytes,
+    /// Keys of this page whose seek in `history` has found nothing.
+    keys_without_history: usize,
 }
 
 impl WrittenScan<'_> {
@@ -157,19 +160,20 @@ impl WrittenScan<'_> {
         keep(Version::decode(Bytes::copy_from_slice(newest))?);
         let end = history_end(&key);
         if self.next_in_history < end {
-            let span_end = history_bound(&self.bounds.span.end);
             let from = history_key(&key, at);
-            let mut older = self.snapshot.scan(Space::History, &from, &span_end, false);
-            self.next_in_history = loop {
-                let Some((entry, stored)) = older.next()? else {
-                    break span_end.into();
-                };
+            let mut older = self.snapshot.scan(Space::History, &from, &end, false);
+            let mut has_history = false;
+            while let Some((_, stored)) = older.next()? {
                 let version = Version::decode(stored)?;
-                if entry >= end || version.header.commit <= since {
-                    break entry;
+                has_history = true;
+                if version.header.commit <= since {
+                    break;
                 }
                 keep(version);
-            };
+            }
+            if !has_history {
+                self.look_ahead(&end)?;
+            }
         }
         if is_cut {
             self.page.next = kept.back().map(|last| (key, last.commit));
@@ -177,5 +181,81 @@ impl WrittenScan<'_> {
         self.bytes += bytes;
         self.page.versions.extend(kept);
         Ok(())
+    }
+
+    /// Finds the next entry of `history` from `from` on, after a key that has none.
+    ///
+    /// Opening a scan steps over all entries within its bounds that are newer than the snapshot. So a page opens
+    /// only a logarithmic number of scans that go beyond one key.
+    fn look_ahead(&mut self, from: &[u8]) -> Result<(), Error> {
+        self.keys_without_history += 1;
+        let span_end = history_bound(&self.bounds.span.end);
+        if self.keys_without_history.is_power_of_two() && from < &span_end[..] {
+            let mut rest = self.snapshot.scan(Space::History, from, &span_end, false);
+            self.next_in_history = rest.next()?.map_or(span_end.into(), |(entry, _)| entry);
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use super::*;
+    use crate::mvcc::encode_version;
+    use crate::storage::{Cursor, Engine, MemoryEngine, WriteBatch};
+
+    /// Counts the scans of `history` that reach `end`.
+    struct CountedScans {
+        snapshot: Box<dyn EngineSnapshot>,
+        end: Vec<u8>,
+        count: AtomicUsize,
+    }
+
+    impl EngineSnapshot for CountedScans {
+        fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, Error> {
+            self.snapshot.get(space, key)
+        }
+
+        fn scan(&self, space: Space, start: &[u8], end: &[u8], reverse: bool) -> Box<dyn Cursor> {
+            let is_counted = space == Space::History && end == self.end;
+            self.count.fetch_add(is_counted.into(), Ordering::Relaxed);
+            self.snapshot.scan(space, start, end, reverse)
+        }
+    }
+
+    #[test]
+    fn the_history_of_updated_rows_is_not_scanned_to_the_end_of_the_span() {
+        let (engine, mut batch) = (MemoryEngine::new(), WriteBatch::default());
+        let version = |commit| {
+            let mut stored = Vec::new();
+            encode_version(&mut stored, Timestamp(commit), Timestamp(1), Some(b"v"));
+            stored
+        };
+        // The first row is new.
+        for n in 0..4 {
+            let key = [table_prefix(7, ROWS_INDEX), vec![n]].concat();
+            if n > 0 {
+                batch.put(Space::History, history_key(&key, Timestamp(8)), version(8));
+            }
+            batch.put(Space::Newest, key, version(9));
+        }
+        engine.write(batch).unwrap();
+        let bounds = WrittenBounds {
+            span: table_span(7),
+            since: Timestamp(5),
+            first_since: Timestamp(5),
+            at: Timestamp(10),
+        };
+        let snapshot = CountedScans {
+            snapshot: engine.snapshot(),
+            end: history_bound(&bounds.span.end),
+            count: AtomicUsize::new(0),
+        };
+        let page = scan_written(&snapshot, &bounds).unwrap();
+        let commits = Vec::from_iter(page.versions.iter().map(|own| own.commit.0));
+        assert_eq!(commits[..5], [9, 8, 9, 8, 9]);
+        assert_eq!(snapshot.count.into_inner(), 1);
     }
 }
