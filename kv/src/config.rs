@@ -20,6 +20,8 @@ pub struct DbConfig {
     pub quiesce_after_ms: u64,
     /// Bytes of writes that a transaction may buffer.
     pub txn_bytes_max: usize,
+    /// The memory budget of the node; `usize::MAX` if it has none. Set it with [`Self::fit_memory`].
+    pub memory_bytes: usize,
     /// How long replaced versions are kept.
     pub retention_ms: u64,
     /// The interval between garbage collection passes.
@@ -104,6 +106,74 @@ impl DbConfig {
     }
 }
 
+/// The shares of the memory budget. The default sizes are upper bounds.
+impl DbConfig {
+    /// Sets the memory budget, and scales the engine down to it: 1/16 for the block cache, and 1/64 for the memtable of
+    /// rows.
+    #[must_use]
+    pub fn fit_memory(mut self, memory_bytes: usize) -> Self {
+        self.memory_bytes = memory_bytes;
+        let (cache, memtable) = (
+            self.memory_share(16, 8 << 20),
+            self.memory_share(64, 4 << 20),
+        );
+        let engine = &mut self.engine;
+        engine.cache_bytes = engine.cache_bytes.min(cache as u64);
+        engine.early_flush_bytes =
+            Some(memtable as u64).filter(|bytes| *bytes < engine.memtable_bytes);
+        self
+    }
+
+    fn memory_share(&self, divisor: usize, bytes_min: usize) -> usize {
+        (self.memory_bytes / divisor).max(bytes_min)
+    }
+
+    pub(crate) fn has_memory_budget(&self) -> bool {
+        self.memory_bytes < usize::MAX
+    }
+
+    /// Bytes of flushed memtables that open scans may keep in memory.
+    pub(crate) fn stale_bytes(&self) -> usize {
+        self.memory_share(16, 16 << 20)
+    }
+
+    /// Bytes of writes at which a transaction spills.
+    pub(crate) fn txn_spill_bytes(&self) -> usize {
+        self.txn_bytes_max.min(self.memory_share(16, 8 << 20))
+    }
+
+    /// Bytes of the writes of all transactions at which the larger ones spill.
+    pub(crate) fn write_buffers_bytes(&self) -> usize {
+        self.memory_share(8, 16 << 20)
+    }
+
+    /// Bytes of writes that all large commits together have in flight, and bytes of the versions that one entry replaces.
+    /// Their Raft entries and batches take a few times as much.
+    pub(crate) fn commit_bytes(&self) -> usize {
+        self.memory_share(16, 8 << 20)
+    }
+
+    /// Bytes of the row cache, and of the change logs.
+    pub(crate) fn small_cache_bytes(&self) -> usize {
+        self.memory_share(32, 4 << 20).min(64 << 20)
+    }
+
+    /// Bytes of the rows that a sample of a table keeps.
+    pub(crate) fn sample_bytes(&self) -> usize {
+        self.memory_share(128, 4 << 20).min(32 << 20)
+    }
+
+    /// Bytes after which the batch of a scan ends, whatever number of rows it has.
+    pub(crate) fn scan_batch_bytes(&self) -> usize {
+        self.memory_share(512, 1 << 20).min(4 << 20)
+    }
+
+    /// Bytes of the newest entries that each Raft log keeps in memory.
+    pub(crate) fn log_cache_bytes(&self) -> usize {
+        self.memory_share(2_048, 128 << 10).min(1 << 20)
+    }
+}
+
 impl Default for DbConfig {
     fn default() -> Self {
         Self {
@@ -111,6 +181,7 @@ impl Default for DbConfig {
             timing: Timing::default(),
             quiesce_after_ms: 10_000,
             txn_bytes_max: 256 << 20,
+            memory_bytes: usize::MAX,
             retention_ms: 24 * 3_600 * 1_000,
             gc_interval_ms: 60_000,
             clock_interval_ms: 1_000,

@@ -60,7 +60,8 @@ pub struct DataStats {
 impl Node {
     /// Opens the ranges of a node and starts its tasks, on the runtime of the caller.
     pub async fn start(mut parts: NodeParts) -> Result<Arc<Self>, Error> {
-        parts.engine = Arc::new(LoadCommits::over(Arc::new(RowCache::over(parts.engine))));
+        let cached = RowCache::within(parts.engine, parts.config.small_cache_bytes());
+        parts.engine = Arc::new(LoadCommits::over(Arc::new(cached)));
         parts
             .view_cache
             .learn_cluster_version(parts.config.cluster_version);
@@ -93,6 +94,9 @@ impl Node {
         let handler: Weak<Self> = Arc::downgrade(&node);
         node.router.local_handler.get_or_init(|| handler);
         let mut tasks = node.store.start_tasks(events);
+        if node.router.config.has_memory_budget() {
+            tasks.push(runtime.spawn(txn::close_parked_scans(Arc::downgrade(&node.txn_context))));
+        }
         tasks.extend([
             runtime.spawn(txn::sweep_abandoned(Arc::downgrade(&node.txn_context))),
             runtime.spawn(txn::remove_stale_session_locks(Arc::downgrade(

@@ -247,7 +247,7 @@ fn open_store(
     }
     if config.allows_damage {
         // A compaction that reads the damage would end the node.
-        config.engine.workers = 0;
+        (config.engine.workers, config.engine.early_flush_bytes) = (0, None);
     }
     let recorded = record.read();
     let scope = match recorded.as_ref().map(|recorded| &recorded.condition) {
@@ -312,7 +312,7 @@ fn open_log(
     directory: &DataDirectory,
     engine: &dyn Engine,
     node_store: NodeAndStore,
-    segment_bytes: u64,
+    config: &DbConfig,
     guard: &Arc<StoreGuard>,
 ) -> Result<Arc<RaftLog>, Error> {
     let path = directory.join("raftlog");
@@ -321,7 +321,8 @@ fn open_log(
         return Err(Error::Damaged { message });
     }
     let options = LogOptions {
-        segment_bytes,
+        segment_bytes: config.log_segment_bytes,
+        cache_bytes_per_group: config.log_cache_bytes(),
         ..LogOptions::new(node_store.store)
     };
     let events = Arc::clone(guard);
@@ -555,13 +556,7 @@ fn start<'a>(
             let (config, guard) = (config.clone(), Arc::clone(guard));
             let opened = move || {
                 renew_record(&guard.record, &*engine, &config)?;
-                open_log(
-                    &log_directory,
-                    &*engine,
-                    node_store,
-                    config.log_segment_bytes,
-                    &guard,
-                )
+                open_log(&log_directory, &*engine, node_store, &config, &guard)
             };
             runtime.blocking(opened).await.ok_or_else(panicked)??
         };

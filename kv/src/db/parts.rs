@@ -19,6 +19,7 @@ use crate::metadata::MetadataService;
 use crate::oracle::TimestampSource;
 use crate::range::{
     COMMAND_BYTES_MAX, Descriptor, LocalReplicas, ReplicaEvent, SYSTEM_RANGE, finish_installing,
+    limit_change_logs,
 };
 use crate::routing::{ClusterTimestamps, OracleService, RangeCache, Router};
 use crate::shell::{Runtime, Scratch, Volume};
@@ -111,6 +112,7 @@ impl NodeParts {
                 .and_then(|()| finish_installing(&*engine, &*spool))
         };
         runtime.try_blocking(recover).await?;
+        limit_change_logs(self.config.small_cache_bytes());
         let reserve = self.disk.as_ref().map(|(_, reserve)| *reserve);
         let disk_budget = Arc::new(DiskBudget::new(reserve.unwrap_or_default()));
         Ok(ReplicaOpener {
@@ -124,6 +126,7 @@ impl NodeParts {
             time_limit: Duration::from_millis(self.config.request_timeout_ms),
             runtime: runtime.clone(),
             disk_budget,
+            replaced_bytes_max: self.config.commit_bytes(),
             replica_events,
             before_raft_group_alloc: self.config.before_raft_group_alloc,
         })

@@ -17,11 +17,16 @@ use crate::mvcc::{
 use crate::timestamp::Timestamp;
 
 /// The most memory of all logs in the process. A log that would exceed it turns off.
-const BYTES_MAX: usize = 64 << 20;
+static BYTES_MAX: AtomicUsize = AtomicUsize::new(usize::MAX);
 /// A listing keeps the commits of this time before its interval, for other readers.
 const KEPT_MS: u64 = if cfg!(test) { 100 } else { 10_000 };
 
 static USED_BYTES: AtomicUsize = AtomicUsize::new(0);
+
+/// Sets the memory of all change logs in the process.
+pub(crate) fn limit_change_logs(bytes: usize) {
+    BYTES_MAX.store(bytes, Ordering::Relaxed);
+}
 
 /// A share of [`BYTES_MAX`].
 #[derive(Debug)]
@@ -30,7 +35,7 @@ struct Reservation(usize);
 impl Reservation {
     fn take(bytes: usize) -> Option<Self> {
         let used = USED_BYTES.fetch_add(bytes, Ordering::Relaxed);
-        Some(Self(bytes)).filter(|_| used + bytes <= BYTES_MAX)
+        Some(Self(bytes)).filter(|_| used + bytes <= BYTES_MAX.load(Ordering::Relaxed))
     }
 }
 

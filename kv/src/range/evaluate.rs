@@ -16,6 +16,7 @@ use crate::fault::Fault;
 use crate::keys::Packer;
 use crate::mvcc::{self, Replaced, Write, encode_version};
 use crate::oracle::{OracleReading, TimestampSource};
+use crate::range::replica::Replica;
 use crate::range::state::RangeState;
 use crate::range::writes::{WriteEntry, Writes};
 use crate::storage::{Lookup, Space};
@@ -83,13 +84,16 @@ pub(super) enum Checked {
 ///
 /// A key that the transaction saw without a version needs no lookup if the range has had no write since: its
 /// latch excludes writes in flight. An earlier commit of this same transaction would count as such a write.
+///
+/// # Errors
+/// Also [`Error::TooLarge`], if the replaced versions need several entries.
 pub(super) fn check_writes(
-    state: &RangeState,
+    replica: &Replica,
     request: &CommitRequest,
     timestamps: &dyn TimestampSource,
 ) -> Result<Checked, Error> {
     let mut replaced = Vec::with_capacity(request.writes.len());
-    let mut conflict = false;
+    let (state, mut conflict, mut bytes) = (replica.state(), false, 0);
     let commit_ceiling = commit_ceiling(state, request, timestamps);
     let skips_check = state.planted.has(Fault::SkipsInsertCheck);
     let last = request.writes.last_key().map_or(&[][..], |key| key);
@@ -113,12 +117,17 @@ pub(super) fn check_writes(
             Some((newest, _)) if newest.commit > write.base => conflict = true,
             _ => {}
         }
+        bytes += newest.as_ref().map_or(0, |(_, stored)| stored.len());
         replaced.push(Replaced::new(newest, request.writes.len()));
     }
     if conflict {
         return Err(Error::Conflict {
             reason: ConflictReason::ConcurrentUpdate,
         });
+    }
+    let limit = replica.replaced_bytes_max;
+    if bytes > limit && request.writes.len() > 1 {
+        return Err(Error::TooLarge { bytes, limit });
     }
     Ok(Checked::Free(replaced))
 }

@@ -77,6 +77,7 @@ mod writes;
 
 pub use bulk::{LoadRequest, LoadRows, ResolveLoad};
 pub(crate) use bulk::{LoadedRun, LoadedRuns};
+pub(crate) use change_log::limit_change_logs;
 pub(crate) use changes::ChangePage;
 pub use command::{AbortMerge, Body, COMMAND_BYTES_MAX, Command, Outcome, VALUE_BYTES_MAX};
 #[cfg(test)]

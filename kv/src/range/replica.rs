@@ -45,6 +45,8 @@ pub struct Replica {
     pub(super) time_limit: Duration,
     /// Admission of commits by free space on the disk.
     pub(super) disk_budget: Arc<DiskBudget>,
+    /// The most bytes of versions that one entry replaces. Its batch holds them all, to move them to the history.
+    pub(super) replaced_bytes_max: usize,
 }
 
 /// The `own_txn` of a reader without intents. Transactions are identified by their start timestamp, and none
@@ -102,6 +104,7 @@ impl Replica {
         runtime: Runtime,
         time_limit: Duration,
         disk_budget: Arc<DiskBudget>,
+        replaced_bytes_max: usize,
     ) -> Self {
         Self {
             group,
@@ -109,6 +112,7 @@ impl Replica {
             runtime,
             time_limit,
             disk_budget,
+            replaced_bytes_max,
         }
     }
 
@@ -621,7 +625,7 @@ impl Replica {
             }));
         }
         self.no_intent_on(request.start, keys)?;
-        let replaced = match evaluate::check_writes(&self.state, request, timestamps)? {
+        let replaced = match evaluate::check_writes(self, request, timestamps)? {
             Checked::Free(replaced) => replaced,
             Checked::Committed(at) => return Ok(Attempt::Committed(at)),
         };

@@ -366,7 +366,8 @@ impl Replica {
         Ok(committed.map(Outcome::Committed))
     }
 
-    /// Builds versions from the transaction's intents on `keys`, stopping once they reach `bytes` bytes.
+    /// Builds versions from the transaction's intents on `keys`, stopping once they or the versions that they
+    /// replace reach `bytes` bytes.
     fn versions(
         &self,
         keys: &[Bytes],
@@ -392,7 +393,8 @@ impl Replica {
             );
             let version =
                 packer.pack(|to| encode_version(to, commit, start, intent.value.as_deref()));
-            bytes = bytes.saturating_sub(key.len() + version.len());
+            let replaced = newest.as_ref().map_or(0, |(_, stored)| stored.len());
+            bytes = bytes.saturating_sub(key.len() + version.len().max(replaced));
             writes.push(Write {
                 key: key.clone(),
                 stored: version,
@@ -406,7 +408,7 @@ impl Replica {
     }
 
     /// Commits a transaction at `commit` unless it has ended, and returns its outcome. The same entry
-    /// resolves the intents on `keys`, which include the primary key; `spans` cover all others.
+    /// resolves the intents on `keys`, which include the primary key, as far as memory allows; `spans` cover all.
     pub async fn decide(
         &self,
         primary: &Bytes,
@@ -437,7 +439,7 @@ impl Replica {
                 start,
                 primary: primary.clone(),
                 record: RecordChange::Put(record.encode()),
-                writes: self.versions(keys, (start, commit), usize::MAX)?,
+                writes: self.versions(keys, (start, commit), self.replaced_bytes_max)?,
                 removed: Vec::new(),
             };
             let body = Body::Resolve(resolve);

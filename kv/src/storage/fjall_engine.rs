@@ -47,6 +47,8 @@ pub struct FjallConfig {
     pub cache_bytes: u64,
     /// The size at which a memtable is flushed.
     pub memtable_bytes: u64,
+    /// A smaller size for this run only, since fjall stores [`Self::memtable_bytes`] with a new keyspace.
+    pub early_flush_bytes: Option<u64>,
     /// The journal size that forces a flush; recovery replays at most that much.
     pub journal_bytes_max: u64,
     /// Threads for flushes and compactions: more than there are keyspaces.
@@ -67,6 +69,7 @@ impl Default for FjallConfig {
         Self {
             cache_bytes: 128 << 20,
             memtable_bytes: 32 << 20,
+            early_flush_bytes: None,
             journal_bytes_max: 128 << 20,
             workers: Space::ALL.len() + 1,
             files_max: 900,
@@ -90,6 +93,8 @@ pub struct FjallEngine {
     write_gate: RwLock<()>,
     memtable_bytes: u64,
     has_workers: bool,
+    /// [`FjallConfig::early_flush_bytes`], and the bytes written so far.
+    early_flush: Option<(u64, AtomicU64)>,
     /// The most journal files that exist while fjall deletes them in time.
     journals_max: usize,
     /// Bytes of the keyspace that [`Engine::shrink`] is compacting.
@@ -201,6 +206,7 @@ impl FjallEngine {
             write_gate: RwLock::default(),
             memtable_bytes,
             has_workers: config.workers > 0,
+            early_flush: config.early_flush_bytes.zip(Some(AtomicU64::new(0))),
             journals_max: (config.journal_bytes_max / JOURNAL_FILE_BYTES) as usize + 2,
             rewritten_bytes: AtomicU64::new(0),
             journal_cleanup: JournalCleanup {
@@ -449,7 +455,10 @@ impl Engine for FjallEngine {
             }
         }
         let gate = self.write_gate.read();
-        let written = to.commit();
+        let written = to.commit().and_then(|()| match &self.early_flush {
+            Some(limit) if !self.flushes.is_lacking() => self.spaces.seal_beyond(limit, bytes),
+            _ => Ok(()),
+        });
         drop(gate);
         // Reset after the write, which a concurrent flush may have missed. The engine cannot be
         // dropped before this call returns.

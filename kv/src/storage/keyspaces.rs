@@ -3,6 +3,8 @@
 //! fjall stores the options when it creates a keyspace, so a change here does not affect existing stores. A
 //! policy has one element per level; its last applies to all deeper levels.
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use fjall::config::{BlockSizePolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry};
 use fjall::config::{BloomConstructionPolicy, PartitioningPolicy, PinningPolicy};
 use fjall::{AbstractTree, CompressionType, Database, Keyspace, KeyspaceCreateOptions};
@@ -13,6 +15,9 @@ use crate::storage::engine::Space;
 /// The memtable size of the keyspaces whose entries are soon overwritten or deleted, so that most of them
 /// never reach a table.
 const SHORT_LIVED_MEMTABLE_BYTES: u64 = 16 << 20;
+
+/// Bytes of writes between two looks at the size of the memtables.
+const BYTES_PER_CHECK: u64 = 256 << 10;
 
 /// The keyspaces of a database.
 #[derive(Clone)]
@@ -47,6 +52,30 @@ impl Keyspaces {
     /// The keyspace of [`Space::Newest`].
     pub(super) fn rows(&self) -> &Keyspace {
         &self.kv
+    }
+
+    /// After a write of `bytes`: starts the flush of a memtable of rows above `limit`, and of another above half of it.
+    /// `written` counts the bytes of all writes.
+    pub(super) fn seal_beyond(
+        &self,
+        (limit, written): &(u64, AtomicU64),
+        bytes: u64,
+    ) -> fjall::Result<()> {
+        let (limit, before) = (*limit, written.fetch_add(bytes, Ordering::Relaxed));
+        if before / BYTES_PER_CHECK == (before + bytes) / BYTES_PER_CHECK {
+            return Ok(());
+        }
+        for space in Space::ALL {
+            let limit = if space == Space::Newest {
+                limit
+            } else {
+                limit / 2
+            };
+            if self.of(space).tree.active_memtable().size() > limit {
+                self.of(space).rotate_memtable()?;
+            }
+        }
+        Ok(())
     }
 
     /// In the order of [`Space::ALL`].

@@ -24,7 +24,7 @@ use parking_lot::Mutex;
 use crate::error::Error;
 use crate::storage::engine::{DiskNeeds, Engine, EngineSnapshot, Space, WriteBatch};
 
-/// Slots; a power of two.
+/// The most slots; a power of two.
 const SLOTS: usize = if cfg!(test) { 8 } else { 1 << 17 };
 /// The maximum size of a cached row, including its key.
 const ROW_BYTES_MAX: usize = 512;
@@ -122,18 +122,26 @@ struct PendingWrite<'a> {
 }
 
 impl RowCache {
-    /// Wraps an engine. All writes to it must go through the cache.
+    /// A cache of the largest size.
+    #[cfg(test)]
     pub fn over(engine: Arc<dyn Engine>) -> Self {
+        Self::within(engine, usize::MAX)
+    }
+
+    /// Wraps an engine, and keeps at most `bytes` of its rows. All writes to it must go through the cache.
+    pub fn within(engine: Arc<dyn Engine>, bytes: usize) -> Self {
+        let count = 1 << (bytes / ROW_BYTES_MAX).clamp(1, SLOTS).ilog2();
         let slots = std::iter::repeat_with(Mutex::default);
         Self {
             engine,
-            slots: slots.take(SLOTS).collect(),
+            slots: slots.take(count).collect(),
             large: LargeBatches::default(),
         }
     }
 
     fn slot(&self, key: &[u8]) -> Option<&Mutex<Slot>> {
-        self.slots.get(crc32c::crc32c(key) as usize % SLOTS)
+        self.slots
+            .get(crc32c::crc32c(key) as usize & (self.slots.len() - 1))
     }
 
     /// Evicts the keys of `batch`. Their slots cannot be filled until the result is dropped.

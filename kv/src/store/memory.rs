@@ -18,7 +18,8 @@ const STALE_BYTES_MIN: u64 = 8 << 20;
 const STEADY_BYTES_MAX: u64 = 1 << 20;
 
 impl Store {
-    /// Frees the memtables and the caches of the engine and the replicas, for a node that has become idle.
+    /// Frees the memtables and the caches of the engine and the replicas, for a node that has become idle or
+    /// is short of memory.
     pub async fn release_memory(&self) {
         let (engine, has_space) = (Arc::clone(&self.engine), !self.disk_budget.is_low());
         let replicas = self.router.ranges.all();

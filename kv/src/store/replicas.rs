@@ -44,6 +44,8 @@ pub(crate) struct ReplicaOpener {
     pub(crate) time_limit: Duration,
     pub(crate) runtime: Runtime,
     pub(crate) disk_budget: Arc<DiskBudget>,
+    /// The most bytes of versions that one entry replaces.
+    pub(crate) replaced_bytes_max: usize,
     pub(crate) replica_events: Sender<ReplicaEvent>,
     /// Called before a replica allocates its Raft group. The server uses the call to pause transparent huge
     /// pages, which would make the group's large, mostly untouched queues resident.
@@ -272,7 +274,14 @@ pub(super) async fn open(
         }
     }
     let (runtime, disk_budget) = (opener.runtime.clone(), Arc::clone(&opener.disk_budget));
-    let replica = Replica::new(group, state, runtime, opener.time_limit, disk_budget);
+    let replica = Replica::new(
+        group,
+        state,
+        runtime,
+        opener.time_limit,
+        disk_budget,
+        opener.replaced_bytes_max,
+    );
     Ok(Some(Arc::new(replica)))
 }
 

@@ -45,8 +45,18 @@ pub(crate) struct WriteBuffer {
 
 /// Memory of a write beside its key and value.
 const WRITE_OVERHEAD: usize = 64;
+/// This many files that have been merged equally often become one.
+const MERGED_RUNS: usize = if cfg!(test) { 4 } else { 32 };
 
 impl WriteView {
+    /// The writes of one file.
+    pub(super) fn of_run(run: Run) -> Self {
+        Self {
+            runs: vec![Arc::new(run)],
+            ..Self::default()
+        }
+    }
+
     fn in_memory(&self, key: &[u8]) -> Option<&WriteEntry> {
         self.layers.iter().rev().find_map(|layer| layer.get(key))
     }
@@ -223,6 +233,29 @@ impl WriteBuffer {
     /// Adds a file of writes that are newer than those in files, and older than those in memory.
     pub(super) fn push_run(&mut self, run: Arc<Run>) {
         self.frozen.runs.push(run);
+    }
+
+    /// The newest files, if they are to be merged.
+    pub(super) fn runs_to_merge(&self) -> Option<Vec<Arc<Run>>> {
+        let newest = self.frozen.runs.last_chunk::<MERGED_RUNS>()?;
+        let [first, ..] = newest;
+        (newest.iter().all(|run| run.level == first.level)).then(|| newest.to_vec())
+    }
+
+    /// Replaces the newest files with their merge, unless they have changed meanwhile.
+    pub(super) fn replace_runs(&mut self, parts: &[Arc<Run>], merged: Arc<Run>) {
+        let runs = &mut self.frozen.runs;
+        if let Some(kept) = runs.len().checked_sub(parts.len())
+            && (runs.iter().skip(kept).zip(parts)).all(|(a, b)| Arc::ptr_eq(a, b))
+        {
+            runs.truncate(kept);
+            runs.push(merged);
+        }
+    }
+
+    #[cfg(test)]
+    pub(super) fn run_count(&self) -> usize {
+        self.frozen.runs.len()
     }
 
     /// Adds a write.

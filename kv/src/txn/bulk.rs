@@ -58,7 +58,7 @@ impl Txn {
             }
             return Ok(());
         }
-        let part_bytes = self.txn_context().router.config.txn_bytes_max / PARTS_PER_LIMIT;
+        let part_bytes = self.txn_context().router.config.txn_spill_bytes() / PARTS_PER_LIMIT;
         let mut rows = rows.into_iter();
         while rows.len() > 0 {
             self.spill_if_full().await?;

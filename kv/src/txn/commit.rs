@@ -15,12 +15,15 @@ use crate::routing::{Deadline, PushPolicy, Route};
 use crate::timestamp::Timestamp;
 use crate::txn::TxnContext;
 use crate::txn::api::CommitInfo;
-use crate::txn::buffer::WriteBuffer;
+use crate::txn::buffer::{WriteBuffer, WriteView};
 use crate::txn::catalog_dependencies::CatalogDependencies;
+use crate::txn::large::bytes_in_flight;
 use crate::txn::multi_range::{self, WriteSet};
+use crate::txn::run::Run;
 use crate::txn::session_lock::{SessionLock, check_held};
 use crate::txn::state::{HeldLocks, State};
 use crate::txn::transaction::Txn;
+use crate::txn::write_memory::LARGE_BYTES_MIN;
 
 /// Maximum bytes of writes committed with one command per range; leaves room for per-row overhead.
 const SINGLE_COMMAND_BYTES_MAX: usize = COMMAND_BYTES_MAX / 4 * 3;
@@ -126,12 +129,10 @@ impl Txn {
             // admitted.
             let _ = self.spill_to_disk().await;
         }
-        let bytes_max = self
-            .inner
-            .txn_context
-            .router
-            .config
-            .txn_bytes_max
+        let txn_context = &self.inner.txn_context;
+        let config = &txn_context.router.config;
+        let bytes_max = (config.txn_spill_bytes())
+            .min(config.commit_bytes() / 2)
             .min(SINGLE_COMMAND_BYTES_MAX);
         let taken = {
             let mut state = self.inner.state.lock();
@@ -139,11 +140,12 @@ impl Txn {
                 None
             } else {
                 *locks = self.finish(&mut state)?;
+                let bytes = state.writes.bytes();
                 let request = state.take_for_commit(self.inner.start);
-                Some((request, state.read))
+                Some((request, state.read, bytes))
             }
         };
-        let Some(((request, dependencies), read)) = taken else {
+        let Some(((request, dependencies), read, bytes)) = taken else {
             let _timer = CommitTimer::start(&self.inner.txn_context);
             return self.commit_large(locks, fence).await;
         };
@@ -151,6 +153,10 @@ impl Txn {
             return Ok(CommitInfo { timestamp: read });
         }
         let _timer = CommitTimer::start(&self.inner.txn_context);
+        let _turn = match bytes >= LARGE_BYTES_MIN {
+            true => Box::pin(txn_context.write_memory.commit_turn(bytes)).await,
+            false => None,
+        };
         let router = &self.inner.txn_context.router;
         let deadline = &router.deadline();
         let fence = self.needed_fence(fence)?;
@@ -162,7 +168,6 @@ impl Txn {
                     }
                     committed.timestamp
                 }
-                Err(Refusal::Error(error)) => return Err(error),
                 Err(refused) => {
                     self.retry_commit(request, dependencies, refused, deadline)
                         .await?
@@ -241,6 +246,8 @@ impl Txn {
                 (writes, reads)
             };
             let (txn_context, start) = (&self.inner.txn_context, self.inner.start);
+            let in_flight = bytes_in_flight(&txn_context.router.config);
+            let _turn = txn_context.write_memory.commit_turn(in_flight).await;
             let written = WriteSet::Large(writes);
             let fence = self.needed_fence(fence)?;
             let timestamp =
@@ -250,7 +257,29 @@ impl Txn {
         })
     }
 
-    /// Retries a commit after a blocking intent, a moved range or a possible catalog change.
+    /// Commits in batches what a leader has refused as one command, for the size of the versions that it replaces.
+    async fn commit_in_pieces(
+        &self,
+        request: CommitRequest,
+        dependencies: Option<CatalogDependencies>,
+    ) -> Result<Timestamp, Error> {
+        let (txn_context, writes) = (&self.inner.txn_context, request.writes);
+        let scratch = Arc::clone(&txn_context.scratch);
+        let spill = move || Run::write(&*scratch, &[writes]);
+        let run = txn_context.runtime.try_blocking(spill).await?;
+        let written = WriteSet::Large(WriteView::of_run(run));
+        multi_range::commit(
+            txn_context,
+            request.start,
+            &written,
+            &request.reads,
+            dependencies,
+            &[],
+        )
+        .await
+    }
+
+    /// Retries a commit after a blocking intent, a moved range, a possible catalog change or a refusal of its size.
     fn retry_commit<'a>(
         &'a self,
         mut request: CommitRequest,
@@ -262,6 +291,9 @@ impl Txn {
             let txn_context = &self.inner.txn_context;
             loop {
                 match refused {
+                    Refusal::Error(Error::TooLarge { .. }) => {
+                        return self.commit_in_pieces(request, dependencies).await;
+                    }
                     Refusal::Error(error) => return Err(error),
                     Refusal::NotServed | Refusal::NotLeader(_) => {
                         txn_context.router.wait_for_ranges(deadline).await?

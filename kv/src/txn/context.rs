@@ -17,7 +17,9 @@ use crate::shell::{Runtime, Scratch};
 use crate::storage::Engine;
 use crate::timestamp::Timestamp;
 use crate::txn::active::ActiveTxns;
+use crate::txn::parked::ParkedScans;
 use crate::txn::row_changes::CommittedRowChanges;
+use crate::txn::write_memory::WriteMemory;
 use crate::txn::{HolderEntryId, NodeLease, Txn, TxnOptions};
 
 /// The interval between sweeps for abandoned intents, transaction records and row locks.
@@ -48,6 +50,8 @@ pub struct TxnContext {
     pub row_changes: CommittedRowChanges,
     /// Temporary files for writes that spill from memory.
     pub(crate) scratch: Arc<dyn Scratch>,
+    pub(super) parked_scans: ParkedScans,
+    pub(super) write_memory: Arc<WriteMemory>,
     /// The storage engine, whose compaction backlog throttles large transactions.
     pub(crate) engine: Arc<dyn Engine>,
 }
@@ -71,6 +75,8 @@ impl TxnContext {
             commit_times: Histogram::default(),
             row_changes: CommittedRowChanges::default(),
             scratch,
+            parked_scans: ParkedScans::default(),
+            write_memory: WriteMemory::new(&router.config),
             engine,
         })
     }

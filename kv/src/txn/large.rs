@@ -18,6 +18,7 @@ use futures::future::BoxFuture;
 use futures::stream::{self, TryStreamExt};
 
 use crate::cluster::Feature;
+use crate::config::DbConfig;
 use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys::{self, decode_table_prefix};
@@ -45,6 +46,19 @@ const UNDIVIDED_KEYS_MAX: usize = if cfg!(test) { 20 } else { 16_384 };
 /// After a small commit on its node, a load writes single pieces for this long. A whole group delays other
 /// writers by a tenth of a second.
 const BUSY_FOR: Duration = Duration::from_millis(if cfg!(test) { 1 } else { 2_000 });
+
+/// The memory of a group.
+fn group_bytes_max(config: &DbConfig) -> usize {
+    // The size of a memtable is scaled to the disk.
+    let table_bytes = usize::try_from(config.engine.memtable_bytes).unwrap_or(usize::MAX);
+    let shared_bytes = config.commit_bytes() / (CONCURRENT_GROUPS_MAX + 2);
+    (table_bytes.min(shared_bytes)).min(config.txn_bytes_max / GROUPS_PER_LIMIT)
+}
+
+/// The most bytes of writes that a commit in pieces has in flight.
+pub(super) fn bytes_in_flight(config: &DbConfig) -> usize {
+    group_bytes_max(config) * CONCURRENT_GROUPS_MAX
+}
 
 /// All writes of a transaction in key order.
 type SortedWrites =
@@ -159,10 +173,7 @@ impl Commit {
             {
                 self.prewrite_piece(first).await?;
             }
-            // The size of a memtable is scaled to the disk.
-            let table_bytes =
-                usize::try_from(router.config.engine.memtable_bytes).unwrap_or(usize::MAX);
-            let bytes_max = table_bytes.min(router.config.txn_bytes_max / GROUPS_PER_LIMIT);
+            let bytes_max = group_bytes_max(&router.config);
             let groups = stream::try_unfold(reader, |mut reader| {
                 runtime.try_blocking(move || {
                     Ok(reader.next_group(bytes_max)?.map(|group| (group, reader)))

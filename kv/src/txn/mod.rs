@@ -14,7 +14,9 @@
 //! * `backlog`: delays large transactions while compaction is behind.
 //! * `bulk`: checks and buffers batches of writes.
 //! * `spill`: moves writes to files. `run`: one such file. `newest`: a merge that keeps each key's newest entry.
+//! * `write_memory`: the limits that all write buffers and all large commits of a node share.
 //! * `read`: performs reads. `reads`: the read set. `many`: multi-key reads. `probe`: health checks.
+//! * `close_parked_scans`: the task that closes the snapshots of long scans, which hold memory.
 //! * `private`: the rows of temporary tables. `row_ids`: row ids for tables without a primary key.
 //! * `ForeignKeyMarkerPrefixes`, `ParentLookup`: enforce foreign keys between concurrent transactions.
 //! * `SpanGuard`: spans that a constraint check reads; they are validated at commit, not locked.
@@ -55,6 +57,7 @@ mod multi_range_tests;
 mod newest;
 mod node_lease;
 mod object_locks;
+mod parked;
 mod prefetch;
 mod private;
 mod probe;
@@ -72,6 +75,7 @@ mod spill;
 mod state;
 mod transaction;
 mod unsorted;
+mod write_memory;
 mod written;
 
 pub use active::ActiveTxns;
@@ -85,6 +89,7 @@ pub(crate) use deadlock::remove_stale_session_locks;
 pub use long_wait::{LongWait, WaitObserver};
 pub(crate) use node_lease::{NodeLease, as_millis};
 pub use object_locks::ObjectLocks;
+pub(crate) use parked::close_parked_scans;
 pub use private::{FIRST_PRIVATE_TABLE_ID, PrivateRows};
 pub use references::{ForeignKeyMarkerPrefixes, ParentLookup, SpanGuard};
 pub use request_stats::RequestStats;

@@ -32,6 +32,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::try_join_all;
 use parking_lot::Mutex;
+use tokio::task::AbortHandle;
 
 use crate::error::{ConflictReason, Error};
 use crate::fault::Fault;
@@ -210,6 +211,7 @@ impl Commit {
         };
         let async_writes =
             async_writes.filter(|_| !self.txn_context.router.planted.needs_txn_record());
+        let _own_task = matches!(written, WriteSet::Large(_)).then(|| HeartbeatTask::start(self));
         let outcome = {
             let heartbeats = send_txn_heartbeats(&self.txn_context, &self.primary, self.start);
             let working = async {
@@ -439,6 +441,25 @@ impl Commit {
 }
 
 enum Never {}
+
+/// Sends the heartbeats of a large commit until it is dropped. The commit's own task may not be polled for seconds: it
+/// reads files, and the thread of a long statement has a low priority.
+struct HeartbeatTask(AbortHandle);
+
+impl HeartbeatTask {
+    fn start(commit: &Commit) -> Self {
+        let txn_context = Arc::clone(&commit.txn_context);
+        let (primary, start) = (commit.primary.clone(), commit.start);
+        let send = async move { match send_txn_heartbeats(&txn_context, &primary, start).await {} };
+        Self(commit.txn_context.runtime.spawn(send).abort_handle())
+    }
+}
+
+impl Drop for HeartbeatTask {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
 
 /// Sends transaction heartbeats until dropped.
 async fn send_txn_heartbeats(txn_context: &TxnContext, primary: &Bytes, start: Timestamp) -> Never {

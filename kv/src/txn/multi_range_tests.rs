@@ -245,6 +245,26 @@ async fn an_abandoned_transaction_is_rolled_back_permanently() {
     assert_eq!(get(&begin(&db).await, "a").await, None);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_large_commit_whose_thread_is_starved_is_not_taken_for_abandoned() {
+    let db = split_at(&[]).await;
+    let txn = begin(&db).await;
+    for n in 0..100 {
+        txn.put(key(&format!("k{n}")), "new".into()).unwrap();
+    }
+    txn.spill_to_disk().await.unwrap();
+    let route = txn.txn_context().router.route(&key("k0")).unwrap();
+    let intents = &route.local_replica().unwrap().state().intents;
+    let mut commit = Box::pin(txn.commit());
+    while intents.is_empty() {
+        assert!(futures::poll!(&mut commit).is_pending());
+        tokio::task::yield_now().await;
+    }
+    // The sweep pushes the transaction meanwhile.
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    commit.await.unwrap();
+}
+
 /// Below the safe point a rollback record may be gone, and no new one is needed.
 #[tokio::test(start_paused = true)]
 async fn below_the_safe_point_a_rollback_needs_no_record() {

@@ -77,9 +77,10 @@ impl PrivateBuffers {
         }
     }
 
-    /// The index to spill, if the buffers exceed their memory limit.
-    pub(super) fn index_to_spill(&mut self) -> Option<(PrivateIndex, WriteView)> {
-        if self.0.values().map(WriteBuffer::bytes).sum::<usize>() <= MEMORY_BYTES_MAX {
+    /// The index to spill, if the buffers exceed their memory limit or `bytes_max`.
+    pub(super) fn index_to_spill(&mut self, bytes_max: usize) -> Option<(PrivateIndex, WriteView)> {
+        if self.0.values().map(WriteBuffer::bytes).sum::<usize>() <= MEMORY_BYTES_MAX.min(bytes_max)
+        {
             return None;
         }
         let (index, rows) = self.0.iter_mut().max_by_key(|(_, rows)| rows.bytes())?;

@@ -84,6 +84,10 @@ pub(super) struct Run {
     /// The greatest key.
     last: Bytes,
     filter: Filter,
+    /// An upper bound of the number of keys.
+    keys: usize,
+    /// How often its writes have been merged.
+    pub(super) level: u8,
     /// The number and entries of the last block read, cached for sequential access.
     cached_block: Mutex<Option<(usize, Arc<[Entry]>)>>,
 }
@@ -126,6 +130,8 @@ impl Writer {
                 blocks: Vec::new(),
                 last: Bytes::new(),
                 filter: Filter::of(keys),
+                keys,
+                level: 0,
                 cached_block: Mutex::default(),
             },
             block: Vec::new(),
@@ -211,6 +217,18 @@ impl Run {
             let (key, write) = write?;
             writer.add(key, write.value.as_deref(), write.base, write.is_new_key)?;
         }
+        writer.finish(last.map_or(&[], |key| key))
+    }
+
+    /// Merges files, given from old to new, into a new one. Blocks on the disk.
+    pub(super) fn merge(scratch: &dyn Scratch, runs: &[Arc<Self>]) -> Result<Self, Error> {
+        let mut writer = Writer::create(scratch, runs.iter().map(|run| run.keys).sum())?;
+        writer.run.level = runs.iter().map(|run| run.level + 1).max().unwrap_or(0);
+        for write in MergeNewest::of(runs.iter().map(Self::entries).collect()) {
+            let (key, write) = write?;
+            writer.add(&key, write.value.as_deref(), write.base, write.is_new_key)?;
+        }
+        let last = runs.iter().map(|run| &run.last).max();
         writer.finish(last.map_or(&[], |key| key))
     }
 

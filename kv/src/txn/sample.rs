@@ -13,9 +13,6 @@ use crate::requests::SampleSpan;
 use crate::txn::private::private_index;
 use crate::txn::{Scan, ScanOptions, Txn};
 
-/// A sample of long rows has fewer of them.
-const SAMPLE_BYTES_MAX: usize = 32 << 20;
-
 /// A sample in progress. Its reads are not validated.
 pub struct Sampler {
     txn: Txn,
@@ -68,7 +65,8 @@ impl Sampler {
                 self.sampled_bytes += value.len();
                 self.sampled.push((priority, ordinal, value));
             }
-            while (self.sampled.len() > self.rows_max || self.sampled_bytes > SAMPLE_BYTES_MAX)
+            let bytes_max = self.txn.txn_context().router.config.sample_bytes();
+            while (self.sampled.len() > self.rows_max || self.sampled_bytes > bytes_max)
                 && let Some((priority, _, value)) = self.sampled.pop()
             {
                 self.sampled_bytes -= value.len();

@@ -4,6 +4,7 @@
 //! read set, so a scan that stops early validates only the part it covered. Ranges are scanned one at a time.
 
 use std::ops::Bound;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
@@ -17,11 +18,10 @@ use crate::routing::{PAGE_BYTES, Route, ScannedRows};
 use crate::timestamp::Timestamp;
 use crate::txn::api::{IsolationLevel, KvBatch, ScanOptions};
 use crate::txn::buffer::WriteView;
+use crate::txn::parked::ParkedRows;
 use crate::txn::private::private_index;
 use crate::txn::transaction::Txn;
 
-/// Bytes after which a batch ends whatever number of rows it has.
-const BATCH_BYTES_MAX: usize = 4 << 20;
 /// Rows in a page that another node sends. Between these limits a page has the rows of a batch, or twice those of
 /// the previous page.
 const PAGE_ROWS_MIN: u64 = if cfg!(test) { 2 } else { 16 };
@@ -39,12 +39,16 @@ pub struct Scan {
     /// Rows until the scan's limit is reached.
     rows_left: u64,
     batch_rows: usize,
+    /// Bytes after which a batch ends whatever number of rows it has.
+    batch_bytes: usize,
     /// The rows that the last request has asked for.
     page_rows: u64,
     /// The rows and bytes to reserve for a batch, from the size of the previous one.
     batch_capacity: (usize, usize),
     /// The open scan of the stored rows of `part`.
     rows: Option<ScannedRows>,
+    /// Takes the place of `rows` after a batch from the local store.
+    parked: Option<Arc<ParkedRows>>,
     /// The transaction's writes, when there are some in the span.
     own: Option<WriteView>,
     /// A stored row that sorts after the next buffered write.
@@ -75,6 +79,7 @@ impl Scan {
         let own = own.touches(&span).then_some(own);
         let done = span.start >= span.end;
         Self {
+            batch_bytes: txn.txn_context().router.config.scan_batch_bytes(),
             txn,
             at,
             part: Span {
@@ -89,6 +94,7 @@ impl Scan {
             page_rows: 0,
             batch_capacity: (0, 0),
             rows: None,
+            parked: None,
             own,
             peeked: None,
             saw_newer_version: false,
@@ -107,8 +113,9 @@ impl Scan {
             return self.private_batch();
         }
         while !self.done && self.rows_left > 0 {
-            let rows = match self.rows.take() {
+            let rows = match self.rows.take().or_else(|| self.unpark()) {
                 Some(rows) => rows,
+                None if self.rest.start >= self.rest.end => break,
                 None => self.open_part().await?,
             };
             let batch = self.batch(rows)?;
@@ -119,13 +126,40 @@ impl Scan {
         Ok(None)
     }
 
+    /// Keeps the open scan for the next batch.
+    fn park(&mut self, rows: ScannedRows) {
+        let txn_context = self.txn.txn_context();
+        let has_budget = txn_context.router.config.has_memory_budget();
+        if self.rows_left == 0 {
+            self.parked = None;
+        } else if has_budget && matches!(rows, ScannedRows::Store(_)) {
+            let new_place = || txn_context.parked_scans.new_place();
+            self.parked.get_or_insert_with(new_place).put(rows);
+        } else {
+            self.rows = Some(rows);
+        }
+    }
+
+    /// The parked scan. If it has been closed, the rest of its part is to be opened again.
+    fn unpark(&mut self) -> Option<ScannedRows> {
+        let rows = self.parked.as_ref()?.take();
+        if rows.is_none() {
+            (self.parked, self.peeked) = (None, None);
+            match self.reverse {
+                true => self.rest.end = self.part.end.clone(),
+                false => self.rest.start = self.part.start.clone(),
+            }
+        }
+        rows
+    }
+
     /// The next rows of a private span, which has only buffered writes.
     fn private_batch(&mut self) -> Result<Option<KvBatch>, Error> {
         let mut batch = KvBatch::default();
         while let Some(own) = &self.own
             && self.rows_left > 0
             && batch.len() < self.batch_rows
-            && batch.bytes() < BATCH_BYTES_MAX
+            && batch.bytes() < self.batch_bytes
         {
             let (from, to) = (
                 Bound::Included(&self.rest.start),
@@ -192,7 +226,8 @@ impl Scan {
         let mut groups: Vec<(Route, Vec<(&mut Self, Span)>)> = Vec::new();
         for scan in scans {
             let router = &scan.txn.inner.txn_context.router;
-            if !(scan.done || scan.is_private || scan.rows.is_some())
+            let is_open = scan.rows.is_some() || scan.parked.is_some();
+            if !(scan.done || scan.is_private || is_open || scan.rows_left == 0)
                 && let Ok((route, part)) = router.route_part(&scan.rest, scan.reverse)
                 && scan.txn.preferred_node(&route) != Some(router.id())
                 && !route.is_closed(scan.at)
@@ -255,7 +290,7 @@ impl Scan {
             .min(self.batch_rows);
         let mut batch = KvBatch::with_capacity(self.batch_capacity);
         let more = match self.own.take() {
-            None => fill(&mut rows, &mut batch, rows_max)?,
+            None => fill(&mut rows, &mut batch, (rows_max, self.batch_bytes))?,
             Some(own) => {
                 let more = self.merge(&mut rows, &own, &mut batch, rows_max)?;
                 self.own = Some(own);
@@ -266,11 +301,12 @@ impl Scan {
         self.rows_left -= u64::try_from(batch.len())
             .unwrap_or(u64::MAX)
             .min(self.rows_left);
-        self.batch_capacity = (batch.len(), batch.bytes().min(BATCH_BYTES_MAX) / 8 * 9);
+        self.batch_capacity = (batch.len(), batch.bytes().min(self.batch_bytes) / 8 * 9);
         self.note(&batch, more)?;
         if more {
-            self.rows = Some(rows);
+            self.park(rows);
         } else {
+            self.parked = None;
             debug_assert!(self.peeked.is_none(), "a row of the range was left behind");
             self.done = self.rest.start >= self.rest.end;
         }
@@ -321,7 +357,7 @@ impl Scan {
         let mut to = Bound::Excluded(self.part.end.clone());
         let mut write = own.next(from.as_ref(), to.as_ref(), self.reverse)?;
         loop {
-            if batch.len() >= rows_max || batch.bytes() >= BATCH_BYTES_MAX {
+            if batch.len() >= rows_max || batch.bytes() >= self.batch_bytes {
                 return Ok(true);
             }
             let stored = match self.peeked.take() {
@@ -360,9 +396,13 @@ impl Scan {
 }
 
 /// Fills `batch` from the store alone; returns whether there may be more.
-fn fill(rows: &mut ScannedRows, batch: &mut KvBatch, rows_max: usize) -> Result<bool, Error> {
+fn fill(
+    rows: &mut ScannedRows,
+    batch: &mut KvBatch,
+    (rows_max, bytes_max): (usize, usize),
+) -> Result<bool, Error> {
     rows.for_each(&mut |key, value| {
         batch.push(key, value);
-        batch.len() < rows_max && batch.bytes() < BATCH_BYTES_MAX
+        batch.len() < rows_max && batch.bytes() < bytes_max
     })
 }

@@ -1,7 +1,7 @@
 //! Moves the writes of a large transaction from memory to files ([`Run`]).
 //!
 //! A spill starts in the background at three quarters of the memory limit, and the writer waits for it only at
-//! the limit.
+//! the limit. A transaction also spills while the buffers of its node together are full.
 //!
 //! Invariant: a write is in memory until its file is complete. A file replaces exactly the layers that it was
 //! written from, and is discarded if a rollback has removed one of them.
@@ -38,13 +38,17 @@ impl Txn {
     /// [`Error::DiskFull`].
     pub async fn spill_if_full(&self) -> Result<(), Error> {
         let txn_context = &self.inner.txn_context;
-        let bytes_max = txn_context.router.config.txn_bytes_max;
-        let (bytes, has_grown, private) = {
-            let mut state = self.inner.state.lock();
+        let (config, memory) = (&txn_context.router.config, &txn_context.write_memory);
+        let bytes_max = config.txn_spill_bytes();
+        let (bytes, has_grown, is_crowded, private) = {
+            let state = &mut *self.inner.state.lock();
             let bytes = state.writes.bytes();
             let checked_size = bytes / BYTES_PER_CHECK;
-            let has_grown = std::mem::replace(&mut state.checked_size, checked_size) < checked_size;
-            (bytes, has_grown, state.private.index_to_spill())
+            let size_before = std::mem::replace(&mut state.checked_size, checked_size);
+            let is_crowded =
+                size_before != checked_size && memory.record(&mut state.buffer_share, bytes);
+            let private = state.private.index_to_spill(config.small_cache_bytes() / 2);
+            (bytes, size_before < checked_size, is_crowded, private)
         };
         if let Some((index, view)) = private {
             let run = self.write_run(&view).await?;
@@ -56,15 +60,42 @@ impl Txn {
             let waited = wait_for_compaction(&*txn_context.engine, &txn_context.runtime);
             waited.boxed().await;
         }
-        if bytes > bytes_max {
+        if bytes > bytes_max || is_crowded {
             self.finish_background_spill().await?;
-            if self.inner.state.lock().writes.bytes() > bytes_max {
+            if self.record_buffer() || self.inner.state.lock().writes.bytes() > bytes_max {
                 self.spill_to_disk().await?;
             }
         } else if bytes > bytes_max / 4 * 3 && self.advance_background_spill() {
             self.finish_background_spill().await?;
+        } else {
+            return Ok(());
         }
-        Ok(())
+        self.merge_runs().await
+    }
+
+    /// Tells the node the size of the buffer. Returns whether it has to spill for the sake of other transactions.
+    fn record_buffer(&self) -> bool {
+        let state = &mut *self.inner.state.lock();
+        let memory = &self.inner.txn_context.write_memory;
+        state.checked_size = state.writes.bytes() / BYTES_PER_CHECK;
+        memory.record(&mut state.buffer_share, state.writes.bytes())
+    }
+
+    /// Merges the newest files while there are many of a similar size. Each holds a file descriptor and a block, and
+    /// costs every lookup a probe.
+    pub(super) fn merge_runs(&self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            loop {
+                let Some(runs) = self.inner.state.lock().writes.runs_to_merge() else {
+                    return Ok(());
+                };
+                let (scratch, parts) = (Arc::clone(&self.inner.txn_context.scratch), runs.clone());
+                let merge = move || Run::merge(&*scratch, &parts);
+                let merged = self.inner.txn_context.runtime.blocking(merge).await;
+                let merged = Arc::new(merged.ok_or_else(shutting_down)??);
+                self.inner.state.lock().writes.replace_runs(&runs, merged);
+            }
+        })
     }
 
     /// Spills all buffered writes to disk.
@@ -82,6 +113,7 @@ impl Txn {
             }
             let run = self.write_run(&view).await?;
             self.inner.state.lock().writes.replace(&view, run);
+            self.record_buffer();
             Ok(())
         })
     }
@@ -193,6 +225,26 @@ mod tests {
         assert!(txn.inner.state.lock().writes.bytes() < BYTES_MAX / 2);
         txn.commit().await.unwrap();
         assert_eq!(committed(&db).await, vec![200; usize::from(next)]);
+    }
+
+    #[tokio::test]
+    async fn merged_files_keep_the_newest_writes_and_obey_savepoints() {
+        let db = small_db();
+        let txn = begin(&db).await;
+        let mut savepoint = None;
+        for round in 0..40 {
+            for n in 0..4 {
+                txn.put(key(n + round % 2), vec![round; 3_000].into())
+                    .unwrap();
+            }
+            txn.spill_if_full().await.unwrap();
+            assert!(txn.inner.state.lock().writes.run_count() < 10);
+            savepoint = savepoint.or((round == 21).then(|| txn.savepoint()));
+        }
+        assert_eq!(txn.get(&key(0)).await.unwrap().unwrap()[0], 38);
+        txn.rollback_to(savepoint.unwrap()).unwrap();
+        txn.commit().await.unwrap();
+        assert_eq!(committed(&db).await, [20, 21, 21, 21, 21]);
     }
 
     #[tokio::test]

@@ -30,6 +30,7 @@ use crate::txn::request_stats::RequestCounters;
 use crate::txn::row_changes::RowChanges;
 use crate::txn::row_ids::UnusedRowIds;
 use crate::txn::spill::BackgroundSpill;
+use crate::txn::write_memory::BufferShare;
 
 /// The value of a key if known without a read; `Some(None)` means known to be absent.
 pub(super) type KnownValue = Option<Option<Value>>;
@@ -61,6 +62,8 @@ pub(super) struct State {
     /// Size of `writes`, in units of `BYTES_PER_CHECK`, at the last `Txn::spill_if_full`, which checks the
     /// compaction backlog whenever this number grows.
     pub(super) checked_size: usize,
+    /// `None` until that size has first changed.
+    pub(super) buffer_share: Option<BufferShare>,
     pub(super) background_spill: Option<BackgroundSpill>,
     pub(super) savepoints: Vec<SavepointState>,
     /// The id of the last savepoint created; 0 before the first.
@@ -119,7 +122,7 @@ impl State {
     pub(super) fn end(&mut self) {
         self.finished = true;
         self.savepoints.clear();
-        self.background_spill = None;
+        (self.background_spill, self.buffer_share) = (None, None);
         self.writes = WriteBuffer::default();
     }
 

@@ -177,6 +177,7 @@ impl Txn {
             writes: WriteBuffer::default(),
             private: PrivateBuffers::default(),
             checked_size: 0,
+            buffer_share: None,
             background_spill: None,
             savepoints: Vec::new(),
             next_savepoint: 0,

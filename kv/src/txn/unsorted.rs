@@ -19,7 +19,7 @@ use crate::txn::transaction::{Txn, check_put};
 
 /// The memory of the rows, as a fraction of that of a transaction.
 const BATCHES_PER_LIMIT: usize = 4;
-/// Rows with less memory enter the write buffer.
+/// Rows with less memory enter the write buffer, unless they are full.
 const SPILLED_BYTES_MIN: usize = if cfg!(test) { 1 << 10 } else { 16 << 20 };
 /// Words of a key that the sort keeps beside the row's position: enough for two integers and a row id.
 const SORT_WORDS: usize = 3;
@@ -83,7 +83,7 @@ impl UnsortedRows {
 
     /// Whether the rows have as much memory as they may have beside a transaction's write buffer.
     pub fn is_full(&self, txn: &Txn) -> bool {
-        self.bytes() >= txn.txn_context().router.config.txn_bytes_max / BATCHES_PER_LIMIT
+        self.bytes() >= txn.txn_context().router.config.txn_spill_bytes() / BATCHES_PER_LIMIT
     }
 
     fn bytes(&self) -> usize {
@@ -148,7 +148,7 @@ impl Txn {
     /// # Errors
     /// Also [`Error::DiskFull`].
     pub fn put_unsorted(&self, mut rows: UnsortedRows) -> BoxFuture<'_, Result<(), Error>> {
-        if rows.bytes() < SPILLED_BYTES_MIN || rows.has_private_key {
+        if (rows.bytes() < SPILLED_BYTES_MIN && !rows.is_full(self)) || rows.has_private_key {
             let mut packer = Packer::new(2 * rows.places.len());
             let mut copy = |bytes: &[u8]| packer.pack(|to| to.extend_from_slice(bytes));
             let sorted = rows.sorted().map(|(key, value)| (copy(key), copy(value)));
@@ -165,10 +165,12 @@ impl Txn {
             let run = run.await.map_err(|_| shutting_down())??;
             // Files count as older than the writes in memory.
             self.spill_to_disk().await?;
-            let mut state = self.inner.state.lock();
-            self.check_can_buffer(&state, 0)?;
-            state.writes.push_run(Arc::new(run));
-            Ok(())
+            {
+                let mut state = self.inner.state.lock();
+                self.check_can_buffer(&state, 0)?;
+                state.writes.push_run(Arc::new(run));
+            }
+            self.merge_runs().await
         })
     }
 }

@@ -15,6 +15,8 @@ use parking_lot::Mutex;
 const HOLES_BYTES_MAX: usize = 512 << 20;
 /// A process below this size is small. The caches and memtables of a busy node fit in it.
 const SMALL_BYTES: usize = 768 << 20;
+/// The least memory limit for huge pages, which keep about 40 MiB resident even in a new process.
+const LIMIT_BYTES_MIN: usize = 1 << 30;
 /// Processor time between two samples above which the process is busy: 5 % of a core.
 const BUSY: Duration = Duration::from_millis(10);
 /// Accumulated processor time beyond [`BUSY`] that enables huge pages. An idle node's jobs stay below it.
@@ -29,9 +31,18 @@ const OPENING_SAMPLES: u32 = 10;
 
 static POLICY: Mutex<Policy> = Mutex::new(Policy::NEW);
 
-/// Caps the size below which the process counts as small at a third of its memory limit, `bytes`.
+/// Caps the size below which the process counts as small at a third of its memory limit, `bytes`. Below
+/// [`LIMIT_BYTES_MIN`] it gets no huge pages.
 pub(super) fn limit(bytes: usize) {
-    update(|policy| policy.small_bytes = SMALL_BYTES.min(bytes / 3));
+    update(|policy| {
+        policy.small_bytes = if bytes < LIMIT_BYTES_MIN {
+            0
+        } else {
+            SMALL_BYTES.min(bytes / 3)
+        };
+        // A smaller process never returns enough to notice its holes, and has no room for them.
+        policy.has_holes |= policy.small_bytes < SMALL_BYTES;
+    });
 }
 
 /// Notes the memory that the process uses now, and its processor time so far.

@@ -34,10 +34,10 @@ const PURGES_PER_COLLECTION: u32 = 75;
 /// statement.
 static COLLECT: Notify = Notify::const_new();
 
-/// Sets the memory limit of the process.
-pub(crate) fn limit(bytes: usize) {
-    memory_limit::set_limit(bytes);
-    huge_pages::limit(bytes);
+/// Sets the memory limits of the process.
+pub(crate) fn limit(limits: memory_limit::MemoryLimits) {
+    memory_limit::set_limits(limits);
+    huge_pages::limit(limits.values_max);
 }
 
 /// Sets the allocator's options and starts the purge thread. A failure only costs memory.

@@ -277,7 +277,7 @@ pub(crate) struct NodeArguments {
     #[arg(long, value_name = "SIZE", value_parser = bytes::<u64>)]
     pub(crate) disk_reserve_bytes: Option<u64>,
     /// Memory for caching the columns of scanned tables; 0 disables it [default: a fifth of the
-    /// memory of the machine or container].
+    /// memory budget; less if that is small].
     #[arg(long, value_name = "SIZE", value_parser = bytes::<usize>)]
     pub(crate) column_cache_bytes: Option<usize>,
     /// Disk space for caching the columns of tables that are too large for that memory; 0 disables it
@@ -285,7 +285,7 @@ pub(crate) struct NodeArguments {
     #[arg(long, value_name = "SIZE", value_parser = bytes::<u64>)]
     pub(crate) column_cache_disk_bytes: Option<u64>,
     /// Memory for the sorts, joins and groups of all queries; those that need more use the disk
-    /// [default: a fifth of the memory of the machine or container].
+    /// [default: a fifth of the memory budget; less if that is small].
     #[arg(long, value_name = "SIZE", value_parser = bytes::<usize>)]
     pub(crate) query_memory_bytes: Option<usize>,
     /// Sets default_transaction_isolation for the whole cluster, as ALTER SYSTEM does. Applications that
@@ -300,9 +300,8 @@ pub(crate) struct NodeArguments {
     /// same.
     #[arg(long, value_name = "FILE")]
     pub(crate) backup_passphrase_file: Option<PathBuf>,
-    /// Memory use of the node above which statements cannot create large values [default: the
-    /// column cache, the query memory and 2 GiB; the 2 GiB shrink, down to 256 MiB, to keep the sum
-    /// within three quarters of the machine's memory].
+    /// The memory budget of the node, by which it sizes its caches and buffers. Above it, long statements wait
+    /// and large values are refused [default: the memory of the machine or container].
     #[arg(long, value_name = "SIZE", value_parser = bytes::<usize>)]
     pub(crate) memory_bytes: Option<usize>,
     /// Temporary disk space in the data directory for all running queries [default: 100 GiB].

@@ -13,7 +13,7 @@ use super::args::{Arguments, Command};
 use super::{demo, files, log, nodes, ranges, verify, watch};
 use crate::allocator;
 use crate::console::MemberStart;
-use crate::node::{BoundNode, Failure, Node, NodeConfig, RunMode};
+use crate::node::{BoundNode, Failure, Node, NodeConfig, RunMode, limit_memory};
 
 /// Runs the command of the process.
 pub fn run() -> ExitCode {
@@ -61,6 +61,7 @@ fn execute(command: Command) -> Result<(), Failure> {
     // No thread may start before this.
     allocator::prepare();
     log::start(config.log_format, is_demo)?;
+    limit_memory(&config);
     let data_dir = match (&config.data_dir, is_demo) {
         (Some(dir), _) => dir.clone(),
         (None, true) => demo::default_dir()?,

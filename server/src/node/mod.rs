@@ -12,6 +12,7 @@
 //! * `PeerMode`: how the node communicates with other nodes.
 
 mod bound;
+mod cgroup;
 mod client_tls;
 mod clients;
 mod config;
@@ -32,5 +33,6 @@ pub(crate) use data_dir::recorded_address;
 pub(crate) use failure::Failure;
 pub(crate) use first_password::Password;
 pub(crate) use limits::{FileShares, share_open_files};
+pub(crate) use memory::limit_memory;
 pub(crate) use salvage_dir::SalvageDir;
 pub(crate) use start::{Node, RunMode};

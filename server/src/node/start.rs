@@ -348,7 +348,8 @@ async fn open(
     [shutdown, shutdown_peers]: [&watch::Receiver<bool>; 2],
 ) -> Result<(Arc<Monitor>, Arc<Engine>), Failure> {
     let path = data_dir.to_path_buf();
-    let db = match open_store(config, data_dir, peers.as_ref()).await {
+    let plan = memory::MemoryPlan::new(config);
+    let db = match open_store(config, data_dir, plan.limits.budget, peers.as_ref()).await {
         Ok(db) => db,
         Err(pontoon_kv::Error::NotAdmitted { message }) => return Err(Failure::Join(message)),
         Err(source) => return Err(Failure::Store { path, source }),
@@ -366,7 +367,7 @@ async fn open(
         peers.serve(&monitor, &slot, history, shutdown_peers.clone());
     }
     let engine = tokio::select! {
-        opened = open_engine(&db, config) => {
+        opened = open_engine(&db, &plan.engine) => {
             opened.map_err(|source| Failure::Catalog { path, source })?
         }
         () = monitor.removed() => return Err(Failure::Removed(db.node().id())),
@@ -385,6 +386,7 @@ async fn open(
 async fn open_store(
     config: &NodeConfig,
     data_dir: &Path,
+    memory_bytes: usize,
     peers: Option<&Peers>,
 ) -> Result<Db, pontoon_kv::Error> {
     let settings = DbConfig {
@@ -397,7 +399,8 @@ async fn open_store(
         restart_process: super::restart::restart_process,
         allows_damage: config.allows_damage,
         ..DbConfig::default()
-    };
+    }
+    .fit_memory(memory_bytes);
     let path = data_dir.join("store");
     match peers {
         Some(peers) => Db::open_in_cluster(&path, settings, peers.cluster_options()).await,
@@ -406,25 +409,7 @@ async fn open_store(
 }
 
 /// Opens the SQL engine, retrying until there is a quorum.
-async fn open_engine(db: &Db, config: &NodeConfig) -> Result<Arc<Engine>, SqlError> {
-    let defaults = EngineConfig::default();
-    let share = memory::default_share(config.memory_bytes);
-    let engine_config = EngineConfig {
-        columns_bytes: config
-            .column_cache_bytes
-            .or(share)
-            .unwrap_or(defaults.columns_bytes),
-        columns_disk_bytes: config
-            .column_cache_disk_bytes
-            .unwrap_or(defaults.columns_disk_bytes),
-        memory_bytes: config
-            .query_memory_bytes
-            .or(share)
-            .unwrap_or(defaults.memory_bytes),
-        disk_bytes: config.query_disk_bytes.unwrap_or(defaults.disk_bytes),
-    };
-    let memory_max = config.memory_bytes;
-    allocator::limit(memory_max.unwrap_or_else(|| memory::default_limit(&engine_config)));
+async fn open_engine(db: &Db, engine_config: &EngineConfig) -> Result<Arc<Engine>, SqlError> {
     loop {
         let opened = match db.refresh_cluster_version().await {
             Ok(()) => Engine::open(db.clone(), engine_config.clone()).await,

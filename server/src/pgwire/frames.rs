@@ -13,6 +13,7 @@ use pgwire::messages::data::{FORMAT_CODE_BINARY, FORMAT_CODE_TEXT};
 use pgwire::messages::extendedquery::{Bind, TARGET_TYPE_BYTE_PORTAL, TARGET_TYPE_BYTE_STATEMENT};
 use pgwire::messages::terminate::Terminate;
 use pgwire::messages::{DecodeContext, Message, PgWireFrontendMessage as Frontend};
+use pontoon_sql::memory_limit;
 use pontoon_sql::result::{Format, WireValue};
 use pontoon_sql::types::encoding::Encoding;
 use pontoon_sql::{SqlError, SqlState};
@@ -83,6 +84,9 @@ pub(crate) fn take(input: &mut BytesMut) -> Result<Option<Frame>, SqlError> {
             Ok(Some(Frame::new(kind, input.split_to(n - 5))))
         }
         Some(n) => {
+            if input.len() >= memory_limit::MEDIUM {
+                memory_limit::check_ceiling()?;
+            }
             // Reserve in steps, so that a declared length alone cannot force a large allocation.
             input.reserve((n - input.len()).min(1 << 20));
             Ok(None)

@@ -38,7 +38,7 @@ use crate::certs::Credentials;
 /// Maximum in-flight requests per stream.
 const IN_FLIGHT_MAX: u32 = 1_024;
 /// Maximum bytes of in-flight requests per stream; a larger request runs alone.
-const IN_FLIGHT_BYTES_MAX: u32 = 128 << 20;
+const IN_FLIGHT_BYTES_MAX: usize = 128 << 20;
 /// Maximum frame size for unauthenticated callers, which send only short join requests.
 const UNAUTHENTICATED_FRAME_BYTES_MAX: usize = 16 << 10;
 /// Maximum concurrent metadata watches on this node.
@@ -49,6 +49,10 @@ const DECOMMISSION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const SHUTDOWN_WORK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The additional time for sending their responses.
 const SHUTDOWN_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+
+fn in_flight_bytes_max() -> usize {
+    pontoon_sql::memory_limit::scaled(IN_FLIGHT_BYTES_MAX)
+}
 
 /// Handles requests of other nodes. If a handler panics, only that request fails.
 pub(crate) trait Handler: Send + Sync + 'static {
@@ -209,7 +213,7 @@ impl NodeService {
             access_level,
             outbox,
             in_flight: Arc::new(Semaphore::new(IN_FLIGHT_MAX as usize)),
-            bytes_in_flight: Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX as usize)),
+            bytes_in_flight: Arc::new(Semaphore::new(in_flight_bytes_max())),
             cancel_on_drop: watch::Sender::new(false),
         };
         let requests = FrameReader::new(body, self.frame_bytes_max(caller));
@@ -312,10 +316,10 @@ impl AcceptedStream {
 
     /// Acquires the in-flight permits for a request. Never `None`, since the semaphores are never closed.
     async fn acquire_permits(&self, bytes: usize) -> Option<InFlight> {
-        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+        let bytes = u32::try_from(bytes.min(in_flight_bytes_max())).unwrap_or(u32::MAX);
         let all_bytes = Arc::clone(&self.bytes_in_flight);
         let request_permit = Arc::clone(&self.in_flight).acquire_owned().await;
-        let bytes = all_bytes.acquire_many_owned(bytes.min(IN_FLIGHT_BYTES_MAX));
+        let bytes = all_bytes.acquire_many_owned(bytes);
         Some(InFlight {
             _request_permit: request_permit.ok()?,
             _bytes: bytes.await.ok()?,

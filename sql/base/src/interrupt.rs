@@ -71,6 +71,11 @@ pub(crate) fn count_allocated(bytes: usize) -> usize {
     })
 }
 
+/// The cancel handle of this thread's statement.
+pub(crate) fn current_handle() -> Option<CancelHandle> {
+    CURRENT.with_borrow(|current| current.as_ref().map(|current| current.cancel.clone()))
+}
+
 /// Counts the cheap steps of a loop, and calls [`check`] every few thousand of them.
 #[derive(Default, Debug)]
 pub struct InterruptCounter(u32);
@@ -198,6 +203,8 @@ struct CancelState {
     next_check_ms: AtomicU64,
     /// Bytes that the statement has allocated, which determine when it next checks the memory limit.
     allocated_bytes: AtomicUsize,
+    /// The statement holds an [`crate::admission::Admission`].
+    is_admitted: AtomicBool,
 }
 
 impl CancelHandle {
@@ -223,6 +230,10 @@ impl CancelHandle {
     pub fn clear(&self) {
         self.0.raised.store(false, Atomic::Release);
         self.0.allocated_bytes.store(0, Atomic::Relaxed);
+    }
+
+    pub(crate) fn is_admitted(&self) -> &AtomicBool {
+        &self.0.is_admitted
     }
 
     /// Waits for a cancel request.

@@ -14,6 +14,7 @@
     )
 )]
 
+pub mod admission;
 pub mod error;
 pub mod escape;
 pub mod interrupt;

@@ -1,8 +1,9 @@
-//! Admission control for large allocations by statements: strings, arrays, documents, buffered rows.
+//! The memory budget of the process, and the checks of what statements allocate: strings, arrays, documents, rows.
 //!
-//! Memory with a separate limit (the column cache, DataFusion's operators) is not reserved here. Any other
-//! allocation that input can make larger than [`LARGE`] is checked first, so that the process stays below the
-//! limit that the node sets with [`set_limit`]:
+//! The node sets the [`MemoryLimits`]. Buffers of a fixed size shrink with a small budget ([`scaled`]), and long
+//! statements wait for memory before they start ([`crate::admission`]). Memory with a separate limit (the column
+//! cache, DataFusion's operators) is not reserved here. Any other allocation that input can make large is checked
+//! first:
 //!
 //! * [`reserve`] reserves a known size until the value is built;
 //! * [`track_allocation`] accounts for values, keys and columns built for many rows;
@@ -11,21 +12,37 @@
 //!   text form of a value while it is written.
 //!
 //! Usage is the resident set size of the process. A statement that would exceed the limit waits briefly for
-//! others to finish, then fails with `53200`.
+//! others to finish and for the caches to shrink ([`shortage`]), then fails with `53200`.
 
 use std::borrow::Cow;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use crate::error::{SqlError, SqlState};
 use crate::{interrupt, scheduling};
 
-/// Smaller allocations need no reservation.
+/// Allocations from this size on must fit below [`MemoryLimits::values_max`].
 pub const LARGE: usize = 16 << 20;
+/// Allocations from this size on must fit below [`MemoryLimits::ceiling`]. Smaller ones need no reservation.
+pub const MEDIUM: usize = 1 << 20;
+/// The budget from which buffers have their full size.
+const FULL_BUDGET_BYTES: u64 = 4 << 30;
+/// The budget for each task of [`MemoryLimits::parallel`].
+const BUDGET_PER_TASK_BYTES: usize = 512 << 20;
+/// A buffer shrinks to at most one of this many parts.
+const SCALE_PARTS: usize = 16;
+/// The pages of the program count up to this size. The kernel can drop those that are not in use.
+const PROGRAM_BYTES_MAX: usize = 64 << 20;
+/// The caches can give up about one of this many parts of the budget. They stay for a request that lacks more.
+const RELEASED_PARTS: usize = 4;
+/// How long a reading of the resident size counts as current, and how long while [`AMPLE_BYTES`] are free.
+const SAMPLE_AGE_MAX: Duration = Duration::from_millis(1);
+const AMPLE_SAMPLE_AGE_MAX: Duration = Duration::from_millis(20);
+const AMPLE_BYTES: usize = 1 << 30;
 /// Maximum size of a text value, as in PostgreSQL.
 pub const TEXT_BYTES_MAX: usize = (1 << 30) - 1;
 /// [`track_allocation`] ignores shorter values: [`push_row`] checks the limit as their rows accumulate.
@@ -39,24 +56,128 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// Polling interval during that wait.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Process memory above which large allocations are refused.
-static BYTES_MAX: AtomicUsize = AtomicUsize::new(usize::MAX);
-/// Bytes reserved but possibly not yet resident.
-static RESERVED_BYTES: Mutex<usize> = Mutex::new(0);
+/// The limits of the process, in bytes. All but the budget apply to its resident size.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MemoryLimits {
+    /// The memory by which caches and buffers are sized.
+    pub budget: usize,
+    /// Above this, allocations of [`LARGE`] bytes are refused.
+    pub values_max: usize,
+    /// Above this, only a few long statements run at once.
+    pub admission_max: usize,
+    /// Above this, allocations of [`MEDIUM`] bytes are refused, and no long statement starts or goes on.
+    pub ceiling: usize,
+}
 
-/// Sets the process memory above which large allocations are refused. The default is unlimited.
-pub fn set_limit(bytes: usize) {
-    BYTES_MAX.store(bytes, Ordering::Relaxed);
+impl MemoryLimits {
+    /// The limits of a process that has set none.
+    pub const NONE: Self = Self {
+        budget: usize::MAX,
+        values_max: usize::MAX,
+        admission_max: usize::MAX,
+        ceiling: usize::MAX,
+    };
+
+    /// What a buffer gets of its `full_bytes`: less in proportion to a budget below 4 GiB.
+    pub fn scaled(&self, full_bytes: usize) -> usize {
+        let part_bytes = FULL_BUDGET_BYTES / SCALE_PARTS as u64;
+        match usize::try_from(self.budget as u64 / part_bytes) {
+            Ok(parts @ ..SCALE_PARTS) => full_bytes / SCALE_PARTS * parts.max(1),
+            _ => full_bytes,
+        }
+    }
+
+    /// How many tasks may run at once, up to `tasks_max`, whose memory does not shrink with the budget, such as those
+    /// that read the files of a larger node.
+    pub fn parallel(&self, tasks_max: usize) -> usize {
+        (self.budget / BUDGET_PER_TASK_BYTES).clamp(1, tasks_max.max(1))
+    }
+}
+
+/// What the process uses, and what it is about to use.
+struct MemoryUse {
+    /// Bytes reserved but possibly not yet resident.
+    reserved: usize,
+    /// The last reading of the resident size, and its time.
+    sample: Option<(usize, Instant)>,
+}
+
+impl MemoryUse {
+    /// Resident and reserved bytes, for a comparison with `limit`.
+    fn bytes(&mut self, limit: usize) -> Option<usize> {
+        let is_current = |(resident, at): &(usize, Instant)| {
+            at.elapsed()
+                < match limit.saturating_sub(resident + self.reserved) >= AMPLE_BYTES {
+                    true => AMPLE_SAMPLE_AGE_MAX,
+                    false => SAMPLE_AGE_MAX,
+                }
+        };
+        let fresh = || Some((counted_bytes()?, Instant::now()));
+        self.sample = self.sample.filter(is_current).or_else(fresh);
+        Some(self.sample?.0.saturating_add(self.reserved))
+    }
+}
+
+static SHORTAGE: Notify = Notify::const_new();
+static LIMITS: OnceLock<MemoryLimits> = OnceLock::new();
+static USE: Mutex<MemoryUse> = Mutex::new(MemoryUse {
+    reserved: 0,
+    sample: None,
+});
+
+/// Sets the limits of the process. Only the first call counts.
+pub fn set_limits(limits: MemoryLimits) {
+    LIMITS.get_or_init(|| limits);
+}
+
+/// The limits of the process.
+#[inline]
+pub fn limits() -> &'static MemoryLimits {
+    LIMITS.get().unwrap_or(&MemoryLimits::NONE)
+}
+
+/// [`MemoryLimits::scaled`] for the limits of the process.
+#[inline]
+pub fn scaled(full_bytes: usize) -> usize {
+    limits().scaled(full_bytes)
+}
+
+/// The resident and the reserved bytes of the process, for a comparison with `limit`; 0 if they are unknown.
+pub(crate) fn committed_bytes(limit: usize) -> usize {
+    USE.lock().bytes(limit).unwrap_or(0)
 }
 
 /// Resident set size of the process, if the operating system reports it.
 pub fn used_bytes() -> Option<usize> {
+    status_bytes(["VmRSS:"]).map(|[resident]| resident)
+}
+
+/// The resident size that the limits apply to.
+fn counted_bytes() -> Option<usize> {
+    let [resident, program] = status_bytes(["VmRSS:", "RssFile:"])?;
+    Some(resident.saturating_sub(program.saturating_sub(PROGRAM_BYTES_MAX)))
+}
+
+/// Sizes from the status of the process; 0 for those that the system does not report.
+fn status_bytes<const N: usize>(names: [&str; N]) -> Option<[usize; N]> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:"))?;
-    let kib = line.split_whitespace().next()?.parse::<usize>().ok()?;
-    Some(kib * 1024)
+    let bytes = |name: &str| {
+        let line = status.lines().find_map(|line| line.strip_prefix(name))?;
+        Some(line.split_whitespace().next()?.parse::<usize>().ok()? * 1024)
+    };
+    Some(names.map(|name| bytes(name).unwrap_or(0)))
+}
+
+/// Waits until a statement waits for memory that the caches could give up.
+pub async fn shortage() {
+    SHORTAGE.notified().await;
+}
+
+/// Reports that `needed` bytes are more than `limit`.
+pub(crate) fn note_shortage(needed: usize, limit: usize) {
+    if needed.saturating_sub(limit) <= limits().budget / RELEASED_PARTS {
+        SHORTAGE.notify_waiters();
+    }
 }
 
 /// A memory reservation, held until the value is built and counts towards the resident set size.
@@ -66,7 +187,10 @@ pub struct Reservation(usize);
 impl Drop for Reservation {
     fn drop(&mut self) {
         if self.0 > 0 {
-            *RESERVED_BYTES.lock() -= self.0;
+            let mut memory = USE.lock();
+            memory.reserved -= self.0;
+            // The last reading lacks the value.
+            memory.sample.take_if(|_| self.0 >= LARGE);
         }
     }
 }
@@ -77,31 +201,53 @@ impl Drop for Reservation {
 /// `53200` if the memory is still unavailable after a short wait; those of [`interrupt::check`].
 #[inline]
 pub fn reserve(bytes: usize) -> Result<Reservation, SqlError> {
-    if bytes < LARGE {
+    if bytes < MEDIUM {
         return Ok(Reservation(0));
     }
-    reserve_large(bytes)
+    reserve_checked(bytes)
 }
 
-fn reserve_large(bytes: usize) -> Result<Reservation, SqlError> {
+/// Fails while the process is above its ceiling. Work that holds many small allocations calls it once for a batch.
+///
+/// # Errors
+/// Those of [`reserve`].
+pub fn check_ceiling() -> Result<(), SqlError> {
+    check_room(MEDIUM)
+}
+
+/// Fails unless `bytes` more fit below the ceiling, for memory that a later step allocates without a check.
+///
+/// # Errors
+/// Those of [`reserve`].
+pub fn check_room(bytes: usize) -> Result<(), SqlError> {
+    reserve_below(bytes, limits().ceiling).map(drop)
+}
+
+fn reserve_checked(bytes: usize) -> Result<Reservation, SqlError> {
+    if bytes < LARGE {
+        return reserve_below(bytes, limits().ceiling);
+    }
     // Building a value of this size is slow, so a cancelled statement stops before it.
     interrupt::check()?;
-    let limit = BYTES_MAX.load(Ordering::Relaxed);
+    reserve_below(bytes, limits().values_max)
+}
+
+fn reserve_below(bytes: usize, limit: usize) -> Result<Reservation, SqlError> {
     if limit == usize::MAX {
         return Ok(Reservation(0));
     }
     let since = Instant::now();
     loop {
-        let mut reserved = RESERVED_BYTES.lock();
-        let Some(used) = used_bytes() else {
+        let mut memory = USE.lock();
+        let Some(used) = memory.bytes(limit) else {
             return Ok(Reservation(0));
         };
-        let used = used.saturating_add(*reserved);
         if used.saturating_add(bytes) <= limit {
-            *reserved += bytes;
+            memory.reserved += bytes;
             return Ok(Reservation(bytes));
         }
-        drop(reserved);
+        drop(memory);
+        note_shortage(used.saturating_add(bytes), limit);
         // A session thread serves the sockets of many sessions; sleeping there would block them all.
         if scheduling::is_on_session_thread() || since.elapsed() > TIMEOUT {
             return Err(out_of_memory(bytes, used, limit));
@@ -116,7 +262,7 @@ fn out_of_memory(bytes: usize, used: usize, limit: usize) -> SqlError {
         .with_detail(format!(
             "Failed on request of size {bytes}: the node uses {used} of {limit} bytes."
         ))
-        .with_hint("Use smaller values, or start the node with more --memory-bytes.")
+        .with_hint("Use smaller values or run fewer statements at once, or give the node more memory (--memory-bytes).")
 }
 
 /// Accounts for a value, key or column built by this thread's statement. Checks the memory limit
@@ -138,14 +284,15 @@ pub fn track_retained(bytes: usize) -> Result<(), SqlError> {
     check_growth(before, before + bytes)
 }
 
-/// Checks the memory limit when a byte count crosses a multiple of [`LARGE`].
+/// Checks the memory limit when a byte count crosses a multiple of [`MEDIUM`] or of [`LARGE`].
 ///
 /// # Errors
 /// Those of [`reserve`].
 #[inline]
 pub fn check_growth(before: usize, now: usize) -> Result<(), SqlError> {
-    if now / LARGE > before / LARGE {
-        reserve(LARGE)?;
+    if now / MEDIUM > before / MEDIUM {
+        let is_large = now / LARGE > before / LARGE;
+        reserve_checked(if is_large { LARGE } else { MEDIUM })?;
     }
     Ok(())
 }
@@ -185,7 +332,7 @@ pub fn collect_rows<T>(rows: impl Iterator<Item = Vec<T>>) -> Result<Vec<Vec<T>>
     Ok(out)
 }
 
-/// Checks the memory limit whenever an allocation has grown by [`LARGE`] bytes. Holds the size at the last
+/// Checks the memory limit whenever an allocation has grown by [`MEDIUM`] bytes. Holds the size at the last
 /// check.
 #[derive(Debug, Default)]
 pub struct GrowthCheck(usize);
@@ -197,11 +344,11 @@ impl GrowthCheck {
     /// Those of [`reserve`].
     #[inline]
     pub fn check_size(&mut self, bytes: usize) -> Result<(), SqlError> {
-        if bytes < self.0.saturating_add(LARGE) {
+        if bytes < self.0.saturating_add(MEDIUM) {
             return Ok(());
         }
-        self.0 = bytes;
-        reserve(LARGE).map(drop)
+        let before = std::mem::replace(&mut self.0, bytes);
+        check_growth(before, bytes)
     }
 }
 

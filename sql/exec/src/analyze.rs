@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use pontoon_base::error::SqlError;
-use pontoon_base::scheduling;
+use pontoon_base::{memory_limit, scheduling};
 use pontoon_bind::definitions::index::BoundIndex;
 use pontoon_bind::routines::user_function::calls_user_function;
 use pontoon_bind::tree::{ColId, Expr};
@@ -26,6 +26,8 @@ use crate::rows::append_group_key;
 const ROWS_PER_TARGET: usize = 300;
 /// Limit on the sum of a table's targets, which bounds the size of its statistics.
 const TARGETS_MAX: usize = 10_000;
+/// Bytes that the default of an added column may take in a sample. The sampler counts only stored bytes.
+const DEFAULTS_BYTES_MAX: usize = 256 << 20;
 
 /// A stored row, whose column ids are positions.
 struct SampledRow<'a>(&'a Layout, &'a [u8]);
@@ -146,6 +148,10 @@ pub fn sample<'a>(
                 .map(|(.., target)| *target)
                 .max()
                 .unwrap_or(0);
+        let defaults = table.columns.iter().filter_map(|own| own.missing.as_ref());
+        let default_bytes = defaults.map(String::len).max().unwrap_or(0).max(1);
+        let rows_max =
+            rows_max.min(memory_limit::scaled(DEFAULTS_BYTES_MAX).div_ceil(default_bytes));
         let mut sampler = cx
             .txn
             .sample(key::index_span(table.storage, key::PRIMARY), rows_max);

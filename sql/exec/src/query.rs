@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use pontoon_base::admission::{self, Admission};
 use pontoon_base::error::SqlError;
 use pontoon_base::scheduling;
 use pontoon_base::stack::with_stack;
@@ -222,7 +223,12 @@ pub async fn collect_by_rows(
     wanted: &[Column],
     cx: &ExecContext,
 ) -> Result<Vec<Vec<Datum>>, SqlError> {
-    if plan.cost.total >= LONG_PLAN_COST_MIN || has_set_function(plan) {
+    let is_long = plan.cost.total >= LONG_PLAN_COST_MIN;
+    let _admission = match is_long {
+        true => admission::admit().await?,
+        false => Admission::default(),
+    };
+    if is_long || has_set_function(plan) {
         scheduling::move_to_pool().await;
     }
     let executor = Executor::new(cx.clone());

@@ -278,7 +278,8 @@ impl RowReader {
     fn block_of(&mut self, keys: &[Key], values: Vec<Option<Value>>) -> Result<Block, SqlError> {
         let bytes: usize = values.iter().flatten().map(|value| value.len()).sum();
         memory_limit::track_allocation(bytes)?;
-        self.rows_per_get = (GET_BYTES * keys.len() / bytes.max(1)).clamp(1, GET_BATCH);
+        self.rows_per_get =
+            (memory_limit::scaled(GET_BYTES) * keys.len() / bytes.max(1)).clamp(1, GET_BATCH);
         if !self.returns_entries {
             return Ok(Block::Values(values.into_iter().flatten().collect()));
         }

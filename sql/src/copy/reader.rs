@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use pontoon_base::error::SqlError;
 use pontoon_bind::routines::user_function::calls_user_function;
-use pontoon_exec::vector::batch_size::BATCH_BYTES;
+use pontoon_exec::vector::batch_size::batch_bytes;
 use pontoon_exec::write::RowChange;
 use pontoon_types::Datum;
 
@@ -40,7 +40,7 @@ impl Batch {
     }
 
     fn is_full(&self) -> bool {
-        self.rows.len() >= BATCH_ROWS || self.bytes >= BATCH_BYTES
+        self.rows.len() >= BATCH_ROWS || self.bytes >= batch_bytes()
     }
 
     /// The number of a row's line and the start of its text.

@@ -99,6 +99,22 @@ async fn sweep(engine: std::sync::Weak<Engine>) {
     }
 }
 
+/// Frees the caches when statements wait for memory.
+async fn yield_caches(engine: std::sync::Weak<Engine>) {
+    /// The least time between two releases, after which reads are slower for a while.
+    const PAUSE: std::time::Duration = std::time::Duration::from_secs(3);
+    loop {
+        pontoon_base::memory_limit::shortage().await;
+        let Some(engine) = engine.upgrade() else {
+            return;
+        };
+        engine.node_resources.column_cache().shrink();
+        engine.db.node().store.release_memory().await;
+        drop(engine);
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
 impl Engine {
     /// Opens the SQL layer over a store; a new store gets its first catalog rows.
     pub fn open(db: Db, config: EngineConfig) -> BoxFuture<'static, Result<Arc<Self>, SqlError>> {
@@ -137,6 +153,7 @@ impl Engine {
             .await?;
             tokio::spawn(super::analyze::run(Arc::downgrade(&engine)));
             tokio::spawn(sweep(Arc::downgrade(&engine)));
+            tokio::spawn(yield_caches(Arc::downgrade(&engine)));
             let wake = Arc::clone(&engine.removal);
             tokio::spawn(super::removal::run(Arc::downgrade(&engine), wake));
             engine.removal.notify_one();

@@ -24,7 +24,7 @@ use super::run::{ATTEMPTS_MAX, conflict};
 use crate::context::ExecContext;
 use crate::error::is_rerun;
 use crate::reader::RowReader;
-use crate::vector::batch_size::BATCH_BYTES;
+use crate::vector::batch_size;
 use crate::write::{RowChange, RowWriter, apply, lock_as, values_at};
 
 /// Children changed per batch; fewer if the rows are wide.
@@ -199,7 +199,8 @@ async fn act_once(
             batch_bytes += bytes;
             memory_limit::push(&mut batch, change.of(link, row, parent)?, bytes)?;
         }
-        if (batch.len() >= BATCH_ROWS || batch_bytes >= BATCH_BYTES) && !change.changes_unique_keys
+        if (batch.len() >= BATCH_ROWS || batch_bytes >= batch_size::batch_bytes())
+            && !change.changes_unique_keys
         {
             apply(link.child, &std::mem::take(&mut batch), cx).await?;
             batch_bytes = 0;

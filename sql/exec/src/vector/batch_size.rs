@@ -13,6 +13,7 @@ use datafusion::execution::TaskContext;
 use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::prelude::SessionConfig;
 use futures::{StreamExt, TryStreamExt, stream};
+use pontoon_base::memory_limit;
 use pontoon_types::Datum;
 use pontoon_types::arrow::value_offsets;
 
@@ -20,18 +21,24 @@ use super::operators::Batches;
 
 /// Rows per batch; fewer if the rows are wide.
 pub const BATCH_ROWS: usize = 8_192;
-/// Byte limit for a batch of wide rows.
-pub const BATCH_BYTES: usize = 16 << 20;
+/// Byte limit for a batch of wide rows, with a large memory budget.
+pub(super) const BATCH_BYTES: usize = 16 << 20;
 
-/// How many of `rows` make the next batch: at most `rows_max`, and about [`BATCH_BYTES`]. A value that rows
+/// Byte limit for a batch of wide rows.
+#[inline]
+pub fn batch_bytes() -> usize {
+    memory_limit::scaled(BATCH_BYTES)
+}
+
+/// How many of `rows` make the next batch: at most `rows_max`, and about [`batch_bytes`]. A value that rows
 /// share counts once per row, because the batch copies it for each.
 pub fn next_batch_length<'a>(
     rows: impl IntoIterator<Item = &'a Vec<Datum>>,
     rows_max: usize,
 ) -> usize {
-    let mut bytes = 0;
+    let (mut bytes, bytes_max) = (0, batch_bytes());
     let fits = |row: &&Vec<Datum>| {
-        let fits = bytes < BATCH_BYTES;
+        let fits = bytes < bytes_max;
         bytes += row.iter().map(Datum::memory).sum::<usize>();
         fits
     };
@@ -40,7 +47,7 @@ pub fn next_batch_length<'a>(
 
 /// The size of batches whose rows have up to this many bytes.
 pub(super) fn rows_per_batch(row_bytes: usize) -> usize {
-    (BATCH_BYTES / row_bytes.max(1)).clamp(1, BATCH_ROWS)
+    (batch_bytes() / row_bytes.max(1)).clamp(1, BATCH_ROWS)
 }
 
 /// An upper bound of the bytes that the values of variable length take in one row.

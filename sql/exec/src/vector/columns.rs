@@ -16,6 +16,7 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, BinaryArray};
 use parking_lot::Mutex;
 use pontoon_base::error::SqlError;
+use pontoon_base::memory_limit;
 use pontoon_catalog::table::entry::EntryDecoder;
 use pontoon_catalog::table::{Layout, columns};
 use pontoon_kv::{Key, ScanOptions, Span, Txn, Value, Watch};
@@ -295,6 +296,7 @@ impl ColumnReader {
             }
             return Ok(None);
         };
+        memory_limit::check_ceiling()?;
         let rows = block.len();
         if let Some((decoder, types)) = &self.entries {
             let decoded = (0..rows)
@@ -358,7 +360,7 @@ impl ColumnReader {
     fn close_if_full(&self, pending: &mut PendingChunk, last: &[u8]) -> Result<(), SqlError> {
         let cache = self.node_resources.column_cache();
         if (pending.builder.len() >= cache.chunk_rows()
-            || pending.builder.bytes() >= CHUNK_BYTES_MAX)
+            || pending.builder.bytes() >= memory_limit::scaled(CHUNK_BYTES_MAX))
             && let Some(watch) = pending.watch.split_after(last)
         {
             let full = std::mem::replace(

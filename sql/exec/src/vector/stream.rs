@@ -6,6 +6,7 @@ use arrow::array::{ArrayRef, RecordBatch};
 use datafusion::execution::SendableRecordBatchStream;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
+use pontoon_base::admission::{self, Admission};
 use pontoon_base::error::SqlError;
 use pontoon_base::{memory_limit, scheduling};
 use pontoon_bind::tree::Column;
@@ -26,6 +27,7 @@ pub async fn stream(
     plan: &Arc<Plan>,
     wanted: &[Column],
 ) -> Result<Box<dyn RowSource>, SqlError> {
+    let _admission = admit(executor).await?;
     scheduling::move_to_pool().await;
     let mut batches = match Batches::start(executor, plan, wanted).await {
         Err(error) if is_lost(&error) => {
@@ -45,6 +47,14 @@ pub async fn stream(
             rest: batches,
         }),
     })
+}
+
+/// Waits for memory. A subquery runs on the admission of its statement, perhaps in another task.
+async fn admit(executor: &Executor) -> Result<Admission, SqlError> {
+    match executor.depth {
+        0 => admission::admit().await,
+        _ => Ok(Admission::default()),
+    }
 }
 
 /// Starts a plan with distribution disabled.
@@ -78,6 +88,7 @@ impl RowSource for StartedStream {
 struct Batches {
     stream: SendableRecordBatchStream,
     executor: Arc<Executor>,
+    is_started: bool,
 }
 
 impl Batches {
@@ -96,14 +107,24 @@ impl Batches {
         Ok(Self {
             stream: executor.tasks().run_until(started).await?,
             executor: Arc::clone(executor),
+            is_started: false,
         })
     }
 }
 
 impl RowSource for Batches {
     fn next(&mut self) -> BoxFuture<'_, Result<Option<RowBatch>, SqlError>> {
-        let Self { stream, executor } = self;
+        let Self {
+            stream,
+            executor,
+            is_started,
+        } = self;
         let next = executor.tasks().run_until(async {
+            // The operators have their memory by the first batch, and the client may read the others slowly.
+            let _admission = match std::mem::replace(is_started, true) {
+                false => admit(executor).await?,
+                true => Admission::default(),
+            };
             loop {
                 executor.cx.eval.check_cancelled()?;
                 scheduling::move_to_pool().await;

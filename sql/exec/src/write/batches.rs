@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use pontoon_base::admission::{self, Admission};
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::tree::Column;
 use pontoon_catalog::desc::TableDesc;
@@ -20,7 +21,7 @@ use super::change::{RowChange, apply, lock, rows_per_batch};
 use crate::context::ExecContext;
 use crate::error::{is_rerun, rerun};
 use crate::rows::Executor;
-use crate::vector::batch_size::{BATCH_BYTES, next_batch_length};
+use crate::vector::batch_size::{batch_bytes, next_batch_length};
 use crate::{query, vector};
 
 /// Rows to read ahead, rounded up to whole batches; fewer if the rows are wide.
@@ -50,6 +51,8 @@ pub(super) struct BatchedWrite<'a> {
     savepoint: Option<Savepoint>,
     /// A row has changed since it was read.
     is_stale: bool,
+    /// Of a write that streams its rows, until its end.
+    admission: Admission,
 }
 
 impl<'a> BatchedWrite<'a> {
@@ -68,10 +71,12 @@ impl<'a> BatchedWrite<'a> {
             single_batch: in_one_batch,
             savepoint: None,
             is_stale: false,
+            admission: Admission::default(),
         };
         if in_one_batch || !query::runs_on_datafusion(&plan, cx) {
             batches.collected = query::collect(plan, wanted, cx).await?.into_iter();
         } else {
+            batches.admission = admission::admit().await?;
             let reader = ExecContext {
                 txn: cx.txn.with_current_writes(),
                 ..cx.clone()
@@ -108,7 +113,7 @@ impl<'a> BatchedWrite<'a> {
     async fn read_ahead(&mut self) -> Result<Vec<Vec<Datum>>, SqlError> {
         let (mut buffered, mut counted, mut bytes) = (Vec::new(), 0, 0);
         while buffered.len() < READ_AHEAD_ROWS
-            && bytes < BATCH_BYTES
+            && bytes < batch_bytes()
             && let Some(source) = &mut self.source
         {
             match source.next().await? {

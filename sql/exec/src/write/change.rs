@@ -25,6 +25,8 @@ const BATCH_KEYS: usize = 1 << 16;
 const TERMS_PER_ROW: usize = 32;
 /// Heap bytes assumed per key and value, to reserve memory before they are encoded.
 const SHORT_KEY_BYTES: usize = 64;
+/// How many copies of a row exist at once on its way through the commit, the Raft log and the store.
+const COPIES_OF_A_ROW: usize = 8;
 
 /// How many rows of a table [`apply`] should be given at a time.
 pub fn rows_per_batch(table: &TableDesc) -> usize {
@@ -181,6 +183,9 @@ impl<'a> KeyChanges<'a> {
     ) -> Result<(), SqlError> {
         key::check_length(table, None, &row_key)?;
         memory_limit::track_allocation(row_key.len() + value.len())?;
+        if value.len() >= memory_limit::MEDIUM {
+            memory_limit::check_room(value.len().saturating_mul(COPIES_OF_A_ROW))?;
+        }
         let primary = table.indexes.iter().find(|index| key::is_primary(index));
         self.added.push(Added {
             key: row_key.clone(),

@@ -9,6 +9,7 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::threads::LongThreads;
+use pontoon_base::{admission, memory_limit};
 use pontoon_bind::definitions::index::BoundIndex;
 use pontoon_catalog::desc::{IndexDesc, TableDesc};
 use pontoon_catalog::table::key::{self, IndexedRow};
@@ -227,6 +228,7 @@ pub fn backfill_index<'a>(
         let layout = cx.layout(table)?;
         // Also for an empty table: an index whose stored text does not bind would fail every write.
         BoundIndex::of(&cx.for_stored_expressions(), table, index)?;
+        let _admission = admission::admit().await?;
         let scan = cx.txn.scan(
             key::index_span(table.storage, key::PRIMARY),
             ScanOptions::default(),
@@ -250,6 +252,7 @@ pub fn backfill_index<'a>(
                 batches = read_ahead(batches, threads);
             }
             cx.eval.check_cancelled()?;
+            memory_limit::check_ceiling()?;
             cx.eval.writes()?.report_progress(Some(Progress::Index {
                 table: table.oid,
                 index: index.oid,

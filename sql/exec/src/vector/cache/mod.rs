@@ -128,6 +128,11 @@ impl ColumnCache {
         self.cached.lock().sweep(is_disk_low);
     }
 
+    /// Evicts the least recently used half of the columns in memory.
+    pub fn shrink(&self) {
+        self.cached.lock().shrink();
+    }
+
     /// Whether there are chunks of a table.
     pub(crate) fn has(&self, storage: u32) -> bool {
         self.cached.lock().has(storage)

@@ -265,6 +265,10 @@ impl CachedTables {
         }
     }
 
+    pub(super) fn shrink(&mut self) {
+        self.make_room(self.budget.saturating_sub(self.memory() / 2), 0, &[]);
+    }
+
     /// Evicts columns until `bytes` fit, except those of the table `storage` at `spared`.
     fn make_room(&mut self, bytes: usize, storage: u32, spared: &[usize]) -> bool {
         while self.memory() + bytes > self.budget {

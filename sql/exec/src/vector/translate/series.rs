@@ -6,6 +6,7 @@ use arrow::array::{ArrayRef, Int64Array};
 use arrow::compute::cast;
 use futures::{StreamExt, stream};
 use pontoon_base::error::SqlError;
+use pontoon_base::memory_limit;
 use pontoon_bind::tree::Expr;
 use pontoon_plan::eval::{NoRow, eval};
 use pontoon_plan::node::Plan;
@@ -37,6 +38,8 @@ impl Translator<'_> {
         };
         let (schema, ty) = (schema_of(&plan.columns), arrow_type(column.ty.oid));
         let properties = unordered(Arc::clone(&schema), 1);
+        // Expressions may make each row long.
+        let rows = memory_limit::scaled(BATCH_ROWS);
         let operator = CustomExec::new("SeriesExec", properties, Vec::new(), move |_, _| {
             let mut values =
                 std::iter::successors(Some(start), move |value| value.checked_add(step))
@@ -49,7 +52,7 @@ impl Translator<'_> {
                     })
                     .fuse();
             let arrays = std::iter::repeat_with(move || {
-                Int64Array::from(Vec::from_iter(values.by_ref().take(BATCH_ROWS)))
+                Int64Array::from(Vec::from_iter(values.by_ref().take(rows)))
             });
             let (schema, ty) = (Arc::clone(&schema), ty.clone());
             let batches = arrays
