@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::future::{BoxFuture, try_join_all};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use pontoon_base::error::SqlError;
+use pontoon_base::memory_limit;
 use pontoon_catalog::database::TEMPLATE0;
 use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_catalog::store::image::CatalogImage;
@@ -24,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use super::counters::{counter_of, exact_positions, sequences_span};
 use super::files::manifest::{Manifest, RowsFile, TableFiles};
 use super::files::names::{MANIFEST, folder_of, full_folder};
-use super::files::rows::RowsCodec;
+use super::files::rows::{RowsCodec, RowsWriter};
 use super::files::target::{FORMAT, StoredFile, Target, TargetAccess};
 use super::files::versions;
 use super::history::{History, cluster_name};
@@ -35,7 +36,7 @@ use crate::engine::jobs::Job;
 use crate::engine::sequences::Position;
 use crate::script::{SequencePositions, database_script, globals_script};
 
-/// A file ends after this many bytes of stored rows.
+/// A file ends after this many bytes of rows, before compression.
 const FILE_BYTES: usize = if cfg!(test) { 4 << 10 } else { 48 << 20 };
 /// The most files that a node writes or reads at once.
 const PARALLEL_FILES_MAX: usize = 4;
@@ -57,7 +58,7 @@ pub(crate) struct BackupWork {
 pub(super) fn parallel_files() -> usize {
     std::thread::available_parallelism()
         .map_or(1, NonZeroUsize::get)
-        .min(PARALLEL_FILES_MAX)
+        .min(memory_limit::limits().parallel(PARALLEL_FILES_MAX))
 }
 
 /// Asks a node to write the first rows of a span to one file.
@@ -94,26 +95,26 @@ pub(super) fn answer(
             .ok_or_else(|| SqlError::internal("a table of the backup is not in its catalog"))?;
         let runner = engine.internal_runner(task.database, txn.clone())?;
         let codec = RowsCodec::new(table, runner.eval(&catalog))?;
-        let (mut span, mut batches, mut bytes, mut rows) = (task.span, Vec::new(), 0, 0);
+        let (mut span, mut writer) = (task.span, RowsWriter::new(&codec));
         let options = ScanOptions {
-            batch_rows: if cfg!(test) { 16 } else { 4_096 },
+            batch_rows: codec.batch_rows(if cfg!(test) { 16 } else { 4_096 }),
             ..ScanOptions::default()
         };
         let mut scan = txn.scan(span.clone(), options);
         while let Some(batch) = scan.next_batch().await? {
-            batches.push(codec.encode(&batch)?);
-            (bytes, rows) = (bytes + batch.bytes(), rows + batch.len() as u64);
-            if bytes >= FILE_BYTES {
+            if !writer.add(&batch)? {
+                span.end = Key::copy_from_slice(batch.row(0).0);
+                break;
+            }
+            if writer.bytes >= memory_limit::scaled(FILE_BYTES) {
                 span.end = Span::point(batch.row(batch.len() - 1).0).end;
                 break;
             }
         }
         drop(scan);
-        let mut written = WrittenSpan { span, file: None };
-        if rows > 0 {
-            let file = target
-                .put(&task.stem, "parquet", codec.write(&batches)?)
-                .await?;
+        let (mut written, rows) = (WrittenSpan { span, file: None }, writer.rows);
+        if let Some(content) = writer.finish()? {
+            let file = target.put(&task.stem, "parquet", content).await?;
             written.file = Some(RowsFile { file, rows });
         }
         Ok(rows::encode(&written)?.into())

@@ -27,6 +27,7 @@ mod timeline;
 
 use std::sync::Arc;
 
+pub use files::batch_size::parquet_batch_rows;
 pub(crate) use files::names::timestamp_named;
 pub(crate) use full::BackupWork;
 pub use inspect::{BackupSummary, Verification, list_backups, verify_backups};

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use pontoon_base::error::SqlError;
+use pontoon_base::memory_limit;
 use pontoon_catalog::desc::TableDesc;
 use pontoon_catalog::store::image::CatalogImage;
 use pontoon_catalog::store::rows::{self, RowKind};
@@ -100,7 +101,7 @@ impl SegmentWriter<'_> {
             self.written.versions += 1;
             self.versions.push(version);
         }
-        if self.buffered_bytes >= PART_BYTES {
+        if self.buffered_bytes >= memory_limit::scaled(PART_BYTES) {
             self.write_part().await?;
         }
         Ok(())

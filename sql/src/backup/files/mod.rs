@@ -4,7 +4,9 @@
 //! * `folder`: writes files with their modes. `s3`: the time limits and roles of the S3 client.
 //! * `names`: the paths of full backups and segments. `inventory`: what a target holds, and can restore.
 //! * `manifest`: lists the files of a full backup. `rows`, `versions`: the two forms of Parquet files.
+//! * `batch_size`: how many rows of a Parquet file are decoded at once.
 
+pub(super) mod batch_size;
 mod cipher;
 mod folder;
 pub(super) mod inventory;

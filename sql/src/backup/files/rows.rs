@@ -27,13 +27,14 @@ use pontoon_types::numeric::{Numeric, ShortNumeric};
 use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, Oid, PgType, Representation, io, typmod};
 
+use super::batch_size::parquet_batch_rows;
 use super::target::damaged;
 
 /// The most digits of a decimal that a 64-bit integer holds.
 const DECIMAL_DIGITS_MAX: u8 = 18;
 /// Bytes of the rows that are decoded at once, if their sizes are equal.
-const BATCH_BYTES: u64 = 2 << 20;
-const BATCH_ROWS_MAX: u64 = 8_192;
+const BATCH_BYTES: usize = 2 << 20;
+const BATCH_ROWS_MAX: usize = 8_192;
 /// A column with more distinct bytes is written without a dictionary.
 const DICTIONARY_BYTES_MAX: usize = 64 << 10;
 
@@ -271,7 +272,7 @@ impl RowsCodec {
     }
 
     /// Stored rows as the columns of a file, with all columns of stored bytes that it may need.
-    pub(crate) fn encode(&self, rows: &KvBatch) -> Result<RecordBatch, SqlError> {
+    fn encode(&self, rows: &KvBatch) -> Result<RecordBatch, SqlError> {
         let views = rows.iter().map(|(_, value)| self.layout.view(value));
         let views: Vec<_> = views.collect::<Result<_, _>>()?;
         let (mut visible, mut stored, mut values) =
@@ -298,36 +299,29 @@ impl RowsCodec {
             .map_err(SqlError::internal)
     }
 
-    /// The file of batches from [`Self::encode`], without the columns of stored bytes that only decimals might need.
-    pub(crate) fn write(&self, batches: &[RecordBatch]) -> Result<Vec<u8>, SqlError> {
-        let first = batches
-            .first()
-            .ok_or_else(|| SqlError::internal("a file without rows"))?;
+    /// How many rows, up to `rows_max`, [`Self::encode`] should get at once. NULLs and the defaults of added columns
+    /// take memory there, but no stored bytes.
+    pub(crate) fn batch_rows(&self, rows_max: usize) -> usize {
+        let unstored = |own: &FileColumn| {
+            size_of::<Datum>() + own.desc.missing.as_ref().map_or(0, String::len)
+        };
+        let row_bytes: usize = self.columns.iter().map(unstored).sum();
+        (BATCH_BYTES / row_bytes.max(1)).clamp(1, rows_max)
+    }
+
+    /// The columns of a batch from [`Self::encode`] that its file must have: all but the stored bytes of decimals that
+    /// have none.
+    fn needed_columns(&self, batch: &RecordBatch) -> Vec<usize> {
         let stored = self
             .columns
             .iter()
             .filter(|own| matches!(own.form, Form::Decimal(..) | Form::PrintedAndStored));
         let is_needed = |(at, column): &(usize, &FileColumn)| {
             column.form == Form::PrintedAndStored
-                || batches
-                    .iter()
-                    .any(|batch| batch.column(*at).null_count() < batch.num_rows())
+                || batch.column(*at).null_count() < batch.num_rows()
         };
         let needed = (self.columns.len()..).zip(stored).filter(is_needed);
-        let written = Vec::from_iter((0..self.columns.len()).chain(needed.map(|(at, _)| at)));
-        let write = || {
-            let properties = WriterProperties::builder()
-                .set_compression(Compression::ZSTD(ZstdLevel::default()))
-                .set_dictionary_page_size_limit(DICTIONARY_BYTES_MAX)
-                .set_statistics_enabled(EnabledStatistics::None);
-            let schema = first.project(&written)?.schema();
-            let mut writer = ArrowWriter::try_new(Vec::new(), schema, Some(properties.build()))?;
-            for batch in batches {
-                writer.write(&batch.project(&written)?)?;
-            }
-            writer.into_inner()
-        };
-        write().map_err(SqlError::internal)
+        Vec::from_iter((0..self.columns.len()).chain(needed.map(|(at, _)| at)))
     }
 
     /// The keys and stored rows of a batch of the file at `path`, under the storage id of the codec's table.
@@ -386,27 +380,80 @@ impl RowsCodec {
     }
 }
 
+/// Compresses the rows of one file as they come.
+pub(crate) struct RowsWriter<'a> {
+    codec: &'a RowsCodec,
+    /// From the first batch on: the writer, and the columns of a batch that it takes.
+    file: Option<(ArrowWriter<Vec<u8>>, Vec<usize>)>,
+    pub(crate) rows: u64,
+    /// The size of the rows so far before compression, stored or decoded, whichever is larger.
+    pub(crate) bytes: usize,
+}
+
+impl<'a> RowsWriter<'a> {
+    pub(crate) fn new(codec: &'a RowsCodec) -> Self {
+        Self {
+            codec,
+            file: None,
+            rows: 0,
+            bytes: 0,
+        }
+    }
+
+    /// Adds stored rows. Returns false, without effect, if they need a column that the first rows did not.
+    pub(crate) fn add(&mut self, rows: &KvBatch) -> Result<bool, SqlError> {
+        let batch = self.codec.encode(rows)?;
+        let needed = self.codec.needed_columns(&batch);
+        let (writer, written) = match &mut self.file {
+            Some((_, written)) if needed.iter().any(|at| !written.contains(at)) => {
+                return Ok(false);
+            }
+            Some(file) => file,
+            none => {
+                let properties = WriterProperties::builder()
+                    .set_compression(Compression::ZSTD(ZstdLevel::default()))
+                    .set_dictionary_page_size_limit(DICTIONARY_BYTES_MAX)
+                    .set_statistics_enabled(EnabledStatistics::None);
+                let schema = batch.project(&needed).map_err(SqlError::internal)?.schema();
+                let writer = ArrowWriter::try_new(Vec::new(), schema, Some(properties.build()));
+                none.insert((writer.map_err(SqlError::internal)?, needed))
+            }
+        };
+        let batch = batch.project(written).map_err(SqlError::internal)?;
+        writer.write(&batch).map_err(SqlError::internal)?;
+        let columns = batch.columns().iter();
+        let decoded = columns.map(|own| own.to_data().get_slice_memory_size().unwrap_or_default());
+        self.bytes += rows.bytes().max(decoded.sum());
+        self.rows += rows.len() as u64;
+        Ok(true)
+    }
+
+    /// The file; `None` if it has no rows.
+    pub(crate) fn finish(self) -> Result<Option<Vec<u8>>, SqlError> {
+        let file = self.file.map(|(writer, _)| writer.into_inner());
+        file.transpose().map_err(SqlError::internal)
+    }
+}
+
 /// The batches of the file at `path`, which must have that many `rows`.
 pub(crate) fn read_batches(
     file: Bytes,
     rows: u64,
     path: &str,
 ) -> Result<ParquetRecordBatchReader, SqlError> {
-    let reader =
-        ParquetRecordBatchReaderBuilder::try_new(file).map_err(|error| damaged(path, error))?;
+    let reader = ParquetRecordBatchReaderBuilder::try_new(file.clone())
+        .map_err(|error| damaged(path, error))?;
     if u64::try_from(reader.metadata().file_metadata().num_rows()) != Ok(rows) {
         return Err(damaged(
             path,
             "it has another number of rows than the manifest",
         ));
     }
-    let bytes: i64 = reader
-        .metadata()
-        .row_groups()
-        .iter()
-        .map(|own| own.total_byte_size())
-        .sum();
-    let batch_rows = (BATCH_BYTES * rows / bytes.unsigned_abs().max(1)).clamp(1, BATCH_ROWS_MAX);
-    let reader = reader.with_batch_size(batch_rows.try_into().unwrap_or(1));
+    let (file, mut batch_rows) = (Arc::new(file), BATCH_ROWS_MAX);
+    for group in reader.metadata().row_groups() {
+        let rows = parquet_batch_rows(&file, group, BATCH_BYTES);
+        batch_rows = batch_rows.min(rows.map_err(|error| damaged(path, error))?);
+    }
+    let reader = reader.with_batch_size(batch_rows);
     reader.build().map_err(|error| damaged(path, error))
 }

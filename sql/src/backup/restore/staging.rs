@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use pontoon_base::error::SqlError;
+use pontoon_base::memory_limit;
 use pontoon_catalog::desc::{CatalogSnapshot, RelationKind, SequenceDesc, TableDesc};
 use pontoon_catalog::store::rows;
 use pontoon_catalog::store::uncommitted::unique_version;
@@ -280,7 +281,7 @@ impl Staging<'_> {
         };
         let mut parts = stream::iter(parts)
             .map(fetch)
-            .buffered(PREFETCHED_PARTS)
+            .buffered(memory_limit::limits().parallel(PREFETCHED_PARTS))
             .boxed();
         while let Some((versions, bytes, end)) = parts.try_next().await? {
             for version in versions
@@ -291,7 +292,7 @@ impl Staging<'_> {
             }
             // A segment that is applied in part is applied again from its start, with the same result.
             applied = end.unwrap_or(applied);
-            if net.bytes >= CHANGES_BYTES {
+            if net.bytes >= memory_limit::scaled(CHANGES_BYTES) {
                 self.commit_changes(std::mem::take(&mut net), applied)
                     .await?;
             }

@@ -19,6 +19,7 @@ use parquet::arrow::arrow_reader::{
 };
 use parquet::basic::{ConvertedType, LogicalType, Type as PhysicalType};
 use parquet::errors::ParquetError;
+use pontoon_sql::backup::parquet_batch_rows;
 use pontoon_sql::types::Oid;
 use serde_json::Value;
 
@@ -30,7 +31,9 @@ use crate::files::import::options::ImportOptions;
 use crate::files::import::record::{Cell, DeclaredType, Field, Record, Source, Visitor};
 use crate::files::report::Amount;
 
+/// A batch ends at the first of these limits, if the rows of its row group have equal sizes.
 const BATCH_ROWS: usize = 1_024;
+const BATCH_BYTES: usize = 4 << 20;
 
 /// What a column's values mean beyond their Arrow type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -100,9 +103,10 @@ impl<'a> ParquetSource<'a> {
         })
     }
 
-    /// A reader of the columns in `mask`, which reads those with `annotation` as another type.
+    /// A reader of the columns in `mask` of one row group, which reads those with `annotation` as another type.
     fn reader(
         &self,
+        (group, batch_rows): (usize, usize),
         mask: ProjectionMask,
         annotation: Annotation,
         read_as: &DataType,
@@ -135,7 +139,8 @@ impl<'a> ParquetSource<'a> {
             ParquetRecordBatchReaderBuilder::new_with_metadata(self.file.try_clone()?, metadata);
         builder
             .with_projection(mask)
-            .with_batch_size(BATCH_ROWS)
+            .with_row_groups(vec![group])
+            .with_batch_size(batch_rows)
             .build()
     }
 
@@ -171,13 +176,25 @@ impl<'a> ParquetSource<'a> {
         }
         Ok(columns)
     }
-}
 
-impl Source for ParquetSource<'_> {
-    fn scan(&mut self, bar: &ProgressBar, visit: &mut Visitor<'_>) -> Result<(), FileError> {
+    /// Visits the rows of a row group. `row` counts the rows of the file so far.
+    fn scan_group(
+        &self,
+        group: usize,
+        row: &mut u64,
+        bar: &ProgressBar,
+        visit: &mut Visitor<'_>,
+    ) -> Result<ControlFlow<()>, FileError> {
+        let file = Arc::new(self.file.try_clone().map_err(FileError::unreadable)?);
+        let rows = parquet_batch_rows(
+            &file,
+            self.metadata.metadata().row_group(group),
+            BATCH_BYTES,
+        );
+        let part = (group, rows.map_err(damaged)?.min(BATCH_ROWS));
         let micros = DataType::Timestamp(TimeUnit::Microsecond, None);
         let batches = self
-            .reader(ProjectionMask::all(), Annotation::Int96, &micros)
+            .reader(part, ProjectionMask::all(), Annotation::Int96, &micros)
             .map_err(damaged)?;
         let intervals = self
             .annotations
@@ -190,9 +207,8 @@ impl Source for ParquetSource<'_> {
         let months = self
             .annotations
             .contains(&Annotation::Interval)
-            .then(|| self.reader(mask, Annotation::Interval, &months));
+            .then(|| self.reader(part, mask, Annotation::Interval, &months));
         let mut months = months.transpose().map_err(damaged)?.into_iter().flatten();
-        let mut row = 0;
         for batch in batches {
             let (batch, months) = (
                 batch.map_err(damaged)?,
@@ -204,7 +220,7 @@ impl Source for ParquetSource<'_> {
                     .map(Vec::into_iter),
             );
             for _ in 0..batch.num_rows() {
-                row += 1;
+                *row += 1;
                 let cells =
                     columns
                         .iter_mut()
@@ -216,14 +232,26 @@ impl Source for ParquetSource<'_> {
                             }
                         });
                 if visit(Record {
-                    position: Position::Row(row),
+                    position: Position::Row(*row),
                     cells: cells.collect(),
                 })? == ControlFlow::Break(())
                 {
-                    return Ok(());
+                    return Ok(ControlFlow::Break(()));
                 }
             }
-            bar.set_position(row);
+            bar.set_position(*row);
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+}
+
+impl Source for ParquetSource<'_> {
+    fn scan(&mut self, bar: &ProgressBar, visit: &mut Visitor<'_>) -> Result<(), FileError> {
+        let mut row = 0;
+        for group in 0..self.metadata.metadata().num_row_groups() {
+            if self.scan_group(group, &mut row, bar, visit)?.is_break() {
+                break;
+            }
         }
         Ok(())
     }
