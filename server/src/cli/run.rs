@@ -84,8 +84,22 @@ fn execute(command: Command) -> Result<(), Failure> {
         (None, None) => runtime.block_on(serve(config, &data_dir)),
     };
     // Durability does not depend on the remaining tasks.
+    let report = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        if !is_of_stopped_timer(panic.payload()) {
+            report(panic);
+        }
+    }));
     runtime.shutdown_timeout(std::time::Duration::from_secs(2));
     done
+}
+
+/// Whether a panic is Tokio's way of ending a task that polls a timer of a runtime that has stopped. Jobs and
+/// statements on other threads use the store's timers, and cannot all be stopped first.
+fn is_of_stopped_timer(payload: &dyn std::any::Any) -> bool {
+    let message = payload.downcast_ref::<String>().map(String::as_str);
+    (message.or_else(|| payload.downcast_ref::<&str>().copied()))
+        .is_some_and(|message| message.ends_with("context was found, but it is being shutdown."))
 }
 
 /// Runs a node until its shutdown.
@@ -93,4 +107,26 @@ async fn serve(config: NodeConfig, data_dir: &Path) -> Result<(), Failure> {
     let node = Node::start(BoundNode::bind(config, data_dir, false).await?).await?;
     node.log_ready(data_dir);
     node.run_until_signal(RunMode::Service).await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::panic::{AssertUnwindSafe, catch_unwind};
+    use std::time::Duration;
+
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn the_panic_of_a_stopped_timer_is_told_from_others() {
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let timer = runtime.block_on(async { Some(tokio::time::sleep(Duration::from_secs(60))) });
+        let handle = runtime.handle().clone();
+        drop(runtime);
+        let _context = handle.enter();
+        let stopped = catch_unwind(AssertUnwindSafe(|| timer.unwrap().now_or_never()));
+        assert!(is_of_stopped_timer(&*stopped.unwrap_err()));
+        assert!(!is_of_stopped_timer(&"index out of bounds"));
+    }
 }
