@@ -328,7 +328,7 @@ pub(crate) async fn start(
     let job = engine
         .create_job(&txn, (KIND, description), owner, &work)
         .await?;
-    txn.commit().await?;
+    txn.commit_under(&runner.shared.advisory.fence()?).await?;
     Ok(engine.start_job(job).await)
 }
 
