@@ -39,6 +39,7 @@ impl ClusterVersion {
             Feature::Troubles => Self(4),
             Feature::BackupHistories => Self(4),
             Feature::Repairs => Self(4),
+            Feature::CommitsInPieces => Self(4),
         }
     }
 
@@ -114,6 +115,8 @@ pub enum Feature {
     BackupHistories,
     /// Replicas are compared, and a damaged store is emptied and rebuilt under its node's id.
     Repairs,
+    /// A node repeats in pieces a commit that a leader has refused for the size of the versions that it replaces.
+    CommitsInPieces,
 }
 
 impl NodeRow {

@@ -18,8 +18,8 @@ use crate::fault::Planted;
 use crate::metadata::MetadataService;
 use crate::oracle::TimestampSource;
 use crate::range::{
-    COMMAND_BYTES_MAX, Descriptor, LocalReplicas, ReplicaEvent, SYSTEM_RANGE, finish_installing,
-    limit_change_logs,
+    COMMAND_BYTES_MAX, Descriptor, LocalReplicas, ReplacedLimit, ReplicaEvent, SYSTEM_RANGE,
+    finish_installing, limit_change_logs,
 };
 use crate::routing::{ClusterTimestamps, OracleService, RangeCache, Router};
 use crate::shell::{Runtime, Scratch, Volume};
@@ -126,7 +126,10 @@ impl NodeParts {
             time_limit: Duration::from_millis(self.config.request_timeout_ms),
             runtime: runtime.clone(),
             disk_budget,
-            replaced_bytes_max: self.config.commit_bytes(),
+            replaced_limit: ReplacedLimit {
+                bytes: self.config.commit_bytes(),
+                view_cache: Arc::clone(&self.view_cache),
+            },
             replica_events,
             before_raft_group_alloc: self.config.before_raft_group_alloc,
         })

@@ -125,8 +125,8 @@ pub(super) fn check_writes(
             reason: ConflictReason::ConcurrentUpdate,
         });
     }
-    let limit = replica.replaced_bytes_max;
-    if bytes > limit && request.writes.len() > 1 {
+    if request.writes.len() > 1 && replica.replaced_limit.refuses(bytes) {
+        let limit = replica.replaced_limit.bytes;
         return Err(Error::TooLarge { bytes, limit });
     }
     Ok(Checked::Free(replaced))

@@ -106,7 +106,7 @@ pub use machine::RangeMachine;
 pub use pontoon_kv_api::StoredBytes;
 pub use push::{Probe, Push, Status};
 pub(crate) use replica::into_error;
-pub use replica::{Refusal, Replica};
+pub use replica::{Refusal, ReplacedLimit, Replica};
 pub use sample::SamplePage;
 pub(crate) use snapshot::bounds as snapshot_bounds;
 pub use split_merge::{FrozenRange, MergeOutcome};

@@ -10,6 +10,7 @@ use futures::FutureExt;
 use pontoon_raft::{BarrierError, Committed, Group, Leadership, Peer, ProposeError};
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::{Feature, ViewCache};
 use crate::concurrency::{LatchGuard, LatchRequest, ReadSpan};
 use crate::error::{ConflictReason, Error};
 use crate::fault::Fault;
@@ -45,8 +46,25 @@ pub struct Replica {
     pub(super) time_limit: Duration,
     /// Admission of commits by free space on the disk.
     pub(super) disk_budget: Arc<DiskBudget>,
-    /// The most bytes of versions that one entry replaces. Its batch holds them all, to move them to the history.
-    pub(super) replaced_bytes_max: usize,
+    pub(super) replaced_limit: ReplacedLimit,
+}
+
+/// The most bytes of versions that one entry replaces. Its batch holds them all, to move them to the history.
+#[derive(Clone)]
+pub struct ReplacedLimit {
+    pub(crate) bytes: usize,
+    pub(crate) view_cache: Arc<ViewCache>,
+}
+
+impl ReplacedLimit {
+    /// Whether a leader refuses a commit that replaces so much. Earlier releases do not repeat it in pieces.
+    pub(super) fn refuses(&self, bytes: usize) -> bool {
+        bytes > self.bytes
+            && self
+                .view_cache
+                .cluster_version()
+                .supports(Feature::CommitsInPieces)
+    }
 }
 
 /// The `own_txn` of a reader without intents. Transactions are identified by their start timestamp, and none
@@ -104,7 +122,7 @@ impl Replica {
         runtime: Runtime,
         time_limit: Duration,
         disk_budget: Arc<DiskBudget>,
-        replaced_bytes_max: usize,
+        replaced_limit: ReplacedLimit,
     ) -> Self {
         Self {
             group,
@@ -112,7 +130,7 @@ impl Replica {
             runtime,
             time_limit,
             disk_budget,
-            replaced_bytes_max,
+            replaced_limit,
         }
     }
 

@@ -439,7 +439,7 @@ impl Replica {
                 start,
                 primary: primary.clone(),
                 record: RecordChange::Put(record.encode()),
-                writes: self.versions(keys, (start, commit), self.replaced_bytes_max)?,
+                writes: self.versions(keys, (start, commit), self.replaced_limit.bytes)?,
                 removed: Vec::new(),
             };
             let body = Body::Resolve(resolve);
