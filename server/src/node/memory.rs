@@ -73,9 +73,14 @@ impl MemoryPlan {
             memory_bytes: queries.or(share).unwrap_or(defaults.memory_bytes),
             ..defaults
         };
-        let (machine, limit_or_max) = (machine.unwrap_or(usize::MAX), limit.unwrap_or(usize::MAX));
+        let machine = machine.unwrap_or(usize::MAX);
         let (usual_max, ceiling) = (machine - machine / 4, machine - machine / 8);
         let shares = engine.columns_bytes.saturating_add(engine.memory_bytes);
+        // An operator spills only when its pool is used, so the ceiling must not lie within the pools.
+        let limit_or_max = match limit {
+            Some(limit) if shares > limit => limit.saturating_add(shares),
+            limit => limit.unwrap_or(usize::MAX),
+        };
         let default_limit = (shares
             .saturating_add(VALUES_BYTES)
             .min(usual_max.midpoint(ceiling)))
@@ -169,6 +174,10 @@ mod tests {
         assert_eq!(
             plan(512, [Some(8_000), None, Some(1_000)]),
             [512, 64, 1_000, 448, 384, 448]
+        );
+        assert_eq!(
+            plan(20_000, [Some(1_000), Some(0), Some(4_000)]),
+            [1_000, 0, 4_000, 1_000, 5_000, 5_256]
         );
         let unknown = MemoryPlan::of(None, [None, None, Some(usize::MAX)]);
         assert_eq!(unknown.limits.budget, usize::MAX);

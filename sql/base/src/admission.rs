@@ -26,6 +26,8 @@ const RESERVED_FOR: Duration = Duration::from_secs(2);
 const RUNNING_MIN: usize = 4;
 /// A statement fails after waiting this long while no other has started.
 const STALL_MAX: Duration = Duration::from_secs(30);
+/// After this long it may start up to the ceiling: the running statements may all wait for its transaction's locks.
+const OVERDUE_AFTER: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 static ADMITTED: Mutex<AdmittedStatements> = Mutex::new(AdmittedStatements::NONE);
@@ -50,12 +52,21 @@ impl AdmittedStatements {
         last: None,
     };
 
-    /// Admits a statement if it fits beside `used` bytes, and returns its number.
-    fn try_admit(&mut self, limits: &MemoryLimits, used: usize, now: Instant) -> Option<u64> {
+    /// Admits a statement that waits `since` then if it fits beside `used` bytes, and returns its number.
+    fn try_admit(
+        &mut self,
+        limits: &MemoryLimits,
+        used: usize,
+        since: Instant,
+        now: Instant,
+    ) -> Option<u64> {
         let newest_first = self.running.values().rev();
         let reserving = newest_first.take_while(|at| now.duration_since(**at) < RESERVED_FOR);
         let needed = (reserving.count() + 1) * statement_bytes(limits);
+        let is_overdue =
+            |(_, at): (u64, Instant)| now.duration_since(at.max(since)) >= OVERDUE_AFTER;
         let limit = match self.running.len() {
+            _ if self.last.is_some_and(is_overdue) => limits.ceiling,
             0 => limits.ceiling,
             1..RUNNING_MIN => limits.admission_max.midpoint(limits.ceiling),
             _ => limits.admission_max,
@@ -95,7 +106,10 @@ pub async fn admit() -> Result<Admission, SqlError> {
     let Some(statement) = statement else {
         return Ok(Admission(None));
     };
-    let at_once = TURN.try_lock().ok().and_then(|_turn| try_admit(limits));
+    let at_once = TURN
+        .try_lock()
+        .ok()
+        .and_then(|_turn| try_admit(limits, Instant::now()));
     let number = match at_once {
         Some(number) => number,
         None => Box::pin(wait_for_memory(limits)).await?,
@@ -104,16 +118,18 @@ pub async fn admit() -> Result<Admission, SqlError> {
     Ok(Admission(Some((number, statement))))
 }
 
-fn try_admit(limits: &MemoryLimits) -> Option<u64> {
+fn try_admit(limits: &MemoryLimits, since: Instant) -> Option<u64> {
     let used = memory_limit::committed_bytes(limits.admission_max);
-    ADMITTED.lock().try_admit(limits, used, Instant::now())
+    ADMITTED
+        .lock()
+        .try_admit(limits, used, since, Instant::now())
 }
 
 async fn wait_for_memory(limits: &MemoryLimits) -> Result<u64, SqlError> {
     let since = Instant::now();
     let _turn = TURN.lock().await;
     loop {
-        if let Some(number) = try_admit(limits) {
+        if let Some(number) = try_admit(limits, since) {
             return Ok(number);
         }
         let last = ADMITTED.lock().last;
@@ -149,7 +165,7 @@ mod tests {
     };
 
     fn admit_all(statements: &mut AdmittedStatements, used_mib: usize, now: Instant) -> usize {
-        std::iter::from_fn(|| statements.try_admit(&LIMITS, used_mib * MIB, now)).count()
+        std::iter::from_fn(|| statements.try_admit(&LIMITS, used_mib * MIB, now, now)).count()
     }
 
     #[test]
@@ -161,6 +177,20 @@ mod tests {
         // Statements that wait for locks have not used their reservations.
         assert_eq!(admit_all(&mut statements, 144, now + RESERVED_FOR), 10);
         assert_eq!(admit_all(&mut statements, 380, now + 2 * RESERVED_FOR), 0);
+    }
+
+    #[test]
+    fn statements_that_wait_for_a_lock_let_its_holder_start_in_the_end() {
+        let (mut statements, since) = (AdmittedStatements::NONE, Instant::now());
+        assert_eq!(admit_all(&mut statements, 144, since), 10);
+        let mut admits = |waited| {
+            statements
+                .try_admit(&LIMITS, 400 * MIB, since, since + waited)
+                .is_some()
+        };
+        assert!(!admits(RESERVED_FOR));
+        assert!(admits(OVERDUE_AFTER));
+        assert!(!admits(OVERDUE_AFTER + RESERVED_FOR));
     }
 
     #[test]
