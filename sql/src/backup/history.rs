@@ -167,22 +167,24 @@ impl StoredHistory {
 
     /// The cluster's first history at a location, and the reason why it leaves series without turns, if there are any.
     ///
-    /// It never continues those: the node that writes them may be another copy, and ignores turns.
+    /// It never continues those: the node that writes them may be another copy, and ignores turns. They are its
+    /// predecessors if they end where the stored status says, or if the caller `has_recorded` them up to now.
     async fn first(
         engine: &Engine,
         txn: &Txn,
         target: &Target,
+        has_recorded: bool,
     ) -> Result<(Self, Option<Reason>), SqlError> {
         let name = cluster_name(engine);
         let known_ms = BackupStatus::read(txn).await?.restorable_until_ms;
-        let all = match known_ms {
-            Some(_) => Series::list(target, "").await?,
-            None => Vec::new(),
+        let all = match has_recorded || known_ms.is_some() {
+            true => Series::list(target, "").await?,
+            false => Vec::new(),
         };
         let earlier = all.iter().filter(|series| history_of(&series.name) == name);
         Ok(match earlier.filter_map(Series::last_moment).max() {
             None => (Self::new(engine, Vec::new()), None),
-            Some(until) if Some(until.millis()) <= known_ms => (
+            Some(until) if has_recorded || Some(until.millis()) <= known_ms => (
                 Self::new(engine, vec![Predecessor { name, until }]),
                 Some((EventKind::Backup, "the cluster was upgraded")),
             ),
@@ -219,7 +221,7 @@ pub(super) async fn note_restored(
         let txn = engine.db.begin(TxnOptions::default()).await?;
         let mut stored = match StoredHistory::read(&txn, target).await? {
             Some(stored) => stored,
-            None => StoredHistory::first(engine, &txn, target).await?.0,
+            None => StoredHistory::first(engine, &txn, target, false).await?.0,
         };
         let name = name.to_owned();
         stored.predecessors.retain(|earlier| earlier.name != name);
@@ -249,9 +251,18 @@ pub(super) struct History<'a> {
 impl<'a> History<'a> {
     /// The cluster's history at the target, or a new one if it may not continue that. It writes no file.
     pub(super) async fn open(job: &'a Job, target: &'a Target) -> Result<Self, SqlError> {
+        Self::reopen(job, target, false).await
+    }
+
+    /// [`Self::open`] for a job that knows whether it `has_recorded` segments under its present claim.
+    pub(super) async fn reopen(
+        job: &'a Job,
+        target: &'a Target,
+        has_recorded: bool,
+    ) -> Result<Self, SqlError> {
         let has_turns = job.engine.db.supports(Feature::BackupHistories);
         let name = match has_turns {
-            true => Box::pin(Self::settle(job, target)).await?,
+            true => Box::pin(Self::settle(job, target, has_recorded)).await?,
             false => cluster_name(&job.engine),
         };
         Ok(Self {
@@ -263,10 +274,10 @@ impl<'a> History<'a> {
         })
     }
 
-    async fn settle(job: &Job, target: &Target) -> Result<String, SqlError> {
+    async fn settle(job: &Job, target: &Target, has_recorded: bool) -> Result<String, SqlError> {
         let (engine, txn) = (&job.engine, job.begin().await?);
         let (new, reason) = match StoredHistory::read(&txn, target).await? {
-            None => StoredHistory::first(engine, &txn, target).await?,
+            None => StoredHistory::first(engine, &txn, target, has_recorded).await?,
             Some(old) => match old.successor(engine, target).await? {
                 Some((new, reason)) => (new, Some(reason)),
                 None => return Ok(old.name),

@@ -136,7 +136,7 @@ impl Candidates {
         let mut has_own = self.histories.contains_key(&self.own);
         if let [(_, own), _, ..] = &histories[..]
             && has_own
-            && has_no_table(target, own).await
+            && has_no_table(target, own, moment).await
         {
             histories.remove(0);
             has_own = false;
@@ -179,11 +179,16 @@ impl Candidates {
     }
 }
 
-/// Whether no series of a history has a table, in its latest full backup or after it.
-async fn has_no_table(target: &Target, all: &[Series]) -> bool {
+/// Whether no series of a history has a table, at its end or at `moment`, or in the full backups before those.
+async fn has_no_table(target: &Target, all: &[Series], moment: Option<Timestamp>) -> bool {
     let is_table = |key: &[u8]| matches!(rows::database_of(key), Some((_, RowKind::Table)));
-    for series in all {
-        let Ok(point) = series.point(None) else {
+    let ends = all.iter().map(|series| (series, None));
+    let covering = all
+        .iter()
+        .filter(|series| moment.is_some() && series.point(moment).is_ok());
+    let points = Vec::from_iter(ends.chain(covering.map(|series| (series, moment))));
+    for (series, moment) in points {
+        let Ok(point) = series.point(moment) else {
             return false;
         };
         let Ok(backup) = OpenBackup::read(target, series, point.manifest, point.at).await else {

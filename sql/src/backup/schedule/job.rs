@@ -5,6 +5,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, try_join4};
@@ -36,8 +37,9 @@ impl JobKind for Schedule {
     fn run<'a>(&'a self, job: &'a Job) -> BoxFuture<'a, Result<(), SqlError>> {
         Box::pin(async move {
             let work: ScheduleWork = job.work()?;
+            let has_recorded = AtomicBool::new(false);
             loop {
-                let Err(error) = Box::pin(RunningSchedule::run(job, &work)).await;
+                let Err(error) = Box::pin(RunningSchedule::run(job, &work, &has_recorded)).await;
                 job.interrupts.check()?;
                 job.report(|progress| progress.status = format!("trying again after: {error}"));
                 if is_transient(&error) {
@@ -89,6 +91,8 @@ pub(super) struct RunningSchedule<'a> {
     pub(super) work: &'a ScheduleWork,
     pub(super) target: &'a Target,
     pub(super) history: &'a History<'a>,
+    /// Whether the job has written a segment under this claim.
+    pub(super) has_recorded: &'a AtomicBool,
     pub(super) series: String,
     pub(super) state: Mutex<ScheduleState>,
     pub(super) check_is_due: Notify,
@@ -96,16 +100,21 @@ pub(super) struct RunningSchedule<'a> {
 }
 
 impl RunningSchedule<'_> {
-    async fn run(job: &Job, work: &ScheduleWork) -> Result<Infallible, SqlError> {
+    async fn run(
+        job: &Job,
+        work: &ScheduleWork,
+        has_recorded: &AtomicBool,
+    ) -> Result<Infallible, SqlError> {
         store_status(job, |_, _| {}).await?;
         let target = Target::reopen(&work.backup.access).await?;
-        let history = History::open(job, &target).await?;
+        let history = History::reopen(job, &target, has_recorded.load(Ordering::Relaxed)).await?;
         let series = history.series(&work.backup.scope);
         let running = RunningSchedule {
             job,
             work,
             target: &target,
             history: &history,
+            has_recorded,
             state: Mutex::new(Box::pin(position(&history, work, &series)).await?),
             series,
             check_is_due: Notify::new(),

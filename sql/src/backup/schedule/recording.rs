@@ -1,6 +1,7 @@
 //! The step of a schedule that writes the changes every few seconds, and checks that the scope still has its databases.
 
 use std::convert::Infallible;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use pontoon_base::error::SqlError;
@@ -32,7 +33,7 @@ impl RunningSchedule<'_> {
         let dropped = chosen.iter().filter(|oid| !present.0.contains_key(oid));
         let dropped = dropped.count();
         let replaced = present.0.values().find(|database| {
-            self.work.databases.contains(&database.name) && !chosen.contains(&database.oid)
+            self.work.names_database(&database.name) && !chosen.contains(&database.oid)
         });
         let problem = match replaced {
             Some(new) => Some(format!(
@@ -75,6 +76,7 @@ impl RunningSchedule<'_> {
                     state.record_error = None;
                     if let Some(end) = end {
                         (state.end, written_at) = (end, Instant::now());
+                        self.has_recorded.store(true, Ordering::Relaxed);
                     }
                     // This round has recorded the last rows of the dropped databases.
                     has_ended = state.is_scope_gone;

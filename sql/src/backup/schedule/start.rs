@@ -33,6 +33,16 @@ pub(super) struct ScheduleWork {
     pub(super) databases: Vec<String>,
 }
 
+impl ScheduleWork {
+    /// Whether the statement has named this database. Earlier releases stored the names only in the description.
+    pub(super) fn names_database(&self, name: &str) -> bool {
+        match self.backup.contents.strip_prefix("database ") {
+            Some(list) if self.databases.is_empty() => list.split(", ").any(|own| own == name),
+            _ => self.databases.iter().any(|own| own == name),
+        }
+    }
+}
+
 /// The schedule of this scope at a location, if there is one.
 async fn existing(
     txn: &Txn,
