@@ -44,8 +44,10 @@ fn the_last_backup_of_a_dropped_database_stays() {
     );
     text(&mut client, &format!("SCHEDULE BACKUP TO '{url}' {SHORT}"));
     await_expiry(folder.path());
+    wait_until("only the later backup with rows is left", || {
+        files_with(folder.path(), "/rows.").len() == 1
+    });
     text(&mut client, &format!("SCHEDULE BACKUP TO '{url}'"));
-    assert_eq!(files_with(folder.path(), "/rows.").len(), 1);
     text(
         &mut client,
         &format!("RESTORE DATABASE shop AS old FROM '{url}' AT '{moment}'"),
