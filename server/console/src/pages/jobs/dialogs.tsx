@@ -110,11 +110,12 @@ export function RestoreDialog({ folder, onDone }: BackupDialogProps) {
   const [table, setTable] = useState("");
   const [newName, setNewName] = useState("");
   const [moment, setMoment] = useState("");
+  const [series, setSeries] = useState("");
   const start = async () => {
     const source = (scope === "TABLE" ? [database, schema, table] : [database]).map(identifier).join(".");
     const objects = scope && `${scope} ${source} ${newName && `AS ${identifier(newName)}`}`;
     const at = moment.trim() && `AT ${literal(moment.trim())}`;
-    const sql = `RESTORE ${objects} FROM ${location} ${at} ${options({ passphrase, detached: true })}`;
+    const sql = `RESTORE ${objects} FROM ${location} ${at} ${options({ passphrase, series: series.trim(), detached: true })}`;
     // A table goes into the database of the session.
     const target = scope === "TABLE" && session.databases.includes(database) ? database : undefined;
     await execute(sql, { database: target, timeoutMs: START_TIMEOUT_MS }).finally(onDone);
@@ -147,6 +148,13 @@ export function RestoreDialog({ folder, onDone }: BackupDialogProps) {
         onChange={setMoment}
         placeholder="the latest"
         hint="Such as -10 minutes, or 2026-01-31 12:00+00. A restore never replaces rows."
+      />
+      <Field
+        label="Series"
+        value={series}
+        onChange={setSeries}
+        placeholder="the only one"
+        hint="Needed if several clusters, or copies of one, have backed up there. The error lists them."
       />
     </FormDialog>
   );
