@@ -10,7 +10,7 @@ use pontoon_raft::{
 };
 use tokio::sync::mpsc::Sender;
 
-use crate::cluster::{CoordinatorHint, NodeRow, Peers, Troubles, ViewCache};
+use crate::cluster::{CoordinatorHint, Feature, NodeRow, Peers, Troubles, ViewCache};
 use crate::config::DbConfig;
 use crate::error::Error;
 use crate::events::EventQueue;
@@ -115,6 +115,7 @@ impl NodeParts {
         limit_change_logs(self.config.small_cache_bytes());
         let reserve = self.disk.as_ref().map(|(_, reserve)| *reserve);
         let disk_budget = Arc::new(DiskBudget::new(reserve.unwrap_or_default()));
+        let view_cache = Arc::clone(&self.view_cache);
         Ok(ReplicaOpener {
             host,
             engine: Arc::clone(&self.engine),
@@ -128,7 +129,11 @@ impl NodeParts {
             disk_budget,
             replaced_limit: ReplacedLimit {
                 bytes: self.config.commit_bytes(),
-                view_cache: Arc::clone(&self.view_cache),
+                is_understood: Arc::new(move || {
+                    view_cache
+                        .cluster_version()
+                        .supports(Feature::CommitsInPieces)
+                }),
             },
             replica_events,
             before_raft_group_alloc: self.config.before_raft_group_alloc,

@@ -125,8 +125,8 @@ pub(super) fn check_writes(
             reason: ConflictReason::ConcurrentUpdate,
         });
     }
-    if request.writes.len() > 1 && replica.replaced_limit.refuses(bytes) {
-        let limit = replica.replaced_limit.bytes;
+    let limit = replica.replaced_limit.bytes;
+    if bytes > limit && request.writes.len() > 1 && (replica.replaced_limit.is_understood)() {
         return Err(Error::TooLarge { bytes, limit });
     }
     Ok(Checked::Free(replaced))

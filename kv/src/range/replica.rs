@@ -10,7 +10,6 @@ use futures::FutureExt;
 use pontoon_raft::{BarrierError, Committed, Group, Leadership, Peer, ProposeError};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{Feature, ViewCache};
 use crate::concurrency::{LatchGuard, LatchRequest, ReadSpan};
 use crate::error::{ConflictReason, Error};
 use crate::fault::Fault;
@@ -53,18 +52,8 @@ pub struct Replica {
 #[derive(Clone)]
 pub struct ReplacedLimit {
     pub(crate) bytes: usize,
-    pub(crate) view_cache: Arc<ViewCache>,
-}
-
-impl ReplacedLimit {
-    /// Whether a leader refuses a commit that replaces so much. Earlier releases do not repeat it in pieces.
-    pub(super) fn refuses(&self, bytes: usize) -> bool {
-        bytes > self.bytes
-            && self
-                .view_cache
-                .cluster_version()
-                .supports(Feature::CommitsInPieces)
-    }
+    /// Whether all nodes repeat a refused commit in pieces.
+    pub(crate) is_understood: Arc<dyn Fn() -> bool + Send + Sync>,
 }
 
 /// The `own_txn` of a reader without intents. Transactions are identified by their start timestamp, and none
