@@ -233,7 +233,7 @@ impl CheckedFiles {
         self,
         in_tables: Option<u64>,
         seqno: u64,
-        versions: impl FnOnce() -> Versions,
+        versions: impl Fn() -> Versions,
     ) -> Result<Witness, Error> {
         let directory = &self.directory;
         // fjall syncs the journal before a flush, which the witness does not record.

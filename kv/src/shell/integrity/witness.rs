@@ -99,7 +99,7 @@ impl Witness {
         directory: &Path,
         prefixes: BTreeMap<u64, JournalPrefix>,
         seqno: u64,
-        versions: impl FnOnce() -> Versions,
+        versions: impl Fn() -> Versions,
     ) -> io::Result<Self> {
         let mut options = OpenOptions::new();
         let options = options.write(true).create(true).truncate(false);
@@ -129,7 +129,14 @@ impl Witness {
         }
         remove_if_present(&directory.join(EARLIER_MARK))?;
         sync_directory(directory)?;
-        witness.try_advance(seqno, versions)?;
+        // fjall flushes the recovered memtables meanwhile, and may delete each journal after it is listed.
+        let mut retries = state.journals.len();
+        while let Err(error) = witness.try_advance(seqno, &versions) {
+            if error.kind() != io::ErrorKind::NotFound || retries == 0 {
+                return Err(error);
+            }
+            retries -= 1;
+        }
         witness.file.sync_data()?;
         Ok(witness)
     }
