@@ -152,7 +152,7 @@ impl Notifier {
         let written = match &committed {
             Ok(commit) => Some(*commit),
             // The slot may still be written, so it stays out of use.
-            Err(error) if error.state == SqlState::STATEMENT_COMPLETION_UNKNOWN => None,
+            Err(error) if error.state == SqlState::TRANSACTION_RESOLUTION_UNKNOWN => None,
             Err(_) => Some(written),
         };
         self.slots
