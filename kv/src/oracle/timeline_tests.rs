@@ -74,7 +74,13 @@ fn a_jump_in_either_direction_changes_nothing_but_the_dispute() {
             (node.cluster_ms, node.aged(DAY)),
             (node.real_ms, node.real_ms - DAY)
         );
-        assert_eq!(node.at(node.real_ms - 1), Ok(node.real_ms - 1));
+        let before = node.real_ms - HOUR - 1;
+        let is_within_a_possible_pause = error_ms > 0;
+        assert_eq!(
+            node.at(node.real_ms - 1).is_err(),
+            is_within_a_possible_pause
+        );
+        assert_eq!(node.at(before - 1), Ok(before - 1));
         let by_the_clock = node.at(node.real_ms + error_ms - 1);
         assert_eq!(
             by_the_clock,
