@@ -235,7 +235,15 @@ async fn the_series_of_a_restored_cluster_expires_unless_its_cluster_goes_on() {
             old.first_row(&format!("BACKUP TO '{url}'")).await;
         }
         let listed = crate::backup::list_backups(&url, None).await.unwrap();
-        let (series, (_new, mut new)) = (folder.path().join(&listed[0].series), node().await);
+        let series = folder.path().join(&listed[0].series);
+        // All clusters in memory have the same id.
+        let directory = tempfile::tempdir().unwrap();
+        let db = Db::open(directory.path(), pontoon_kv::DbConfig::default())
+            .await
+            .unwrap();
+        let engine = Engine::open(db, EngineConfig::default()).await.unwrap();
+        engine.start_jobs();
+        let mut new = connect(&engine);
         new.first_row(&format!("RESTORE FROM '{url}'")).await;
         if !is_abandoned {
             old.first_row(&format!("BACKUP TO '{url}' WITH (incremental)"))
