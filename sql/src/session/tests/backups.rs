@@ -238,7 +238,7 @@ async fn the_series_of_a_restored_cluster_expires_unless_its_cluster_goes_on() {
         let series = folder.path().join(&listed[0].series);
         // All clusters in memory have the same id.
         let directory = tempfile::tempdir().unwrap();
-        let db = Db::open(directory.path(), pontoon_kv::DbConfig::default())
+        let db = Db::open(directory.path(), DbConfig::default())
             .await
             .unwrap();
         let engine = Engine::open(db, EngineConfig::default()).await.unwrap();
