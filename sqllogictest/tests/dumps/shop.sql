@@ -75,7 +75,8 @@ CREATE FUNCTION stamp() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.version :
 CREATE TABLE page (id int, title text CHECK (folded(title) <> ''), version int) PARTITION BY LIST (id);
 CREATE TABLE first_page PARTITION OF page FOR VALUES IN (1);
 CREATE INDEX ON first_page (folded(title));
-CREATE TRIGGER stamp BEFORE INSERT OR UPDATE OF title ON page FOR EACH ROW WHEN (NEW.title <> 'x') EXECUTE FUNCTION stamp('a');
+-- A parallel pg_restore may create the trigger of a partitioned table before it loads the partition.
+CREATE TRIGGER stamp BEFORE INSERT OR UPDATE OF title ON page FOR EACH ROW WHEN (NEW.title <> 'x' AND NEW.version = 0) EXECUTE FUNCTION stamp('a');
 CREATE TRIGGER bulk AFTER UPDATE ON page REFERENCING OLD TABLE o NEW TABLE n EXECUTE FUNCTION stamp();
 CREATE CONSTRAINT TRIGGER late AFTER DELETE ON first_page INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION stamp();
 COMMENT ON TRIGGER stamp ON page IS 'counts versions';
