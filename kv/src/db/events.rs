@@ -18,7 +18,6 @@ use crate::events::{EVENTS_PER_KIND_MAX, Event, EventKind, EventQueue, QueuedEve
 use crate::keys::{self, meta};
 use crate::shell::Runtime;
 use crate::storage::{Space, WriteBatch};
-use crate::timestamp::Timestamp;
 use crate::txn::{IsolationLevel, ScanOptions, Txn, TxnContext, TxnOptions};
 
 /// The pause after each attempt to write, which gathers a burst of events into few commits.
@@ -52,13 +51,8 @@ impl Db {
             ..TxnOptions::default()
         };
         Box::pin(async move {
-            let mut events = self.begin(options).await?.events().await?;
-            let timeline = self.timeline().await?;
-            for event in &mut events {
-                let time_ms = timeline.time_of(Timestamp::from_millis(event.at_ms));
-                event.at_ms = time_ms.max(0).cast_unsigned();
-            }
-            Ok(events)
+            let txn = self.begin(options).await?;
+            txn.events(&self.timeline().await?).await
         })
     }
 

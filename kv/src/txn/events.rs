@@ -7,6 +7,8 @@ use crate::cluster::{Feature, decode_row, encode_row};
 use crate::error::Error;
 use crate::events::{EVENTS_PER_KIND_MAX, Event, EventKind, shorten};
 use crate::keys;
+use crate::oracle::Timeline;
+use crate::timestamp::Timestamp;
 use crate::txn::state::State;
 use crate::txn::{Savepoint, ScanOptions, Txn};
 
@@ -77,8 +79,8 @@ impl Txn {
         }
     }
 
-    /// The event log, oldest first.
-    pub(crate) async fn events(&self) -> Result<Vec<Event>, Error> {
+    /// The event log in real time, oldest first.
+    pub(crate) async fn events(&self, timeline: &Timeline) -> Result<Vec<Event>, Error> {
         let options = ScanOptions {
             reverse: true,
             ..ScanOptions::default()
@@ -88,7 +90,14 @@ impl Txn {
         let (mut kind, mut count) = (String::new(), 0);
         while let Some(batch) = scan.next_batch().await? {
             for (key, stored) in batch.iter() {
-                let event: Event = decode_row(stored)?;
+                let mut event: Event = decode_row(stored)?;
+                // Its time counts back from its writing, possibly into a period with another lead.
+                let written = keys::event_order(key).first_chunk().copied();
+                let written =
+                    written.map_or(Timestamp::MAX, |own| Timestamp(u64::from_be_bytes(own)));
+                let at = Timestamp::from_millis(event.at_ms);
+                let time_ms = timeline.time_of(at).min(timeline.time_of(written.max(at)));
+                event.at_ms = time_ms.max(0).cast_unsigned();
                 if event.kind != kind {
                     (kind, count) = (event.kind.clone(), 0);
                 }

@@ -5,6 +5,7 @@ use crate::cluster::ClusterVersion;
 use crate::config::DbConfig;
 use crate::db::start_in_memory;
 use crate::events::QUEUED_PER_KIND_MAX;
+use crate::timestamp::Timestamp;
 
 async fn messages(db: &Db, kind: EventKind) -> Vec<String> {
     let events = db.events().await.unwrap().into_iter();
