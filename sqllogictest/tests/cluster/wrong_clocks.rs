@@ -144,7 +144,13 @@ fn a_single_node_follows_a_jump_only_once_it_is_confirmed() {
     for (id, days, seen) in [(2, 2, "2 days ahead of"), (3, -2, "2 days behind")] {
         clock.set_ahead(days * DAY_S);
         assert!(wait_for_health(&node, seen).contains("pontoon clock confirm"));
-        insert(&node, id);
+        if days > 0 {
+            // The jump may be a pause, and then the true time lies within it.
+            execute(&node, &format!("INSERT INTO t VALUES ({id})"));
+            assert!(rows_as_of(&node, &true_time(&node)).contains("55000"));
+        } else {
+            insert(&node, id);
+        }
         let by_that_clock = answer(&node, "SELECT 1 FROM t AS OF SYSTEM TIME now()");
         assert!(by_that_clock.contains("55000"), "{by_that_clock}");
         assert_eq!(rows_as_of(&node, &before), "1");
