@@ -96,7 +96,16 @@ impl HttpService for TimedClient {
             .map_or(SILENCE_MAX, |_| BULK_SILENCE_MAX);
         let upload_seconds = request.body().content_length() / UPLOAD_BYTES_PER_SECOND_MIN;
         let limit = silence_max + Duration::from_secs(upload_seconds as u64);
-        let (head, body) = within(limit, self.0.execute(request)).await?.into_parts();
+        // The library does not repeat a conditional write after a timeout. Its callers recognise their own file.
+        let is_conditional = request.headers().contains_key("if-none-match");
+        let repeatable = |error: HttpError| match error.kind() {
+            HttpErrorKind::Timeout if is_conditional => {
+                HttpError::new(HttpErrorKind::Request, error)
+            }
+            _ => error,
+        };
+        let answer = within(limit, self.0.execute(request)).await;
+        let (head, body) = answer.map_err(repeatable)?.into_parts();
         let length = head.headers.get("content-length");
         let length = length.and_then(|text| text.to_str().ok()?.parse().ok());
         let mut whole = BytesMut::with_capacity(RESERVED_BYTES_MAX.min(length.unwrap_or(0)));
