@@ -61,7 +61,7 @@ impl TroubleKind {
     pub fn advice(self, node: NodeId) -> String {
         match self {
             Self::DiskHangs | Self::DiskFails => format!(
-                "Check the disk and the file system of {node}. The node serves again by itself when \
+                "Check the disk and the file system of {node}. The node serves again automatically when \
                  they work."
             ),
             Self::StoreFailed => {

@@ -155,29 +155,27 @@ impl StoreGuard {
             if has_old_files && !node.store.is_rebuilding() {
                 has_old_files = !self.remove_old_files(&runtime).await;
             }
-            if let Some(damage) = &damage {
-                is_marked = is_marked || self.mark_in_background(&runtime, damage).await;
-                self.leave_if_spare(&node, damage, is_marked).await;
-                continue;
-            }
-            let checks = engine.table_checks();
+            let (checks, is_reported) = (engine.table_checks(), damage.is_some());
             if pass.paused_rounds > 0 && !checks.is_suspected() && checks.found().is_none() {
                 pass.paused_rounds -= 1;
                 continue;
             }
-            let guard = Arc::clone(&self);
-            let round = move || {
-                if guard.search().is_none() && pass.paused_rounds == 0 {
-                    pass.run_round(&engine);
-                }
-                (pass, engine.table_checks().found().cloned())
-            };
-            (pass, damage) = runtime.blocking(round).await.unwrap_or_default();
-            if let Some(damage) = &damage {
-                is_marked = self.mark_in_background(&runtime, damage).await;
-                Self::report(&node, damage);
-                self.leave_if_spare(&node, damage, is_marked).await;
+            if !is_reported {
+                let guard = Arc::clone(&self);
+                let round = move || {
+                    if guard.search().is_none() && pass.paused_rounds == 0 {
+                        pass.run_round(&engine);
+                    }
+                    (pass, engine.table_checks().found().cloned())
+                };
+                (pass, damage) = runtime.blocking(round).await.unwrap_or_default();
             }
+            let Some(damage) = &damage else { continue };
+            is_marked = is_marked || self.mark_in_background(&runtime, damage).await;
+            if !is_reported {
+                Self::report(&node, damage);
+            }
+            self.leave_if_spare(&node, damage, is_marked).await;
         }
     }
 

@@ -1,4 +1,4 @@
-//! Tests that the event log tells of lost nodes and of a lost majority, each once.
+//! Tests that the event log records lost nodes and a lost majority, each once.
 
 use std::time::Duration;
 

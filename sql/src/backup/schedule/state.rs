@@ -66,7 +66,7 @@ pub(super) struct ScheduleState {
     pub(super) expiry_error: Option<String>,
 }
 
-/// The text of a step's error; `None` for one that passes by itself.
+/// The text of a step's error; `None` for a transient one.
 pub(super) fn lasting(error: &SqlError) -> Option<String> {
     (!is_transient(error)).then(|| error.message.to_string())
 }
