@@ -284,8 +284,10 @@ fn copy(
 fn commit(client: &mut Client) -> Result<(), FileError> {
     match client.query("COMMIT") {
         Ok(_) => Ok(()),
-        // `40003` is the server's own statement that it does not know.
-        Err(WireError::Server(error)) if error.severity == "ERROR" && error.code != "40003" => {
+        // With these codes the server itself does not know the outcome.
+        Err(WireError::Server(error))
+            if error.severity == "ERROR" && !matches!(&*error.code, "08007" | "40003") =>
+        {
             Err(WireError::Server(error).into())
         }
         Err(error) => Err(FileError::UnknownOutcome(error)),
