@@ -17,7 +17,7 @@ use crate::mvcc::history_bound;
 use crate::range::descriptor::Descriptor;
 use crate::range::machine::storage_error;
 use crate::range::state::{RangeState, decode_applied};
-use crate::storage::{EngineSnapshot, Space};
+use crate::storage::{Cursor, Space};
 
 /// A chunk ends with the row that reaches this size.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -34,7 +34,8 @@ const DESCRIPTOR_OFFSET: usize = 24;
 
 /// A view of a replica at one applied position.
 pub(super) struct ReplicaView {
-    snapshot: Box<dyn EngineSnapshot>,
+    /// The scan of each space, with its tag. A transfer takes too long for an engine snapshot to stay open.
+    scans: [(u8, Box<dyn Cursor>); 6],
     descriptor: Descriptor,
     window: u64,
     catalog_changed_at: u64,
@@ -62,8 +63,10 @@ pub(super) fn open(state: &RangeState) -> Result<ReplicaView, Error> {
         .get(Space::Meta, &meta::applied(state.range))?
         .and_then(decode_applied)
         .unwrap_or_default();
+    let scans = spaces(&descriptor.span)
+        .map(|(space, tag, start, end)| (tag, snapshot.scan(space, &start, &end, false)));
     Ok(ReplicaView {
-        snapshot,
+        scans,
         descriptor,
         window,
         catalog_changed_at,
@@ -125,8 +128,7 @@ impl SnapshotSource for ReplicaView {
         head.put_u64(self.safe_point);
         head.extend_from_slice(&descriptor);
         sink(head.freeze())?;
-        for (space, tag, start, end) in spaces(&self.descriptor.span) {
-            let mut rows = self.snapshot.scan(space, &start, &end, false);
+        for (tag, mut rows) in self.scans {
             loop {
                 let mut chunk = BytesMut::with_capacity(CHUNK_BYTES / 8);
                 let more = rows.for_each(&mut |key, value| {

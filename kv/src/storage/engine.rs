@@ -253,7 +253,7 @@ pub trait Engine: Send + Sync + 'static {
     }
 }
 
-/// A consistent view of an engine. It keeps the data that it sees from being freed, so drop it soon.
+/// A consistent view of an engine. It keeps the data that it sees, and all later writes, in memory, so drop it soon.
 pub trait EngineSnapshot: Send + Sync {
     /// The value of a key.
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, Error>;
@@ -262,7 +262,7 @@ pub trait EngineSnapshot: Send + Sync {
     fn scan(&self, space: Space, start: &[u8], end: &[u8], reverse: bool) -> Box<dyn Cursor>;
 }
 
-/// A running scan. It keeps its snapshot alive by itself.
+/// A running scan. It outlives its snapshot, and then keeps only the data of that time from being freed.
 pub trait Cursor: Send + Sync {
     /// The next row.
     fn next(&mut self) -> Result<Option<(Bytes, Bytes)>, Error>;

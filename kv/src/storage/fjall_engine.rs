@@ -20,7 +20,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use fjall::{AbstractTree, Database, Guard, Keyspace, PersistMode, Readable};
+use fjall::{AbstractTree, Database, Keyspace, PersistMode, Readable};
+use lsm_tree::{Guard, IterGuardImpl, KvPair};
 use parking_lot::{Mutex, RwLock};
 
 use crate::error::Error;
@@ -692,8 +693,10 @@ impl EngineSnapshot for Snapshot {
         {
             return rows;
         }
-        let span = bounds(start, end);
-        let rows = self.snapshot.range::<&[u8], _>(self.spaces.of(space), span);
+        // fjall's own iterator keeps the snapshot open, and with it all later memtables. That of the tree holds only
+        // the memtables and tables that it reads.
+        let tree = &self.spaces.of(space).tree;
+        let rows = tree.range::<&[u8], _>(bounds(start, end), self.snapshot.seqno(), None);
         Box::new(FjallCursor {
             rows: Mutex::new(rows),
             reverse,
@@ -703,40 +706,32 @@ impl EngineSnapshot for Snapshot {
 }
 
 struct FjallCursor {
-    /// Never locked: it makes the cursor `Sync`, which fjall's iterator is not.
-    rows: Mutex<fjall::Iter>,
+    /// Never locked: it makes the cursor `Sync`, which the tree's iterator is not.
+    rows: Mutex<Box<dyn DoubleEndedIterator<Item = IterGuardImpl> + Send>>,
     reverse: bool,
     checks: Arc<TableChecks>,
 }
 
 impl FjallCursor {
-    fn step(&mut self) -> Option<Guard> {
-        if self.reverse {
-            self.rows.get_mut().next_back()
-        } else {
-            self.rows.get_mut().next()
-        }
+    fn step(&mut self) -> Result<Option<KvPair>, Error> {
+        let row = match self.reverse {
+            true => self.rows.get_mut().next_back(),
+            false => self.rows.get_mut().next(),
+        };
+        let row = row.map(Guard::into_inner).transpose();
+        row.map_err(|error| self.checks.read_error(&error.into()))
     }
 }
 
 impl Cursor for FjallCursor {
     fn next(&mut self) -> Result<Option<(Bytes, Bytes)>, Error> {
         let _io = disk_sensor::mark(StoreIo::Read);
-        let Some(guard) = self.step() else {
-            return Ok(None);
-        };
-        let (key, value) = guard
-            .into_inner()
-            .map_err(|error| self.checks.read_error(&error))?;
-        Ok(Some((Bytes::from(key), Bytes::from(value))))
+        Ok(self.step()?.map(|(key, value)| (key.into(), value.into())))
     }
 
     fn for_each(&mut self, visit: &mut dyn FnMut(&[u8], &[u8]) -> bool) -> Result<bool, Error> {
         let _io = disk_sensor::mark(StoreIo::Scan);
-        while let Some(guard) = self.step() {
-            let (key, value) = guard
-                .into_inner()
-                .map_err(|error| self.checks.read_error(&error))?;
+        while let Some((key, value)) = self.step()? {
             if !visit(&key, &value) {
                 return Ok(true);
             }

@@ -197,3 +197,26 @@ fn the_write_that_fills_a_memtable_waits_until_its_flush_fits() {
     assert!(wait_for(time_limit, || engine.file_bytes(Space::Newest) > 0));
     assert!(!engine.prepare_disk().starved);
 }
+
+#[test]
+fn a_scan_that_outlives_its_snapshot_keeps_its_rows_and_no_later_memtable() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = FjallEngine::open(directory.path(), FjallConfig::default()).unwrap();
+    let write = |round: u8| {
+        let mut batch = WriteBatch::default();
+        for key in 0..100_u8 {
+            batch.put(Space::History, vec![key], vec![round; 10_000]);
+        }
+        engine.write(batch).unwrap();
+        engine.flush_memtables().unwrap();
+    };
+    write(0);
+    let mut rows = engine.snapshot().scan(Space::History, &[0], &[100], false);
+    (1..10).for_each(write);
+    engine.shrink(u64::MAX).unwrap();
+    engine.release_stale().unwrap();
+    assert!(engine.flushed_memtable_bytes() < 1_000_000);
+    let found = Vec::from_iter(std::iter::from_fn(|| rows.next().unwrap()));
+    assert_eq!(found.len(), 100);
+    assert!(found.iter().all(|(_, value)| value[0] == 0));
+}
