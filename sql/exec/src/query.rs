@@ -223,6 +223,16 @@ pub async fn collect_by_rows(
     wanted: &[Column],
     cx: &ExecContext,
 ) -> Result<Vec<Vec<Datum>>, SqlError> {
+    first_rows(plan, wanted, cx, None).await
+}
+
+/// [`collect_by_rows`] that may stop once it has `enough` rows.
+pub(crate) async fn first_rows(
+    plan: &Plan,
+    wanted: &[Column],
+    cx: &ExecContext,
+    enough: Option<u64>,
+) -> Result<Vec<Vec<Datum>>, SqlError> {
     let is_long = plan.cost.total >= LONG_PLAN_COST_MIN;
     let _admission = match is_long {
         true => admission::admit().await?,
@@ -232,7 +242,7 @@ pub async fn collect_by_rows(
         scheduling::move_to_pool().await;
     }
     let executor = Executor::new(cx.clone());
-    let rows = executor.run(plan, None, None).await?;
+    let rows = executor.run(plan, None, enough).await?;
     project(rows, &plan.columns, wanted)
 }
 

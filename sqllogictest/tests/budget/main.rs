@@ -90,6 +90,10 @@ fn large_writes_finish() {
             "6000",
         ),
         ("UPDATE t SET n = 1", "6000"),
+        ("UPDATE t SET id = -id, v = v || ''", "6000"),
+        // With these statistics, the planner expects the DELETE below to find no row.
+        ("ANALYZE t", "0"),
+        ("UPDATE t SET id = -id", "6000"),
         ("CREATE INDEX last ON t (right(v, 2000))", "0"),
         (
             "SELECT id FROM t WHERE right(v, 2000) = lpad('77', 2000) AND n = 1",

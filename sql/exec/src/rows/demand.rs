@@ -69,7 +69,8 @@ fn is_volatile_operator(plan: &Plan) -> bool {
     found
 }
 
-fn has_volatile_call(plan: &Plan) -> bool {
+/// Whether any operator of a plan calls a volatile function.
+pub fn has_volatile_call(plan: &Plan) -> bool {
     is_volatile_operator(plan) || with_stack(|| children(plan).into_iter().any(has_volatile_call))
 }
 

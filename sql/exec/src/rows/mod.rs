@@ -38,7 +38,7 @@ pub(crate) mod window;
 
 pub use aggregate::Grouper;
 pub use deep::Deep;
-pub use demand::{is_long_series, limits_volatile_calls, works_by_row};
+pub use demand::{has_volatile_call, is_long_series, limits_volatile_calls, works_by_row};
 pub use env::{Env, Slots};
 pub use executor::Executor;
 pub use order::{append_group_key, sort_rows};

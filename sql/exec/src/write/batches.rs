@@ -4,28 +4,38 @@
 //! reveals a concurrent change, the statement must run again at a newer snapshot. It first locks the
 //! remaining rows and undoes its writes, keeping the locks, so that no other transaction can change those
 //! rows under the retry.
+//!
+//! One row of an UPDATE may take a unique key that a row of a later batch frees. A batch that finds a key taken is
+//! therefore postponed, and the postponed ones are applied together at the end.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use pontoon_base::admission::{self, Admission};
 use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::memory_limit;
 use pontoon_bind::tree::Column;
 use pontoon_catalog::desc::TableDesc;
 use pontoon_catalog::table::key;
 use pontoon_kv::Savepoint;
 use pontoon_plan::node::{Op, Plan};
 use pontoon_plan::result::{RowBatch, RowSource};
-use pontoon_types::Datum;
+use pontoon_types::{Datum, Oid};
 
 use super::change::{RowChange, apply, lock, rows_per_batch};
 use crate::context::ExecContext;
 use crate::error::{is_rerun, rerun};
-use crate::rows::Executor;
+use crate::rows::{Executor, has_volatile_call};
 use crate::vector::batch_size::{batch_bytes, next_batch_length};
 use crate::{query, vector};
 
 /// Rows to read ahead, rounded up to whole batches; fewer if the rows are wide.
 const READ_AHEAD_ROWS: usize = 16_384;
+/// The row engine holds the source rows of about this many batches.
+const HELD_BATCHES: usize = 4;
+/// The memory of a row of a table without statistics, and that of any row at least.
+const UNKNOWN_ROW_BYTES: f64 = 1_024.0;
+const ROW_BYTES_MIN: f64 = 256.0;
 
 /// Whether a plan returns each table row at most once.
 pub(super) fn reads_once(plan: &Plan) -> bool {
@@ -34,6 +44,45 @@ pub(super) fn reads_once(plan: &Plan) -> bool {
         Op::Project { input, .. } | Op::Filter { input, .. } => reads_once(input),
         _ => false,
     }
+}
+
+/// The number of rows at which the row engine gives up a source that was planned as small, and DataFusion reads it
+/// again as a stream. `None` for a source that cannot stream, or must not run twice.
+fn held_rows_max(plan: &Plan, cx: &ExecContext) -> Option<u64> {
+    fn row_bytes(plan: &Plan, cx: &ExecContext) -> Option<f64> {
+        match &plan.op {
+            Op::Scan(scan) => {
+                let statistics = cx.estimate(scan.table.storage).statistics;
+                Some(statistics.map_or(UNKNOWN_ROW_BYTES, |known| known.row_bytes))
+            }
+            Op::Project { input, .. } | Op::Filter { input, .. } => row_bytes(input, cx),
+            Op::Append { branches, .. } => branches.iter().find_map(|branch| row_bytes(branch, cx)),
+            _ => None,
+        }
+    }
+    let row_bytes = row_bytes(plan, cx).filter(|_| !has_volatile_call(plan))?;
+    #[expect(clippy::cast_possible_truncation, reason = "an estimate")]
+    let rows = ((HELD_BATCHES * batch_bytes()) as f64 / row_bytes.max(ROW_BYTES_MIN)) as u64;
+    Some(rows.max(1))
+}
+
+fn batch_scans(plan: &mut Plan) {
+    match &mut plan.op {
+        Op::Scan(scan) => scan.is_batched = true,
+        Op::Project { input, .. } | Op::Filter { input, .. } => batch_scans(input),
+        Op::Append { branches, .. } => branches.iter_mut().for_each(batch_scans),
+        _ => {}
+    }
+}
+
+/// How the rows of a write depend on each other.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Batching {
+    Independent,
+    /// A row may take a unique key that another frees.
+    ExchangingKeys,
+    /// The checks need all rows in one batch.
+    Single,
 }
 
 /// Reads a write's source rows and applies their changes in batches.
@@ -45,8 +94,9 @@ pub(super) struct BatchedWrite<'a> {
     source: Option<Box<dyn RowSource>>,
     /// Rows read but not yet returned.
     collected: std::vec::IntoIter<Vec<Datum>>,
-    /// All rows form one batch.
-    single_batch: bool,
+    batching: Batching,
+    /// The changes of the batches that have found a unique key taken, by table.
+    postponed: BTreeMap<Oid, (Arc<TableDesc>, Vec<RowChange>)>,
     /// The savepoint before the first batch, if there are several.
     savepoint: Option<Savepoint>,
     /// A row has changed since it was read.
@@ -56,35 +106,45 @@ pub(super) struct BatchedWrite<'a> {
 }
 
 impl<'a> BatchedWrite<'a> {
-    /// Starts reading. With `in_one_batch`, all rows form one batch, for writes whose checks need them all.
+    /// Starts reading.
     pub(super) async fn start(
-        plan: Arc<Plan>,
+        mut plan: Arc<Plan>,
         wanted: &'a [Column],
         cx: &'a ExecContext,
-        in_one_batch: bool,
+        batching: Batching,
     ) -> Result<Self, SqlError> {
         let mut batches = Self {
             cx,
             wanted,
             source: None,
             collected: Vec::new().into_iter(),
-            single_batch: in_one_batch,
+            batching,
+            postponed: BTreeMap::new(),
             savepoint: None,
             is_stale: false,
             admission: Admission::default(),
         };
-        if in_one_batch || !query::runs_on_datafusion(&plan, cx) {
+        if batching == Batching::Single {
             batches.collected = query::collect(plan, wanted, cx).await?.into_iter();
-        } else {
-            batches.admission = admission::admit().await?;
-            let reader = ExecContext {
-                txn: cx.txn.with_current_writes(),
-                ..cx.clone()
-            };
-            // The executor holds this execution's state, for the vectorized engine too.
-            let executor = Executor::new(reader);
-            batches.source = Some(vector::stream(&executor, &plan, wanted).await?);
+            return Ok(batches);
         }
+        if !query::runs_on_datafusion(&plan, cx) {
+            let rows_max = held_rows_max(&plan, cx);
+            let rows = query::first_rows(&plan, wanted, cx, rows_max).await?;
+            if rows_max.is_none_or(|rows_max| (rows.len() as u64) < rows_max) {
+                batches.collected = rows.into_iter();
+                return Ok(batches);
+            }
+            batch_scans(Arc::make_mut(&mut plan));
+        }
+        batches.admission = admission::admit().await?;
+        let reader = ExecContext {
+            txn: cx.txn.with_current_writes(),
+            ..cx.clone()
+        };
+        // The executor holds this execution's state, for the vectorized engine too.
+        let executor = Executor::new(reader);
+        batches.source = Some(vector::stream(&executor, &plan, wanted).await?);
         Ok(batches)
     }
 
@@ -96,7 +156,7 @@ impl<'a> BatchedWrite<'a> {
         if self.collected.len() == 0 {
             self.collected = self.read_ahead().await?.into_iter();
         }
-        let count = match self.single_batch {
+        let count = match self.batching == Batching::Single {
             true => self.collected.len(),
             false => next_batch_length(self.collected.as_slice(), rows_per_batch(table)),
         };
@@ -139,6 +199,35 @@ impl<'a> BatchedWrite<'a> {
         if let Some(step) = &self.cx.step {
             step.state.note_written(table, changes)?;
         }
+        match self.apply_or_lock(table, changes).await {
+            // The keys are checked before the first write.
+            Err(error)
+                if error.state == SqlState::UNIQUE_VIOLATION
+                    && self.batching == Batching::ExchangingKeys
+                    && self.savepoint.is_some() =>
+            {
+                let entry = self.postponed.entry(table.oid);
+                let (_, all) = entry.or_insert_with(|| (Arc::clone(table), Vec::new()));
+                all.extend_from_slice(changes);
+                memory_limit::check_ceiling()
+            }
+            other => other,
+        }
+    }
+
+    /// Applies the postponed changes, after the last batch.
+    pub(super) async fn apply_postponed(&mut self) -> Result<(), SqlError> {
+        while let Some((_, (table, changes))) = self.postponed.pop_first() {
+            Box::pin(self.apply_or_lock(&table, &changes)).await?;
+        }
+        Ok(())
+    }
+
+    async fn apply_or_lock(
+        &mut self,
+        table: &Arc<TableDesc>,
+        changes: &[RowChange],
+    ) -> Result<(), SqlError> {
         let applied = if self.is_stale {
             let rows = changes
                 .iter()
@@ -162,6 +251,7 @@ impl<'a> BatchedWrite<'a> {
     /// # Errors
     /// [`rerun`] if a row changed after it was read; the statement's writes are then undone.
     pub(super) fn end(self) -> Result<(), SqlError> {
+        debug_assert!(self.postponed.is_empty(), "all changes are applied");
         let Some(before) = self.savepoint else {
             return Ok(());
         };

@@ -42,7 +42,7 @@ pub fn rows_per_batch(table: &TableDesc) -> usize {
 
 /// A row before and after a write. Each has a value for every entry of [`TableDesc::columns`], dropped and
 /// hidden columns included. With neither set it is a no-op.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct RowChange {
     /// The old row; `None` for an insert.
     pub old: Option<Vec<Datum>>,

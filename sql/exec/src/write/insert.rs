@@ -13,7 +13,7 @@ use pontoon_kv::{Key, Value};
 use pontoon_plan::eval::eval;
 use pontoon_types::Datum;
 
-use super::batches::BatchedWrite;
+use super::batches::{BatchedWrite, Batching};
 use super::change::{RowChange, apply, lock};
 use super::constraint::{check_change, check_row};
 use super::entries::indexed_row;
@@ -45,8 +45,11 @@ async fn in_batches(
     cx: &ExecContext,
 ) -> Result<Returned, SqlError> {
     let (plan, wanted) = executable.plan(cx)?;
-    let in_one_batch = insert.on_conflict.is_some();
-    let mut batches = BatchedWrite::start(plan, &wanted, cx, in_one_batch).await?;
+    let batching = match insert.on_conflict {
+        Some(_) => Batching::Single,
+        None => Batching::Independent,
+    };
+    let mut batches = BatchedWrite::start(plan, &wanted, cx, batching).await?;
     let mut returned = Returned::default();
     while let Some(sources) = batches.next(&insert.table).await? {
         if insert.table.is_partitioned() {

@@ -17,7 +17,7 @@ use pontoon_kv::{LockStrength, Txn};
 use pontoon_parse::ddl::trigger::TriggerEvent;
 use pontoon_types::{Datum, Oid};
 
-use super::batches::{BatchedWrite, reads_once};
+use super::batches::{BatchedWrite, Batching, reads_once};
 use super::insert::{Arbiter, return_inserted, second_update};
 use super::row_writer::{PlacedRow, RowWriter};
 use super::tree::{insert_into, member_of};
@@ -125,7 +125,13 @@ pub(crate) async fn row_by_row(
                 .await?;
         }
     } else {
-        let mut source = Box::pin(BatchedWrite::start(plan, &wanted, cx, false)).await?;
+        let mut source = Box::pin(BatchedWrite::start(
+            plan,
+            &wanted,
+            cx,
+            Batching::Independent,
+        ))
+        .await?;
         while let Some(rows) = source.next(table).await? {
             running.write(statement, rows).await?;
         }

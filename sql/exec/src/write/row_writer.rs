@@ -30,7 +30,6 @@ use super::insert::{moving_update, project};
 use super::partition::{is_within_bounds, route};
 use super::row_id::RowIds;
 use super::triggers::{BoundTrigger, Firing, TableWrite, TriggerState, record_of};
-use super::update::changes_unique_key;
 use super::{ByPosition, RowChange, apply, check_change};
 use crate::context::BoundCheck;
 use crate::integrity::Events;
@@ -648,4 +647,13 @@ impl RowWriter {
             Ok(())
         })
     }
+}
+
+/// Whether an UPDATE may change a unique key.
+fn changes_unique_key(table: &TableDesc, mut changed: impl Iterator<Item = usize>) -> bool {
+    let is_unique = |position| {
+        let mut unique = table.indexes.iter().filter(|index| index.is_unique());
+        unique.any(|index| index.depends_on(position))
+    };
+    changed.any(|position| table.storage_key.contains(&position) || is_unique(position))
 }

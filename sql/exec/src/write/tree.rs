@@ -17,14 +17,14 @@ use pontoon_catalog::table::key;
 use pontoon_plan::eval::eval;
 use pontoon_types::Datum;
 
-use super::batches::{BatchedWrite, reads_once};
+use super::batches::{BatchedWrite, Batching, reads_once};
 use super::change::RowChange;
 use super::constraint::{ByPosition, check_change};
 use super::insert::{changes_of, return_inserted};
 use super::partition::{Routed, grouped, route};
 use super::returning::Returned;
 use super::row_id::RowIds;
-use super::update::{ChangedRows, assign, changes_unique_key, evaluated, return_updated, row_of};
+use super::update::{ChangedRows, assign, evaluated, return_updated, row_of};
 use crate::context::ExecContext;
 use crate::prepared::Executable;
 use crate::rows::{Env, Slots};
@@ -208,14 +208,7 @@ pub(super) async fn update(
     let (plan, wanted) = executable.plan(cx)?;
     let mut seen = ChangedRows((!reads_once(&plan)).then(HashSet::new));
     let (slots, mut steps) = (Slots::new(&wanted), InterruptCounter::default());
-    let in_one_batch = tree.stored().any(|member| {
-        let changed = update
-            .set
-            .iter()
-            .filter_map(|(at, _)| member.position_of(*at));
-        changes_unique_key(&member.table, changed)
-    });
-    let mut batches = BatchedWrite::start(plan, &wanted, cx, in_one_batch).await?;
+    let mut batches = BatchedWrite::start(plan, &wanted, cx, Batching::ExchangingKeys).await?;
     let mut returned = Returned::default();
     while let Some(sources) = batches.next(&tree.root).await? {
         let mut changes = MemberChanges::default();
@@ -254,6 +247,7 @@ pub(super) async fn update(
         changes.apply(tree, &mut batches, cx).await?;
         batches.check_returning_memory(returned.rows.len(), tree.width())?;
     }
+    batches.apply_postponed().await?;
     batches.end()?;
     Ok(returned)
 }
@@ -268,7 +262,7 @@ pub(super) async fn delete(
     let (plan, wanted) = executable.plan(cx)?;
     let mut seen = ChangedRows((!reads_once(&plan)).then(HashSet::new));
     let slots = Slots::new(&wanted);
-    let mut batches = BatchedWrite::start(plan, &wanted, cx, false).await?;
+    let mut batches = BatchedWrite::start(plan, &wanted, cx, Batching::Independent).await?;
     let mut returned = Returned::default();
     while let Some(sources) = batches.next(&tree.root).await? {
         let mut changes = MemberChanges::default();

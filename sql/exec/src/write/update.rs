@@ -13,7 +13,7 @@ use pontoon_kv::Key;
 use pontoon_plan::eval::eval;
 use pontoon_types::Datum;
 
-use super::batches::{BatchedWrite, reads_once};
+use super::batches::{BatchedWrite, Batching, reads_once};
 use super::change::RowChange;
 use super::constraint::check_change;
 use super::partition::all_or_nothing;
@@ -71,19 +71,6 @@ impl ChangedRows {
     }
 }
 
-/// Whether an UPDATE may change a unique key. Its rows are then checked in one batch, because one may take a
-/// key that another frees.
-pub(super) fn changes_unique_key(
-    table: &TableDesc,
-    mut changed: impl Iterator<Item = usize>,
-) -> bool {
-    let is_unique = |position| {
-        let mut unique = table.indexes.iter().filter(|index| index.is_unique());
-        unique.any(|index| index.depends_on(position))
-    };
-    changed.any(|position| table.storage_key.contains(&position) || is_unique(position))
-}
-
 /// Copies the new values from a source row into `row`.
 pub(super) fn assign(update: &BoundUpdate, row: &mut [Datum], slots: &Slots, source: &[Datum]) {
     for (position, column) in &update.set {
@@ -112,8 +99,7 @@ pub async fn update(
     let mut seen = ChangedRows((!reads_once(&plan)).then(HashSet::new));
     let slots = Slots::new(&wanted);
     let checks = cx.node_resources.checks(table, cx)?;
-    let in_one_batch = changes_unique_key(table, update.set.iter().map(|(position, _)| *position));
-    let mut batches = BatchedWrite::start(plan, &wanted, cx, in_one_batch).await?;
+    let mut batches = BatchedWrite::start(plan, &wanted, cx, Batching::ExchangingKeys).await?;
     let mut returned = Returned::default();
     while let Some(sources) = batches.next(table).await? {
         let (changes, source_rows) = changes_of(update, sources, &slots, &checks, &mut seen, cx)?;
@@ -129,6 +115,7 @@ pub async fn update(
         )?;
         batches.check_returning_memory(returned.rows.len(), table.columns.len())?;
     }
+    batches.apply_postponed().await?;
     batches.end()?;
     Ok(returned)
 }
@@ -210,7 +197,7 @@ pub async fn delete(
     let (plan, wanted) = executable.plan(cx)?;
     let mut seen = ChangedRows((!reads_once(&plan)).then(HashSet::new));
     let slots = Slots::new(&wanted);
-    let mut batches = BatchedWrite::start(plan, &wanted, cx, false).await?;
+    let mut batches = BatchedWrite::start(plan, &wanted, cx, Batching::Independent).await?;
     let mut returned = Returned::default();
     while let Some(sources) = batches.next(table).await? {
         let mut changes = Vec::with_capacity(sources.len());

@@ -98,3 +98,28 @@ async fn a_duplicate_is_reported_with_the_key_expressions() {
         Some(&*format!("{key} already exists."))
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_update_of_several_batches_may_exchange_its_keys() {
+    let mut c = connect(&engine().await);
+    // A batch has 8,192 rows of a table with seven indexes.
+    c.first_row(
+        "CREATE TABLE t (id int PRIMARY KEY, u int UNIQUE, n int);
+         DO $$ BEGIN FOR i IN 1..5 LOOP CREATE INDEX ON t (n) WHERE n < 0; END LOOP; END $$;
+         INSERT INTO t SELECT g, g, g FROM generate_series(1, 9000) g",
+    )
+    .await;
+    let rows = |condition| format!("SELECT count(*) FROM t WHERE {condition}");
+    for (change, result) in [
+        ("id = id + 1", "id = n + 1"),
+        ("u = 9001 - u", "u = 9001 - n AND u > 0"),
+        ("id = -id", "id = -n - 1"),
+    ] {
+        c.check(&format!("UPDATE t SET {change}"), "UPDATE 9000")
+            .await;
+        assert_eq!(c.first_row(&rows(result)).await, "9000", "{change}");
+    }
+    let collision = c.sql("UPDATE t SET u = -(u % 8999)").await;
+    assert!(collision.starts_with("23505"), "{collision}");
+    assert_eq!(c.first_row(&rows("u > 0")).await, "9000");
+}
