@@ -21,7 +21,7 @@ use pontoon_sql::session::{CancelHandle, Session};
 use pontoon_sql::{SqlError, SqlState, scheduling};
 
 use super::admission::SessionSlot;
-use super::frames::{self, Frame};
+use super::frames::Frame;
 use super::io::{Io, OutputMark, Stream, WaitOutcome};
 use super::out;
 use crate::metrics::Metrics;
@@ -254,7 +254,7 @@ impl<S: Stream> Connection<S> {
             if self.io.must_end() {
                 return Next::Continue;
             }
-            let mut frame = match frames::take(&mut self.io.input) {
+            let mut frame = match self.io.take_frame() {
                 Ok(Some(frame)) if is_long(&frame) => {
                     scheduling::move_to_pool().await;
                     frame

@@ -6,7 +6,6 @@ use pontoon_sql::result::{CopySink, CopySource};
 use pontoon_sql::{SqlError, SqlState};
 
 use super::connection::Connection;
-use super::frames;
 use super::io::{Stream, WaitOutcome};
 use super::out;
 
@@ -30,7 +29,7 @@ impl<S: Stream> Connection<S> {
         self.io.flush().await;
         let encoding = self.session.client_encoding();
         loop {
-            let mut frame = match frames::take(&mut self.io.input)? {
+            let mut frame = match self.io.take_frame()? {
                 Some(frame) => frame,
                 None => match self.io.wait().await {
                     WaitOutcome::Input | WaitOutcome::Notified => continue,
@@ -54,7 +53,13 @@ impl<S: Stream> Connection<S> {
                 )
             };
             let message = frame.decode(encoding);
-            match message.map_err(|e| if kind == b'f' { e } else { unexpected() })? {
+            match message.map_err(|e| {
+                if matches!(kind, b'd' | b'f') {
+                    e
+                } else {
+                    unexpected()
+                }
+            })? {
                 Frontend::CopyData(piece) => {
                     let Self { io, cancel, .. } = self;
                     io.run_cancellable(cancel, sink.data(&piece.data)).await?;

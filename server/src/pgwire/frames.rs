@@ -3,7 +3,7 @@
 //! pgwire checks the bounds within a frame, but replaces invalid UTF-8, takes a string without a terminator for
 //! an empty one, and ignores trailing bytes. PostgreSQL answers `22021` or `08P01`, so the strings are checked
 //! before decoding, and the end after it. The length that a frame declares reserves at most 1 MiB beyond the
-//! bytes received.
+//! bytes received. A frame for which the node has no memory is read past, and fails like one that is malformed.
 
 use std::ffi::CStr;
 
@@ -37,6 +37,15 @@ pub(crate) struct Frame {
     pub(crate) body: BytesMut,
     /// The start of a Bind's body, which pgwire consumes even if it fails.
     bind_copy: SmallVec<[u8; 64]>,
+    /// Why the body was dropped.
+    refusal: Option<SqlError>,
+}
+
+/// Cuts frames off the input of one connection.
+#[derive(Default)]
+pub(crate) struct Framer {
+    /// A refused frame, and the number of its bytes that are still to come.
+    refused: Option<Box<(Frame, usize)>>,
 }
 
 /// The most frames that [`pipelined_binds`] returns.
@@ -75,23 +84,43 @@ fn frame_bytes(input: &[u8]) -> Result<Option<usize>, SqlError> {
     }
 }
 
-/// Cuts the first frame off `input`, `None` while it is not complete.
-pub(crate) fn take(input: &mut BytesMut) -> Result<Option<Frame>, SqlError> {
-    match frame_bytes(input)? {
-        Some(n) if input.len() >= n => {
-            let kind = input.get_u8();
-            input.advance(4);
-            Ok(Some(Frame::new(kind, input.split_to(n - 5))))
+impl Framer {
+    /// Cuts the first frame off `input`, `None` while it is not complete.
+    pub(crate) fn take(&mut self, input: &mut BytesMut) -> Result<Option<Frame>, SqlError> {
+        self.take_checking(input, memory_limit::check_ceiling)
+    }
+
+    fn take_checking(
+        &mut self,
+        input: &mut BytesMut,
+        check_memory: impl Fn() -> Result<(), SqlError>,
+    ) -> Result<Option<Frame>, SqlError> {
+        if let Some((_, missing)) = self.refused.as_deref_mut() {
+            let dropped = input.len().min(*missing);
+            input.advance(dropped);
+            *missing -= dropped;
+            let ended = self.refused.take_if(|refused| refused.1 == 0);
+            return Ok(ended.map(|refused| refused.0));
         }
-        Some(n) => {
-            if input.len() >= memory_limit::MEDIUM {
-                memory_limit::check_ceiling()?;
+        match frame_bytes(input)? {
+            Some(n) if input.len() >= n => {
+                let kind = input.get_u8();
+                input.advance(4);
+                return Ok(Some(Frame::new(kind, input.split_to(n - 5))));
             }
-            // Reserve in steps, so that a declared length alone cannot force a large allocation.
-            input.reserve((n - input.len()).min(1 << 20));
-            Ok(None)
+            Some(n) => match (input.len() >= memory_limit::MEDIUM).then(check_memory) {
+                Some(Err(error)) => {
+                    let missing = n - input.len();
+                    let mut frame = Frame::new(std::mem::take(input).get_u8(), BytesMut::new());
+                    frame.refusal = Some(error);
+                    self.refused = Some(Box::new((frame, missing)));
+                }
+                // Reserve in steps, so that a declared length alone cannot force a large allocation.
+                _ => input.reserve((n - input.len()).min(1 << 20)),
+            },
+            None => {}
         }
-        None => Ok(None),
+        Ok(None)
     }
 }
 
@@ -128,11 +157,13 @@ impl Frame {
             kind,
             body,
             bind_copy: SmallVec::new(),
+            refusal: None,
         }
     }
 
     /// Consumes the body, whose strings are in `encoding` or else UTF-8. An error affects this frame only.
     pub(crate) fn decode(&mut self, encoding: Option<Encoding>) -> Result<Frontend, SqlError> {
+        self.refusal.take().map_or(Ok(()), Err)?;
         self.check_strings(encoding)?;
         let body = &mut self.body;
         let message = match self.kind {
@@ -337,6 +368,29 @@ mod tests {
         b.extend_from_slice(&u32::try_from(body.len() + 4).unwrap().to_be_bytes());
         b.extend_from_slice(body);
         b
+    }
+
+    fn take(input: &mut BytesMut) -> Result<Option<Frame>, SqlError> {
+        Framer::default().take(input)
+    }
+
+    #[test]
+    fn a_frame_without_memory_fails_and_the_next_one_is_read() {
+        let mut sent = frame(b'Q', &vec![b'x'; 3 << 20]);
+        sent.extend_from_slice(&frame(b'S', b""));
+        let full = || Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory"));
+        let (mut framer, mut input, mut seen) = (Framer::default(), BytesMut::new(), Vec::new());
+        for piece in sent.chunks(70_000) {
+            input.extend_from_slice(piece);
+            while let Some(mut frame) = framer.take_checking(&mut input, full).unwrap() {
+                seen.push((
+                    frame.kind,
+                    frame.decode(None).err().map(|error| error.state),
+                ));
+            }
+            assert!(input.len() < 1 << 20);
+        }
+        assert_eq!(seen, [(b'Q', Some(SqlState::OUT_OF_MEMORY)), (b'S', None)]);
     }
 
     fn error_code(kind: u8, body: &[u8]) -> String {

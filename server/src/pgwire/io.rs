@@ -7,12 +7,14 @@ use std::future::Future;
 use std::pin::pin;
 
 use bytes::BytesMut;
+use pontoon_sql::SqlError;
 use pontoon_sql::engine::Termination;
 use pontoon_sql::session::CancelHandle;
 use pontoon_sql::types::encoding::Encoding;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::watch;
 
+use super::frames::{Frame, Framer};
 use super::shutdown::Shutdown;
 
 /// An output buffer that has grown beyond this is freed after a flush.
@@ -55,6 +57,7 @@ pub(crate) struct Io<S> {
     socket: S,
     /// Bytes received and not yet decoded.
     pub(crate) input: BytesMut,
+    framer: Framer,
     /// To be sent.
     pub(crate) out: BytesMut,
     /// The client's encoding, unless that is UTF-8.
@@ -76,6 +79,7 @@ impl<S: Stream> Io<S> {
         Self {
             socket,
             input,
+            framer: Framer::default(),
             out: BytesMut::new(),
             encoding: None,
             converted: 0,
@@ -89,6 +93,11 @@ impl<S: Stream> Io<S> {
     /// Whether the node shuts down or the session is terminated.
     pub(crate) fn must_end(&self) -> bool {
         self.shutdown.has_begun() || self.termination.is_requested()
+    }
+
+    /// The next complete frame of the input.
+    pub(crate) fn take_frame(&mut self) -> Result<Option<Frame>, SqlError> {
+        self.framer.take(&mut self.input)
     }
 
     /// Waits for more input.

@@ -18,7 +18,7 @@ fn read(message: &impl Message) -> Frontend {
     let mut bytes = BytesMut::new();
     message.encode(&mut bytes).unwrap();
     bytes.put_slice(b"S\0\0\0\x04");
-    let mut frame = frames::take(&mut bytes).unwrap().unwrap();
+    let mut frame = frames::Framer::default().take(&mut bytes).unwrap().unwrap();
     assert_eq!(frames::peek(&bytes), Some(b'S'));
     frame.decode(None).unwrap()
 }
