@@ -60,6 +60,35 @@ fn the_last_backup_of_a_dropped_database_stays() {
 }
 
 #[test]
+fn a_database_that_no_full_backup_holds_stays() {
+    let (node, folder) = (
+        PontoonNode::start_fresh().unwrap(),
+        tempfile::tempdir().unwrap(),
+    );
+    let (url, mut client) = (folder.path().to_str().unwrap(), connect(&node, "postgres"));
+    text(&mut client, &format!("BACKUP TO '{url}'"));
+    text(&mut client, "CREATE DATABASE brief");
+    text(&mut connect(&node, "brief"), TABLE);
+    let moment = text(&mut client, "SELECT pg_export_snapshot()");
+    text(&mut client, "DROP DATABASE brief WITH (FORCE)");
+    text(
+        &mut client,
+        &format!("BACKUP TO '{url}' WITH (incremental)"),
+    );
+    text(&mut client, &format!("SCHEDULE BACKUP TO '{url}' {SHORT}"));
+    await_expiry(folder.path());
+    text(&mut client, &format!("SCHEDULE BACKUP TO '{url}'"));
+    text(
+        &mut client,
+        &format!("RESTORE DATABASE brief FROM '{url}' AT '{moment}'"),
+    );
+    assert_eq!(
+        text(&mut connect(&node, "brief"), "SELECT count(*) FROM t"),
+        "100"
+    );
+}
+
+#[test]
 fn a_schedule_fails_when_its_database_is_replaced_or_dropped() {
     let (node, folder) = (
         PontoonNode::start_fresh().unwrap(),

@@ -15,8 +15,15 @@ use super::rows::{self, RowKind};
 use super::shared_map::SharedMap;
 use super::uncommitted::unique_version;
 use crate::access::role::Roles;
-use crate::database::{Databases, POSTGRES_DATABASE};
+use crate::database::{DatabaseDesc, Databases, POSTGRES_DATABASE};
 use crate::desc::{CatalogSnapshot, FIRST_USER_OID};
+
+/// The database that a row of the catalog describes, if it describes one.
+pub fn described_database(key: &[u8], row: Option<&Value>) -> Result<Option<Oid>, SqlError> {
+    let row = row.filter(|_| RowKind::Database.span(POSTGRES_DATABASE).contains(key));
+    let database: Option<Option<DatabaseDesc>> = row.map(|row| rows::decode(row)).transpose()?;
+    Ok(database.flatten().map(|database| database.oid))
+}
 
 /// Catalog rows by key.
 #[derive(Default)]

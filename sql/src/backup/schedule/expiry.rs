@@ -1,7 +1,7 @@
 //! The step of a schedule that removes the backups which no moment within `keep` needs.
 //!
-//! Invariant: it removes a full backup only if each of its databases is in a later one that was read back whole. So
-//! the last backup of a dropped database stays, as does the last one of a series.
+//! Invariant: it removes a full backup only if each database in it, or in the segments up to the next one, is in a
+//! later one that was read back whole. So the last backup of a dropped database stays, as does the last one of a series.
 //!
 //! Invariant: it removes no file that an unfinished restore or backup of this cluster uses.
 
@@ -10,6 +10,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use pontoon_base::error::SqlError;
+use pontoon_catalog::store::image::described_database;
 use pontoon_kv::Timestamp;
 use pontoon_types::Oid;
 use tokio::time::timeout;
@@ -20,6 +21,7 @@ use super::state::lasting;
 use crate::backup::files::inventory::Series;
 use crate::backup::files::manifest::Manifest;
 use crate::backup::files::target::is_damage;
+use crate::backup::files::versions;
 use crate::backup::history::{Predecessor, cluster_name};
 use crate::backup::inspect::first_fault;
 use crate::backup::{report, restore, single};
@@ -34,6 +36,8 @@ const SILENCE_MIN: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 300
 struct FullContents {
     /// Empty if its catalog is damaged.
     databases: BTreeSet<Oid>,
+    /// The databases that the segments up to the next full backup mention, with that backup.
+    changed_until: Option<(Timestamp, BTreeSet<Oid>)>,
     has_its_files: bool,
     /// Whether all its files were read without a fault; `None` before that is needed.
     is_whole: Option<bool>,
@@ -156,7 +160,15 @@ impl RunningSchedule<'_> {
         let mut next = Timestamp::MAX;
         for (older, (at, path)) in old.into_iter().enumerate().rev() {
             let contents = self.contents(series, path, cache).await?;
-            let is_last_holder = !contents.databases.is_subset(&held);
+            let mut is_last_holder = !contents.databases.is_subset(&held);
+            if retained.is_some() && contents.has_its_files && !is_last_holder {
+                let changed = match contents.changed_until.take() {
+                    Some((until, changed)) if until == next => changed,
+                    _ => self.databases_in_segments(series, at, next).await?,
+                };
+                is_last_holder = !changed.is_subset(&held);
+                contents.changed_until = Some((next, changed));
+            }
             match &mut retained {
                 None if contents.has_its_files => {
                     retained = Some(Retained {
@@ -195,6 +207,40 @@ impl RunningSchedule<'_> {
         self.remove(expired).await?;
         cache.retain(|path, _| !manifests.contains(path));
         Ok(())
+    }
+
+    /// The databases of the scope that are created or altered after the full backup `full`, up to `until`.
+    async fn databases_in_segments(
+        &self,
+        series: &Series,
+        full: Timestamp,
+        until: Timestamp,
+    ) -> Result<BTreeSet<Oid>, SqlError> {
+        let mut found = BTreeSet::new();
+        for (end, segment) in Vec::from_iter(series.chain(full)) {
+            for (name, file) in &segment.0 {
+                if !name.has_catalog {
+                    continue;
+                }
+                let versions = match versions::read(self.target, &file.path).await {
+                    // No restore passes this segment.
+                    Err(error) if is_damage(&error) => {
+                        return self.target.check_present().await.map(|()| found);
+                    }
+                    other => other?,
+                };
+                for version in versions {
+                    if full < version.commit && version.commit <= until {
+                        found.extend(described_database(&version.key, version.value.as_ref())?);
+                    }
+                }
+            }
+            if end >= until {
+                break;
+            }
+        }
+        found.retain(|oid| self.work.backup.scope.has_database(*oid));
+        Ok(found)
     }
 
     async fn contents<'a>(
