@@ -2,6 +2,8 @@
 
 use std::fmt::Write;
 
+use pontoon_kv::Timestamp;
+use pontoon_kv::oracle::Timeline;
 use pontoon_sql::engine::{BackupStatus, ScheduleStatus};
 
 use crate::history::now_ms;
@@ -13,14 +15,27 @@ const AGE_MAX_S: u64 = 300;
 pub(crate) struct BackupHealth {
     pub(crate) status: BackupStatus,
     now_ms: u64,
+    timeline: Timeline,
 }
 
 impl BackupHealth {
     /// The times in `status` are those of timestamps, so their ages come from cluster time.
     pub(crate) fn of(status: BackupStatus, db: &pontoon_kv::Db) -> Self {
         let clocks = db.clock_status();
-        let now_ms = clocks.map_or_else(now_ms, |clocks| clocks.now_ms.cast_unsigned());
-        Self { status, now_ms }
+        let now_ms = clocks
+            .as_ref()
+            .map_or_else(now_ms, |clocks| clocks.now_ms.cast_unsigned());
+        let timeline = clocks.map(|clocks| clocks.timeline).unwrap_or_default();
+        Self {
+            status,
+            now_ms,
+            timeline,
+        }
+    }
+
+    /// The real time of a time in `status`.
+    pub(crate) fn real_ms(&self, at_ms: Option<u64>) -> Option<i64> {
+        at_ms.map(|at_ms| self.timeline.time_of(Timestamp::from_millis(at_ms)))
     }
 
     fn age_s(&self, at_ms: u64) -> u64 {
@@ -114,6 +129,7 @@ mod tests {
     #[test]
     fn a_schedule_that_falls_behind_is_a_problem() {
         let at = |now_s: u64| BackupHealth {
+            timeline: Timeline::default(),
             status: BackupStatus {
                 restorable_until_ms: Some(1_000),
                 verified_at_ms: None,

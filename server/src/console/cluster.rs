@@ -55,11 +55,11 @@ fn node_json(status: &NodeStatus, diagnosis: &Diagnosis) -> Value {
 
 fn backup_json(backups: &BackupHealth) -> Value {
     let schedules = backups.status.schedules.iter().map(|schedule| {
-        json!({"job": schedule.job, "restorable_until": schedule.restorable_until_ms, "error": backups.problem(schedule)})
+        json!({"job": schedule.job, "restorable_until": backups.real_ms(schedule.restorable_until_ms), "error": backups.problem(schedule)})
     });
     json!({
-        "restorable_until": backups.status.restorable_until_ms,
-        "verified_at": backups.status.verified_at_ms,
+        "restorable_until": backups.real_ms(backups.status.restorable_until_ms),
+        "verified_at": backups.real_ms(backups.status.verified_at_ms),
         "schedules": Vec::from_iter(schedules),
     })
 }

@@ -4,14 +4,15 @@ use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use pontoon_base::error::SqlError;
 
-use super::files::inventory::{Series, missing_changes};
+use super::files::inventory::Series;
 use super::files::location::Location;
 use super::files::manifest::Manifest;
+use super::files::names::real_time_text;
 use super::files::rows::read_batches;
 use super::files::target::{Target, damaged, is_damage};
 use super::files::versions;
 use super::full::parallel_files;
-use super::timeline::{read_timeline, real_time_text};
+use super::timeline::read_timeline;
 
 /// How long before a full backup its chain of segments may begin.
 const RESTART_MS: u64 = 60_000;
@@ -112,12 +113,14 @@ pub fn verify_backups<'a>(
             Target::open(Location::parse(url)?, passphrase).await?,
             Verification::default(),
         );
-        for series in Series::list(&target, "").await? {
+        for mut series in Series::list(&target, "").await? {
             for (_, manifest) in series.finished() {
                 verify_full(&target, manifest, &mut found, progress).await?;
             }
-            let timeline = read_timeline(&target, &series.name).await;
-            found.faults.extend(timeline.err());
+            match read_timeline(&target, &series.name).await {
+                Ok(timeline) => series.timeline = timeline,
+                Err(error) => found.faults.push(error),
+            }
             let coverage = series.coverage();
             for (number, (start, end)) in coverage.iter().enumerate() {
                 for file in Vec::from_iter(series.chain(*start).flat_map(|(_, own)| own.0.values()))
@@ -137,7 +140,7 @@ pub fn verify_backups<'a>(
                 });
                 found
                     .faults
-                    .extend(gap.map(|from| missing_changes(*end, from)));
+                    .extend(gap.map(|from| series.missing_changes(*end, from)));
             }
         }
         Ok(found)

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::files::inventory::Series;
 use super::files::location::Location;
+use super::files::names::real_time_text;
 use super::files::target::Target;
 use super::full::{self, BackupWork, FullBackup};
 use super::history::History;
@@ -18,7 +19,6 @@ use super::options::{BackupOptions, check_passphrase};
 use super::questions::{self, KIND};
 use super::record::{Recorder, prepare_ranges};
 use super::scope::Scope;
-use super::timeline::real_time_text;
 use crate::engine::jobs::{Job, JobKind};
 use crate::engine::{BackupStatus, Engine};
 

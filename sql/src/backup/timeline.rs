@@ -10,7 +10,7 @@ use pontoon_kv::{Db, Timestamp};
 
 use super::files::inventory::Series;
 use super::files::location::Location;
-use super::files::names::{history_of, time_text};
+use super::files::names::{as_timestamp, history_of, time_text};
 use super::files::target::{Target, damaged};
 use super::history::{cluster_name, own_name};
 use super::options::BackupOptions;
@@ -57,13 +57,13 @@ pub(super) async fn read_timeline(target: &Target, series: &str) -> Result<Timel
     serde_json::from_slice(&target.get(&path).await?).map_err(|error| damaged(&path, error))
 }
 
-/// The real time of a timestamp, as a constant of `timestamptz`.
-pub(super) fn real_time_text(timeline: &Timeline, at: Timestamp) -> String {
-    time_text(as_timestamp(timeline.time_of(at)))
-}
-
-fn as_timestamp(time_ms: i64) -> Timestamp {
-    Timestamp::from_millis(time_ms.max(0).cast_unsigned())
+/// Makes the messages about a series name real times. A restore of the latest moment does not need the timeline, so
+/// one that cannot be read is no error.
+pub(super) async fn with_timeline(target: &Target, mut series: Series) -> Series {
+    series.timeline = read_timeline(target, &series.name)
+        .await
+        .unwrap_or_default();
+    series
 }
 
 /// The timestamp of a real time in a series. `now_ms` is the real time of this cluster.

@@ -8,9 +8,10 @@ use std::collections::BTreeMap;
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_kv::Timestamp;
+use pontoon_kv::oracle::Timeline;
 
 use super::manifest::Manifest;
-use super::names::{FileRole, PartName, changes_folder, full_folder, role_of, time_text};
+use super::names::{FileRole, PartName, changes_folder, full_folder, real_time_text, role_of};
 use super::target::{StoredFile, Target, damaged, missing};
 
 /// The files of a full backup.
@@ -38,6 +39,8 @@ pub(crate) struct Series {
     pub(crate) fulls: BTreeMap<Timestamp, FullFiles>,
     /// By the ends of their intervals: first `to`, then `from`.
     pub(crate) segments: BTreeMap<(Timestamp, Timestamp), Segment>,
+    /// The real times of its timestamps, for messages. A listing leaves it plain.
+    pub(crate) timeline: Timeline,
 }
 
 /// What a restore reads.
@@ -115,6 +118,17 @@ impl Series {
         )
     }
 
+    /// The real time of one of its timestamps, as `AT` takes it.
+    pub(crate) fn time_text(&self, at: Timestamp) -> String {
+        real_time_text(&self.timeline, at)
+    }
+
+    pub(crate) fn missing_changes(&self, from: Timestamp, to: Timestamp) -> SqlError {
+        let (from, to) = (self.time_text(from), self.time_text(to));
+        let message = format!("the backups have no files with the changes from {from} to {to}");
+        SqlError::new(SqlState::UNDEFINED_FILE, message)
+    }
+
     /// The timestamps and manifests of the finished full backups, oldest first.
     pub(crate) fn finished(&self) -> impl DoubleEndedIterator<Item = (Timestamp, &str)> {
         let manifests = self.fulls.iter();
@@ -188,30 +202,24 @@ impl Series {
             .coverage()
             .into_iter()
             .map(|(from, to)| match from == to {
-                true => time_text(from),
-                false => format!("{} to {}", time_text(from), time_text(to)),
+                true => self.time_text(from),
+                false => format!("{} to {}", self.time_text(from), self.time_text(to)),
             });
         let covered = format!(
             "The backups cover {}.",
             Vec::from_iter(texts).join(", and ")
         );
         let error = match end.and_then(|end| Some((end, self.gap_after(end)?))) {
-            Some((end, next)) => missing_changes(end, next),
+            Some((end, next)) => self.missing_changes(end, next),
             None => SqlError::new(
                 SqlState::INVALID_PARAMETER_VALUE,
-                format!("no backup covers the moment {}", time_text(at)),
+                format!("no backup covers the moment {}", self.time_text(at)),
             ),
         };
         Err(error
             .with_detail(covered)
             .with_hint("Choose one of these moments with AT."))
     }
-}
-
-pub(crate) fn missing_changes(from: Timestamp, to: Timestamp) -> SqlError {
-    let (from, to) = (time_text(from), time_text(to));
-    let message = format!("the backups have no files with the changes from {from} to {to}");
-    SqlError::new(SqlState::UNDEFINED_FILE, message)
 }
 
 #[cfg(test)]

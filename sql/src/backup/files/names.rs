@@ -13,6 +13,7 @@
 
 use chrono::{DateTime, NaiveDateTime};
 use pontoon_kv::Timestamp;
+use pontoon_kv::oracle::Timeline;
 use pontoon_kv::timestamp::LOGICAL_BITS;
 
 use super::target::split_path;
@@ -55,6 +56,15 @@ pub(crate) fn timestamp_named(stamp: &str) -> Option<Timestamp> {
 /// A timestamp as a constant of `timestamptz`.
 pub(crate) fn time_text(at: Timestamp) -> String {
     formatted(at, "%Y-%m-%d %H:%M:%S%.3f+00")
+}
+
+/// The real time of a timestamp, as a constant of `timestamptz`.
+pub(crate) fn real_time_text(timeline: &Timeline, at: Timestamp) -> String {
+    time_text(as_timestamp(timeline.time_of(at)))
+}
+
+pub(crate) fn as_timestamp(time_ms: i64) -> Timestamp {
+    Timestamp::from_millis(time_ms.max(0).cast_unsigned())
 }
 
 pub(crate) fn full_folder(series: &str, at: Timestamp) -> String {

@@ -11,12 +11,13 @@ use pontoon_kv::Timestamp;
 
 use super::plan::{OpenBackup, RestoreRequest, RestoredObjects};
 use crate::backup::files::inventory::Series;
-use crate::backup::files::names::{follows_in, history_of, time_text};
+use crate::backup::files::names::{follows_in, history_of};
 use crate::backup::files::target::Target;
+use crate::backup::timeline::with_timeline;
 
 /// Finds the objects of the statement in a backup as of a moment.
 pub(super) type FindObjects<'a> =
-    &'a (dyn Fn(&OpenBackup, Timestamp) -> Result<RestoredObjects, SqlError> + Sync);
+    &'a (dyn Fn(&OpenBackup) -> Result<RestoredObjects, SqlError> + Sync);
 
 /// The backup that a restore reads.
 pub(super) struct ChosenBackup<'a> {
@@ -55,7 +56,7 @@ pub(super) struct Candidates {
 
 fn described<'a>(all: impl Iterator<Item = &'a Series>) -> String {
     let texts = all.map(|series| {
-        let until = time_text(series.last_moment().unwrap_or_default());
+        let until = series.time_text(series.last_moment().unwrap_or_default());
         format!("{} (until {until})", series.name)
     });
     Vec::from_iter(texts).join(", ")
@@ -77,6 +78,7 @@ impl Candidates {
         for series in Series::of_files(files) {
             if series.last_moment().is_some() && named.is_none_or(|name| *name == series.name) {
                 let history = history_of(&series.name).to_owned();
+                let series = with_timeline(target, series).await;
                 histories.entry(history).or_default().push(series);
             }
         }
@@ -226,7 +228,7 @@ async fn offer<'a>(
             Ok(backup) => backup,
             Err(error) => return Offer::Unreadable(error),
         };
-        match find(&backup, point.at) {
+        match find(&backup) {
             Ok(objects) => {
                 return Offer::Backup(Box::new(ChosenBackup {
                     series,

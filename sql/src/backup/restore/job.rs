@@ -18,6 +18,7 @@ use crate::backup::files::names::time_text;
 use crate::backup::files::target::{Target, TargetAccess};
 use crate::backup::history::note_restored;
 use crate::backup::scope::with_partitions;
+use crate::backup::timeline::with_timeline;
 use crate::ddl::{RestoredDatabase, restore_databases};
 use crate::engine::Engine;
 use crate::engine::jobs::{Job, JobKind};
@@ -26,6 +27,8 @@ use crate::engine::table_lock::Queueing;
 pub(super) const KIND: &str = "restore";
 /// How long a restore waits for the cluster's time to pass that of the backup.
 const CLOCK_WAIT_MAX: Duration = Duration::from_secs(60);
+/// With the waits between the attempts, a restore outlasts a shortage of memory of two minutes or more.
+const SHORTAGES_MAX: u32 = 20;
 
 /// The manifest and the moment of each unfinished restore from a target.
 pub(crate) async fn running(
@@ -50,7 +53,7 @@ impl JobKind for Restore {
             let work: RestoreWork = job.work()?;
             await_clock(job, work.at).await?;
             let target = Target::reopen(&work.access).await?;
-            let series = Series::read(&target, &work.series).await?;
+            let series = with_timeline(&target, Series::read(&target, &work.series).await?).await;
             let backup = OpenBackup::read(&target, &series, &work.manifest, work.at).await?;
             let (databases, chosen) = match &work.objects {
                 RestoredObjects::Databases(all, _) => {
@@ -78,8 +81,7 @@ impl JobKind for Restore {
             let catalogs = Vec::from_iter(catalogs.iter().map(|own| map.staged(own)));
             let text = format!(
                 "restored as of {} from series {}",
-                time_text(work.at),
-                work.series
+                backup.moment, work.series
             );
             let outcome = RestoreOutcome { text, notices };
             match (&work.objects, catalogs.first()) {
@@ -121,6 +123,10 @@ impl JobKind for Restore {
 
     fn trusts_its_notes(&self) -> bool {
         true
+    }
+
+    fn shortages_max(&self) -> u32 {
+        SHORTAGES_MAX
     }
 
     fn can_run_here<'a>(&'a self, work: &'a str) -> BoxFuture<'a, bool> {

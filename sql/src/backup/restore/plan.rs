@@ -17,10 +17,9 @@ use serde::{Deserialize, Serialize};
 
 use super::choice::{Candidates, ChosenBackup};
 use super::job::KIND;
-use crate::backup::files::inventory::{Segment, Series, missing_changes};
+use crate::backup::files::inventory::{Segment, Series};
 use crate::backup::files::location::Location;
 use crate::backup::files::manifest::Manifest;
-use crate::backup::files::names::time_text;
 use crate::backup::files::target::{Target, TargetAccess, missing};
 use crate::backup::files::versions;
 use crate::backup::history::own_name;
@@ -72,6 +71,8 @@ pub(super) struct OpenBackup {
     pub(super) counters: Vec<WrittenVersion>,
     pub(super) image: CatalogImage,
     pub(super) shared: SharedObjects,
+    /// The real time of the moment.
+    pub(super) moment: String,
 }
 
 /// The segments that lead from `start` to `at`, each with its end.
@@ -90,7 +91,7 @@ pub(super) fn segments(
     }
     match end >= at {
         true => Ok(needed),
-        false => Err(missing_changes(end, series.gap_after(end).unwrap_or(at))),
+        false => Err(series.missing_changes(end, series.gap_after(end).unwrap_or(at))),
     }
 }
 
@@ -124,6 +125,7 @@ impl OpenBackup {
             counters,
             image,
             shared,
+            moment: series.time_text(at),
         })
     }
 
@@ -131,7 +133,7 @@ impl OpenBackup {
         self.image.snapshot(&self.shared, database).map(Arc::new)
     }
 
-    fn database(&self, name: &str, at: Timestamp) -> Result<Arc<DatabaseDesc>, SqlError> {
+    fn database(&self, name: &str) -> Result<Arc<DatabaseDesc>, SqlError> {
         let held = self
             .shared
             .databases
@@ -143,7 +145,7 @@ impl OpenBackup {
             .cloned()
             .ok_or_else(|| {
                 let names = Vec::from_iter(held.map(|own| own.name.as_str())).join(", ");
-                let message = format!("the backup has no database \"{name}\" at {}", time_text(at));
+                let message = format!("the backup has no database \"{name}\" at {}", self.moment);
                 SqlError::new(SqlState::INVALID_CATALOG_NAME, message)
                     .with_detail(if names.is_empty() {
                         "It has none.".to_owned()
@@ -158,7 +160,6 @@ impl OpenBackup {
     fn find(
         &self,
         objects: &BackupObjects,
-        at: Timestamp,
         runner: &Runner,
         present: &CatalogSnapshot,
     ) -> Result<RestoredObjects, SqlError> {
@@ -188,7 +189,7 @@ impl OpenBackup {
             BackupObjects::Databases(named) => {
                 let mut all: Vec<(Oid, String)> = Vec::new();
                 for (old, new) in named {
-                    let (oid, name) = (self.database(old, at)?.oid, new.as_ref().unwrap_or(old));
+                    let (oid, name) = (self.database(old)?.oid, new.as_ref().unwrap_or(old));
                     if all.iter().any(|own| own.0 == oid || own.1 == *name) {
                         return Err(named_twice(name));
                     }
@@ -196,14 +197,13 @@ impl OpenBackup {
                 }
                 Ok(RestoredObjects::Databases(all, false))
             }
-            BackupObjects::Tables(named) => self.find_tables(named, at, runner, present),
+            BackupObjects::Tables(named) => self.find_tables(named, runner, present),
         }
     }
 
     fn find_tables(
         &self,
         named: &[(Name, Option<Name>)],
-        at: Timestamp,
         runner: &Runner,
         present: &CatalogSnapshot,
     ) -> Result<RestoredObjects, SqlError> {
@@ -223,7 +223,7 @@ impl OpenBackup {
             ));
         };
         let database = self
-            .database(database, at)
+            .database(database)
             .map_err(|error| error.with_hint("Name the tables as database.schema.table."))?;
         let (source, mut chosen) = (self.snapshot(database.oid)?, Vec::<(Oid, _)>::new());
         let held = self.manifest.scope.tables(&source);
@@ -232,7 +232,7 @@ impl OpenBackup {
                 let message = format!(
                     "the backup has no table \"{}\" at {}",
                     names::parts(name).join("."),
-                    time_text(at)
+                    self.moment
                 );
                 SqlError::new(SqlState::UNDEFINED_TABLE, message)
             };
@@ -287,7 +287,7 @@ pub(crate) async fn start(
     let (engine, location) = (&runner.shared.engine, Location::parse(request.url)?);
     let target = Target::open(location.clone(), request.options.passphrase.as_deref()).await?;
     let candidates = Candidates::list(&target, &request, own_name(engine, &target).await?).await?;
-    let find = |backup: &OpenBackup, at| backup.find(request.objects, at, runner, present);
+    let find = |backup: &OpenBackup| backup.find(request.objects, runner, present);
     let ChosenBackup {
         series,
         manifest,
@@ -313,7 +313,7 @@ pub(crate) async fn start(
     }
     let description = format!(
         "restore of {contents} from {location} as of {}",
-        time_text(at)
+        backup.moment
     );
     let work = RestoreWork {
         access: target.access,

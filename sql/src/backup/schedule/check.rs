@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::job::RunningSchedule;
 use super::recording::RECORD_INTERVAL;
 use super::state::{VerifiedChain, lasting};
-use crate::backup::files::inventory::{Series, missing_changes};
+use crate::backup::files::inventory::Series;
 use crate::backup::files::manifest::Manifest;
 use crate::backup::files::names::{MANIFEST, full_folder};
 use crate::backup::files::target::{is_damage, missing};
@@ -219,7 +219,7 @@ impl RunningSchedule<'_> {
         }
         chain.until = from;
         let to = series.gap_after(from).map_or(end, |next| next.min(end));
-        let error = || missing_changes(from, to);
+        let error = || series.missing_changes(from, to);
         Ok((from < end).then(|| Loss::Changes {
             from,
             to,

@@ -5,10 +5,11 @@
 
 use pontoon_base::error::SqlError;
 use pontoon_kv::Timestamp;
+use pontoon_kv::oracle::Timeline;
 use serde::{Deserialize, Serialize};
 
 use super::job::RunningSchedule;
-use crate::backup::files::names::time_text;
+use crate::backup::files::names::real_time_text;
 use crate::backup::report;
 use crate::engine::jobs::{Job, is_transient};
 use crate::engine::{BackupStatus, ScheduleStatus};
@@ -98,12 +99,12 @@ impl ScheduleState {
     }
 
     /// The status of the job, unless a full backup shows its progress there.
-    fn progress_text(&self) -> Option<String> {
+    fn progress_text(&self, timeline: &Timeline) -> Option<String> {
         if let Some(error) = self.error() {
             return Some(format!("trying again after: {error}"));
         }
         let is_quiet = self.is_checked && !self.is_writing && !self.is_verifying;
-        let until = time_text(self.restorable_until().filter(|_| is_quiet)?);
+        let until = real_time_text(timeline, self.restorable_until().filter(|_| is_quiet)?);
         Some(match &self.expiry_error {
             Some(error) => format!("restorable until {until}; old backups stay: {error}"),
             None => format!("restorable until {until}"),
@@ -115,7 +116,8 @@ impl RunningSchedule<'_> {
     /// Stores the status, and fails if the schedule has to begin again.
     pub(super) async fn publish_status(&self) -> Result<(), SqlError> {
         self.history.check()?;
-        if let Some(text) = self.state.lock().progress_text() {
+        let timeline = self.job.engine.db.timeline().await.unwrap_or_default();
+        if let Some(text) = self.state.lock().progress_text(&timeline) {
             self.job
                 .report(|progress| (progress.status, progress.total) = (text, 0));
         }

@@ -46,6 +46,11 @@ pub(crate) trait JobKind: Send + Sync {
         false
     }
 
+    /// How often it is called again after it has run out of memory, which other work may hold.
+    fn shortages_max(&self) -> u32 {
+        0
+    }
+
     /// Whether this node has what a job with this work needs, such as a folder.
     fn can_run_here<'a>(&'a self, _work: &'a str) -> BoxFuture<'a, bool> {
         Box::pin(async { true })

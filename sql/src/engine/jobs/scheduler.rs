@@ -279,6 +279,7 @@ impl Job {
     async fn carry_out(&self, kind: &dyn JobKind) -> Result<(), SqlError> {
         let (id, mut backoff) = (self.record().id, Duration::from_millis(100));
         let is_reverting = self.record().state == JobState::Reverting;
+        let mut shortages = 0;
         loop {
             let attempt = match is_reverting {
                 true => self.revert(kind).boxed(),
@@ -290,7 +291,11 @@ impl Job {
                 Err(_) => panicked(),
             };
             self.interrupts.check()?;
-            if !is_reverting && !is_transient(&error) {
+            let is_shortage = error.state == SqlState::OUT_OF_MEMORY;
+            shortages += u32::from(is_shortage);
+            let may_pass =
+                is_transient(&error) || (is_shortage && shortages <= kind.shortages_max());
+            if !is_reverting && !may_pass {
                 let description = &self.record().description;
                 return self.fail(&error).await.inspect_err(|_| {
                     tracing::warn!(job = id, "{description} failed: {error}");
