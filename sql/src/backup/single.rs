@@ -140,12 +140,9 @@ impl JobKind for SingleBackup {
     }
 
     fn can_run_here<'a>(&'a self, work: &'a str) -> BoxFuture<'a, bool> {
-        Box::pin(async move {
-            match serde_json::from_str::<SingleWork>(work) {
-                Ok(work) => Target::is_shared(&work.backup.access).await,
-                Err(_) => true,
-            }
-        })
+        Box::pin(Target::is_shared_for(work, |work: SingleWork| {
+            work.backup.access
+        }))
     }
 
     fn answer(

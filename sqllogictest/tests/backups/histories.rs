@@ -214,6 +214,26 @@ fn a_new_cluster_at_the_old_location_restores_the_old_rows_or_asks() {
 }
 
 #[test]
+fn a_cluster_that_had_a_table_at_the_moment_is_not_taken_for_a_new_one() {
+    let folder = tempfile::tempdir().unwrap();
+    let url = folder.path().to_str().unwrap();
+    let nodes = [(); 2].map(|()| PontoonNode::start_fresh().unwrap());
+    let mut clients = nodes.each_ref().map(|node| connect(node, "postgres"));
+    for client in &mut clients {
+        text(client, TABLE);
+        text(client, &format!("BACKUP TO '{url}'"));
+    }
+    let moment = text(&mut clients[1], "SELECT pg_export_snapshot()");
+    for client in &mut clients {
+        text(client, &format!("BACKUP TO '{url}' WITH (incremental)"));
+    }
+    let [_, own] = &mut clients;
+    text(own, "DROP TABLE t");
+    text(own, &format!("BACKUP TO '{url}'"));
+    assert_asks(own, &format!("RESTORE TABLE t FROM '{url}' AT '{moment}'"));
+}
+
+#[test]
 fn a_copy_of_all_nodes_begins_a_new_series() {
     let root = tempfile::tempdir().unwrap();
     let [data, copied, folder] = ["data", "copy", "backups"].map(|name| root.path().join(name));

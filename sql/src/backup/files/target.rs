@@ -17,6 +17,7 @@ use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode};
 use pontoon_base::error::{SqlError, SqlState};
 use ring::digest::{SHA256, digest};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::cipher::{FileKey, KeyDerivation};
@@ -194,6 +195,17 @@ impl Target {
     /// Whether this node may use the target: a folder of that name may be another one here.
     pub(crate) async fn is_shared(access: &TargetAccess) -> bool {
         !matches!(access.location, Location::Folder(_)) || Self::reopen(access).await.is_ok()
+    }
+
+    /// Whether this node may run a job with this stored work. Work that it cannot read fails when the job runs.
+    pub(crate) async fn is_shared_for<W: DeserializeOwned>(
+        work: &str,
+        access: impl FnOnce(W) -> TargetAccess,
+    ) -> bool {
+        let Ok(access) = serde_json::from_str(work).map(access) else {
+            return true;
+        };
+        Self::is_shared(&access).await
     }
 
     pub(crate) fn is_encrypted(&self) -> bool {

@@ -130,12 +130,7 @@ impl JobKind for Restore {
     }
 
     fn can_run_here<'a>(&'a self, work: &'a str) -> BoxFuture<'a, bool> {
-        Box::pin(async move {
-            match serde_json::from_str::<RestoreWork>(work) {
-                Ok(work) => Target::is_shared(&work.access).await,
-                Err(_) => true,
-            }
-        })
+        Box::pin(Target::is_shared_for(work, |work: RestoreWork| work.access))
     }
 }
 

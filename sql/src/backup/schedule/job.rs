@@ -68,12 +68,9 @@ impl JobKind for Schedule {
     }
 
     fn can_run_here<'a>(&'a self, work: &'a str) -> BoxFuture<'a, bool> {
-        Box::pin(async move {
-            match serde_json::from_str::<ScheduleWork>(work) {
-                Ok(work) => Target::is_shared(&work.backup.access).await,
-                Err(_) => true,
-            }
-        })
+        Box::pin(Target::is_shared_for(work, |work: ScheduleWork| {
+            work.backup.access
+        }))
     }
 
     fn answer(
