@@ -173,10 +173,14 @@ impl Coordinator {
         let _turn = self.clock_turn.lock().await;
         let samples = self.sample_clocks().await;
         let system = self.lead()?.system;
+        // A minority may be the one node whose clock is wrong.
+        if samples.len() <= system.group().status().membership.voters().len() / 2 {
+            return Err(refused("too few nodes have answered"));
+        }
         let stored = stored_timeline(&system)?;
         let bound_ms = millis_of(Timestamp(system.state().window.load(Ordering::Acquire)));
         if self.clock().status().is_none() {
-            self.find_time(&system, &samples, stored.as_ref(), bound_ms)?;
+            self.find_time(&samples, stored.as_ref(), bound_ms);
         }
         let at_ms = self.clock().monotonic_ms();
         let mut status = self.clock().status_at(at_ms).ok_or_else(shutting_down)?;
@@ -220,16 +224,7 @@ impl Coordinator {
     }
 
     /// Gives a coordinator that has just started its first status.
-    fn find_time(
-        &self,
-        system: &Replica,
-        samples: &[ClockSample],
-        stored: Option<&Timeline>,
-        bound_ms: i64,
-    ) -> Result<(), Refusal> {
-        if samples.len() <= system.group().status().membership.voters().len() / 2 {
-            return Err(refused("too few nodes have answered"));
-        }
+    fn find_time(&self, samples: &[ClockSample], stored: Option<&Timeline>, bound_ms: i64) {
         let trusts_own = self.router.planted.has(Fault::TrustsOwnClock);
         let samples = samples
             .iter()
@@ -242,7 +237,7 @@ impl Coordinator {
             known.max_by_key(|(status, at_ms)| (status.timeline.revision, status.now_ms - at_ms));
         if let Some((status, at_ms)) = newest {
             self.adopt_clock_status(status.clone(), at_ms);
-            return Ok(());
+            return;
         }
         let at_ms = self.clock().monotonic_ms();
         let mut timeline = stored.cloned().unwrap_or_default();
@@ -264,7 +259,6 @@ impl Coordinator {
             skews: Vec::new(),
         };
         self.clock().set(status, at_ms);
-        Ok(())
     }
 
     /// Stores a timeline, unless another coordinator has stored one after the revision that it is based on.
@@ -344,6 +338,10 @@ fn changes_between(before: Option<&ClockStatus>, status: &ClockStatus) -> Vec<(E
             }
             _ => {}
         }
+    }
+    if before.is_none_or(|before| before.catch_up_notice().is_none()) {
+        let notice = status.catch_up_notice();
+        changes.extend(notice.map(|notice| (EventKind::ClockJump, notice)));
     }
     let all_gaps_ms = |status: &ClockStatus| status.timeline.recent_gaps_ms(status.now_ms);
     if before.is_none_or(|before| all_gaps_ms(before) < all_gaps_ms(status)) {

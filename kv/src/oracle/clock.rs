@@ -93,6 +93,15 @@ impl ClockStatus {
         })
     }
 
+    /// Says that recent times cannot be read, if timestamps are waiting for the clocks.
+    pub fn catch_up_notice(&self) -> Option<String> {
+        let left = duration_text(self.timeline.catches_up_for_ms()?);
+        Some(format!(
+            "timestamps are {left} ahead of the clocks, as after a start with a clock that was ahead. Times until \
+             the clocks have caught up cannot be read or restored"
+        ))
+    }
+
     /// All of the above as lines; empty if the clocks are in order.
     pub fn lines(&self) -> String {
         let lines = self
@@ -100,6 +109,7 @@ impl ClockStatus {
             .into_iter()
             .chain(self.advice().map(str::to_owned));
         lines
+            .chain(self.catch_up_notice())
             .chain(self.gap_notice())
             .map(|line| line + "\n")
             .collect()

@@ -17,6 +17,7 @@
 use pontoon_kv_api::clock::UnknownTime;
 use serde::{Deserialize, Serialize};
 
+use super::window::WINDOW_MS;
 use crate::timestamp::Timestamp;
 
 /// The largest skew of a clock that counts as right. Cluster time follows steps up to this size.
@@ -24,6 +25,9 @@ pub const SKEW_MAX_MS: i64 = 5_000;
 /// Each election puts timestamps up to a window ahead of cluster time, which then catches up. It continues from
 /// timestamps that are further ahead than this.
 pub(crate) const CATCH_UP_MAX_MS: i64 = 120_000;
+/// The times that cluster time passes while it catches up with a bound further ahead than this are unknown. It
+/// allows for the current window, one election, and the skew of a right clock.
+const OVERTAKEN_MIN_MS: i64 = 2 * WINDOW_MS.cast_signed() + SKEW_MAX_MS;
 /// The most periods that a timeline keeps apart.
 const PERIODS_MAX: usize = 64;
 
@@ -63,6 +67,11 @@ impl Period {
     /// Its start in real time.
     fn start_ms(&self) -> i64 {
         self.from_ms - self.lead_ms
+    }
+
+    /// The real time at which the gap before it begins.
+    fn gap_start_ms(&self) -> i64 {
+        self.start_ms() - self.gap_ms
     }
 }
 
@@ -207,15 +216,15 @@ impl Timeline {
             // Earlier releases followed any clock, and kept no record of that.
             self.begin_period(now_ms, self.periods.is_empty().then_some(0));
             self.is_lower_bound = true;
-        } else if self.periods.is_empty() || now_ms - self.until_ms > SKEW_MAX_MS {
-            // The stop may hide a disputed step, which has made the timestamps after it wrong.
-            let is_hidden =
-                |step: &Dispute| (1..=now_ms - self.until_ms + SKEW_MAX_MS).contains(&step.skew_ms);
-            let hidden = self.dispute.filter(is_hidden);
-            self.begin_period(
-                now_ms,
-                hidden.map(|step| step.first_step_ms - self.lead_ms()),
-            );
+        } else {
+            let doubted_since_ms = self.doubted_after_a_stop(now_ms);
+            let reached_ms = self.last_from_ms().map(|from| from.max(self.until_ms));
+            if reached_ms.is_none_or(|reached_ms| now_ms - reached_ms > SKEW_MAX_MS) {
+                self.begin_period(now_ms, doubted_since_ms);
+            }
+            if ahead_ms > OVERTAKEN_MIN_MS {
+                self.await_bound(now_ms, now_ms + ahead_ms, doubted_since_ms);
+            }
         }
         if low > SKEW_MAX_MS && self.is_lower_bound {
             if let Some(last) = self.periods.last_mut() {
@@ -244,6 +253,63 @@ impl Timeline {
         }
         self.until_ms = now_ms;
         now_ms
+    }
+
+    fn last_from_ms(&self) -> Option<i64> {
+        self.periods.last().map(|last| last.from_ms)
+    }
+
+    /// If the cluster continues at `now_ms` after a stop that may hide a disputed step of the clocks: the real time
+    /// since which that step would make the timestamps wrong.
+    fn doubted_after_a_stop(&self, now_ms: i64) -> Option<i64> {
+        let stop_ms = now_ms - self.until_ms;
+        let step = self.dispute.filter(|_| stop_ms.abs() > SKEW_MAX_MS)?;
+        if step.skew_ms > 0 {
+            let is_hidden = step.skew_ms <= stop_ms + SKEW_MAX_MS;
+            return is_hidden.then(|| step.first_step_ms - self.lead_ms());
+        }
+        // Cluster time can be ahead only by what no monotonic clock has measured.
+        let mut unexplained_ms = -step.skew_ms - SKEW_MAX_MS;
+        for period in self.periods.iter().rev() {
+            unexplained_ms -= period.gap_ms;
+            if unexplained_ms <= 0 {
+                return Some(period.gap_start_ms());
+            }
+        }
+        match self.periods.as_slice() {
+            [.., last] if self.is_lower_bound => Some(last.start_ms()),
+            [first] => Some(first.start_ms() + step.skew_ms),
+            _ => None,
+        }
+    }
+
+    /// Records that timestamps stand still at `bound_ms` until cluster time, now `now_ms`, gets there.
+    fn await_bound(&mut self, now_ms: i64, bound_ms: i64, doubted_since_ms: Option<i64>) {
+        let known_ms = self.last_from_ms().unwrap_or(i64::MIN).max(now_ms);
+        let is_recorded = |last: &Period| {
+            last.unknown_since_ms.is_some() && bound_ms - known_ms <= OVERTAKEN_MIN_MS
+        };
+        if self.periods.last().is_some_and(is_recorded) {
+            return;
+        }
+        // A period that has not begun yet comes from a start with clocks that were ahead.
+        let premature = self.periods.iter().filter(|own| own.from_ms > now_ms);
+        let since_ms = premature
+            .map(Period::gap_start_ms)
+            .chain(doubted_since_ms)
+            .fold(now_ms - self.lead_ms(), i64::min);
+        self.push(Period {
+            from_ms: bound_ms,
+            lead_ms: self.lead_ms(),
+            gap_ms: 0,
+            unknown_since_ms: Some(since_ms),
+        });
+    }
+
+    /// For how long timestamps stand still, because they are ahead of cluster time.
+    pub(crate) fn catches_up_for_ms(&self) -> Option<i64> {
+        let left_ms = self.last_from_ms()? - self.until_ms;
+        (left_ms > 0).then_some(left_ms)
     }
 
     /// Accepts the time of clocks with this skew, and all gaps. Returns the cluster time from now on.
@@ -275,8 +341,7 @@ impl Timeline {
         let between_steps = (first_step_ms < last_step_ms).then(|| first_step_ms - self.lead_ms());
         (self.dispute, self.is_lower_bound) = (None, false);
         let lead_ms = self.lead_ms() - skew_ms;
-        let gap_starts = self.periods.iter().map(|own| own.start_ms() - own.gap_ms);
-        let gap_starts = Vec::from_iter(gap_starts);
+        let gap_starts = Vec::from_iter(self.periods.iter().map(Period::gap_start_ms));
         match self.periods.last_mut() {
             Some(last) if skew_ms < 0 || last_step_ms <= last.from_ms => {
                 last.lead_ms = lead_ms;

@@ -256,3 +256,61 @@ fn the_times_between_a_pause_and_a_second_pause_or_a_restart_stay_unknown() {
         assert_eq!(node.at(node.real_ms), Ok(node.cluster_ms));
     }
 }
+
+#[test]
+fn the_times_until_the_clock_has_caught_up_with_the_timestamps_stay_unknown() {
+    let mut node = Machine::founded();
+    let since_ms = node.real_ms;
+    node.error_ms = 100_000;
+    node.restart_after(1_000);
+    node.run(2_000);
+    let until_ms = node.cluster_ms;
+    node.error_ms = 0;
+    node.restart_after(1_000);
+    assert_eq!(node.timeline.catches_up_for_ms(), Some(99_000));
+    // Neither a comparison nor another restart forgets it, or records it again.
+    let recorded = node.timeline.clone();
+    node.timeline.advance(node.cluster_ms, until_ms, (0, 0));
+    assert_eq!(node.timeline, recorded);
+    node.restart_after(20_000);
+    node.run(HOUR);
+    let unknown = Err(UnknownTime::Unrecorded { since_ms, until_ms });
+    for time_ms in [since_ms + 2_000, since_ms + 30_000, until_ms - 1] {
+        assert_eq!(node.at(time_ms), unknown);
+    }
+    for time_ms in [since_ms, until_ms, node.real_ms] {
+        assert_eq!(node.at(time_ms), Ok(time_ms));
+    }
+    assert_eq!(node.timeline.catches_up_for_ms(), None);
+}
+
+#[test]
+fn a_stop_that_hides_a_disputed_step_back_leaves_the_doubted_times_unknown() {
+    for stop_ms in [2 * HOUR, HOUR - 60_000] {
+        let mut node = Machine::founded();
+        let since_ms = node.real_ms;
+        node.error_ms = HOUR;
+        node.restart_after(1_000);
+        node.error_ms = 0;
+        node.run(3 * HOUR);
+        let doubted_ms = node.real_ms - 1;
+        node.restart_after(stop_ms);
+        node.run(HOUR);
+        assert!(node.at(doubted_ms).is_err(), "{stop_ms}");
+        assert_eq!(node.at(since_ms), Ok(since_ms));
+        assert_eq!(node.at(node.real_ms), Ok(node.real_ms));
+    }
+}
+
+#[test]
+fn a_step_back_that_no_gap_explains_is_forgotten_after_a_stop() {
+    let mut node = Machine::founded();
+    node.confirm();
+    node.restart_after(60_000);
+    node.error_ms = -DAY;
+    node.run(HOUR);
+    let before_ms = node.real_ms - 1;
+    node.error_ms = 0;
+    node.restart_after(60_000);
+    assert_eq!(node.at(before_ms), Ok(before_ms));
+}

@@ -32,7 +32,7 @@ fn count_up(mut client: Client, id: usize, stop: &AtomicBool) -> Option<String> 
 }
 
 /// Transfers the leadership of a range to `node`; returns false if that is refused until the timeout.
-fn hand_over(cluster: &Cluster, number: &str, node: &str) -> bool {
+pub(super) fn hand_over(cluster: &Cluster, number: &str, node: &str) -> bool {
     let since = Instant::now();
     // The coordinator refuses until the previous leader has reported to it.
     while since.elapsed() < WAIT_MAX {

@@ -7,6 +7,7 @@ use pontoon_sqllogictest::server::PontoonNode;
 use pontoon_sqllogictest::wire::Client;
 
 use super::clock::{self, Clock};
+use super::handover::hand_over;
 use super::{retry, run, wait_for};
 
 const DAY_S: i64 = 86_400;
@@ -106,17 +107,7 @@ fn a_coordinator_with_a_wrong_clock_misleads_no_restore() {
     // It starts with that clock, and becomes the coordinator.
     cluster.nodes[0].kill9().unwrap();
     cluster.nodes[0].start_again().unwrap();
-    let host = cluster.nodes[1].rpc_address();
-    run(&[
-        "range",
-        "lead",
-        "1",
-        "--node",
-        "n1",
-        "--insecure",
-        "--host",
-        &host,
-    ]);
+    assert!(hand_over(&cluster, "1", "n1"));
     insert(&cluster.nodes[0], 3);
     assert!(clock_command(&cluster.nodes[2], "status").contains("n1 is 30 days ahead"));
 
