@@ -20,8 +20,6 @@ use super::name::NodeName;
 pub(super) const NODE_LIFETIME: Duration = Duration::from_secs(365 * DAY_SECS);
 /// How long the CA certificate is valid. It is never renewed.
 const AUTHORITY_LIFETIME: Duration = Duration::from_secs(100 * 365 * DAY_SECS);
-/// Certificates are backdated by this much to tolerate clock skew.
-const CLOCK_SKEW_MAX: Duration = Duration::from_secs(DAY_SECS);
 const DAY_SECS: u64 = 24 * 3_600;
 
 /// The format version, the first byte of a stored CA.
@@ -213,8 +211,7 @@ pub(super) fn self_signed(
     Ok(certificate.der().clone())
 }
 
+/// A certificate is valid from 1970 on, since the clock of its issuer may be ahead and that of a reader behind.
 fn validity_period(until: SystemTime) -> (OffsetDateTime, OffsetDateTime) {
-    let now = SystemTime::now();
-    let from = now.checked_sub(CLOCK_SKEW_MAX).unwrap_or(now);
-    (from.into(), until.into())
+    (OffsetDateTime::UNIX_EPOCH, until.into())
 }

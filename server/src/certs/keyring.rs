@@ -121,10 +121,13 @@ impl LoadedCertificate {
             acceptor: TlsAcceptor::from(Arc::new(server)),
         };
         match loaded_cert.verify_at(SystemTime::now()) {
-            // An expired certificate still loads, so that it can be renewed.
+            // A certificate for other times still loads, so that it can be renewed.
             Ok(())
             | Err(Error::InvalidCertificate(
-                CertificateError::Expired | CertificateError::ExpiredContext { .. },
+                CertificateError::Expired
+                | CertificateError::ExpiredContext { .. }
+                | CertificateError::NotValidYet
+                | CertificateError::NotValidYetContext { .. },
             )) => Ok(loaded_cert),
             Err(error) => Err(failed(error)),
         }
@@ -146,13 +149,14 @@ impl LoadedCertificate {
         authority
     }
 
-    /// Whether the certificate will be invalid `time` from now.
+    /// Whether the certificate is invalid now, or will be `time` from now.
     pub(crate) fn expires_within(&self, time: Duration) -> bool {
-        let then = SystemTime::now().checked_add(time);
-        then.is_none_or(|then| self.verify_at(then).is_err())
+        let now = SystemTime::now();
+        let is_invalid = |at| self.verify_at(at).is_err();
+        is_invalid(now) || now.checked_add(time).is_none_or(is_invalid)
     }
 
-    fn verify_at(&self, time: SystemTime) -> Result<(), Error> {
+    pub(super) fn verify_at(&self, time: SystemTime) -> Result<(), Error> {
         let [certificate, _] = &self.chain;
         let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
         verify_server_cert_signed_by_trust_anchor(

@@ -59,6 +59,8 @@ fn a_certificate_has_its_node_name_and_expiry() {
     assert_eq!(loaded_cert.name, name);
     assert!(!loaded_cert.expires_within(NODE_LIFETIME - HOUR));
     assert!(loaded_cert.expires_within(NODE_LIFETIME + HOUR));
+    // A clock that has lost its time accepts it.
+    assert_eq!(loaded_cert.verify_at(std::time::UNIX_EPOCH + HOUR), Ok(()));
     // An expired certificate still loads, so that it can be renewed.
     let expired = valid_until(&authority, NodeId(3), an_hour_ago());
     assert!(expired.expires_within(Duration::ZERO));
