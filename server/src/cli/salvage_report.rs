@@ -20,6 +20,14 @@ pub(super) fn losses(report: &SalvageReport, paths: &[PathBuf], named: &[NamedSp
         if let Some(why) = &survivor.log_failure {
             let _ = writeln!(text, "  its Raft log is not used: {why}");
         }
+        if let Some(why) = &survivor.journal_damage {
+            let _ = writeln!(
+                text,
+                "  its journal is used up to its damage: {why}\n  \
+                 The Raft log supplies what it still has of the rest. Writes since the node's last clean stop may \
+                 be missing, also before the time shown."
+            );
+        }
     }
     if !report.absent.is_empty() {
         let absent = listed(report.absent.iter().map(NodeId::to_string).collect());

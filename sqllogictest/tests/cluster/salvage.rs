@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -228,4 +229,37 @@ fn survivors_of_different_ages_are_combined() {
     drop((client, node));
     let mixed = format!("both n{early} --into one");
     assert_outcome(salvage(root, &mixed), false, &["another cluster"]);
+}
+
+#[test]
+fn the_raft_log_supplies_what_follows_the_damage_of_a_journal() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = PontoonNode::start_in(&folder.path().join("n1")).unwrap();
+    let mut client = Client::connect(&node.address()).unwrap();
+    let create =
+        "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 1000)";
+    client.query_all(create).unwrap();
+    node.terminate().unwrap();
+    node.wait_for_exit().unwrap();
+    node.start_again().unwrap();
+    let mut client = Client::connect(&node.address()).unwrap();
+    for id in 1001..=1030 {
+        let insert = format!("INSERT INTO t VALUES ({id})");
+        client.query_all(&insert).unwrap();
+    }
+    node.kill9().unwrap();
+    // A start syncs the journal, so the damage is no torn end.
+    node.start_again().unwrap();
+    node.kill9().unwrap();
+    let files = fs::read_dir(folder.path().join("n1/store/data")).unwrap();
+    let mut files = files.map(|entry| entry.unwrap().path());
+    let journal = files.find(|path| path.extension().is_some_and(|kind| kind == "jnl"));
+    let journal = fs::OpenOptions::new().write(true).open(journal.unwrap());
+    journal.unwrap().write_all_at(b"XXXX", 300).unwrap();
+
+    let texts = ["its journal is used up to its damage", "may be behind"];
+    assert_outcome(salvage(folder.path(), "n1 --into new --yes"), true, &texts);
+    let node = PontoonNode::start_in(&folder.path().join("new")).unwrap();
+    let mut client = Client::connect(&node.address()).unwrap();
+    assert_eq!(answer(&mut client, "SELECT count(*) FROM t"), "1030");
 }

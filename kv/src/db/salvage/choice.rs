@@ -2,6 +2,7 @@
 //!
 //! Every split, freeze and merge raises the generation of all keys that it touches. So of two replicas with a key,
 //! the one with the higher generation is later, and within a generation the one with the higher applied position.
+//! A replica that may have holes comes last in its generation.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -21,19 +22,26 @@ pub(super) struct Piece<'a> {
 /// The pieces in key order. They cover all keys, and the first is the system range.
 pub(super) fn choose(replicas: &[SurvivingReplica]) -> Vec<Piece<'_>> {
     let mut ranked = Vec::from_iter(replicas);
-    ranked
-        .sort_by_key(|replica| Reverse((replica.descriptor.generation, replica.applied.position)));
+    ranked.sort_by_key(|own| {
+        let is_sound = !own.may_have_holes;
+        Reverse((own.descriptor.generation, is_sound, own.applied.position))
+    });
     let (mut pieces, mut seen) = (Vec::new(), BTreeSet::new());
     let mut uncovered = vec![keys::system_span(), keys::user_span()];
     for replica in ranked {
         let own = &replica.descriptor.span;
         // A later replica of the range has given these keys to a range that no survivor has.
         let is_superseded = !seen.insert(replica.descriptor.range);
+        let is_latest = |peer: &SurvivingReplica| {
+            peer.descriptor.range != replica.descriptor.range
+                || peer.applied.position <= replica.applied.position
+        };
+        let is_whole = !is_superseded && !replica.may_have_holes && replicas.iter().all(is_latest);
         for span in uncovered.iter().filter_map(|span| span.intersection(own)) {
             pieces.push(Piece {
                 span,
                 source: Some(replica),
-                is_complete: !is_superseded && meets_every_majority(replica, replicas),
+                is_complete: is_whole && meets_every_majority(replica, replicas),
             });
         }
         uncovered = uncovered

@@ -45,6 +45,8 @@ pub struct SalvagedNode {
     pub node: NodeId,
     /// Why its Raft log could not be read. Its applied rows are used all the same.
     pub log_failure: Option<String>,
+    /// What is wrong with the journal of its engine, which is used only up to there.
+    pub journal_damage: Option<String>,
 }
 
 /// Keys that come from one replica, or from none.
@@ -143,6 +145,7 @@ pub(super) fn salvage_into(
     let node = |survivor: &Survivor| SalvagedNode {
         node: survivor.node_store.node,
         log_failure: survivor.log.as_ref().err().cloned(),
+        journal_damage: survivor.journal_damage.clone(),
     };
     let span = |(piece, last_commit): (&Piece<'_>, Timestamp)| SalvagedSpan {
         span: piece.span.clone(),

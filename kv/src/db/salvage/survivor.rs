@@ -17,7 +17,7 @@ use crate::keys::meta;
 use crate::mvcc::LoadCommits;
 use crate::range::{Descriptor, finish_installing, read_applied, stored_descriptors};
 use crate::shell::DataDirectory;
-use crate::shell::integrity::TableScope;
+use crate::shell::integrity::{TableScope, cut_damaged_journal};
 use crate::shell::spool::FileSpool;
 use crate::storage::{Engine, FjallConfig, FjallEngine, Space};
 use crate::store::ReplicaOrigin;
@@ -29,6 +29,8 @@ pub(super) struct Survivor {
     pub(super) engine: Arc<dyn Engine>,
     /// The Raft log, or why it cannot be read.
     pub(super) log: Result<Arc<dyn LogEngine>, String>,
+    /// What is wrong with its journal, whose later batches are dropped.
+    pub(super) journal_damage: Option<String>,
     /// The ranges whose replicas the node had begun to remove. Their rows may be incomplete.
     removed: BTreeSet<u64>,
 }
@@ -45,6 +47,8 @@ pub(super) struct SurvivingReplica {
     pub(super) applied: AppliedState,
     /// Set if it has a log that continues the applied state.
     pub(super) log: Option<ReplicaLog>,
+    /// It may lack writes before its applied position, since its journal is cut.
+    pub(super) may_have_holes: bool,
 }
 
 pub(super) fn storage_error(error: impl ToString) -> Error {
@@ -66,6 +70,7 @@ impl Survivor {
     /// Opens a copy, and completes its interrupted snapshot installations. Also returns its cluster id.
     pub(super) fn open(path: &Path) -> Result<(Self, u64), Error> {
         let directory = Arc::new(DataDirectory::open(path)?);
+        let journal_damage = cut_damaged_journal(&path.join("data"))?;
         let engine = FjallEngine::open_within(directory, engine_config(), &TableScope::Skipped)?;
         migrate::move_intents(&engine)?;
         let identity = Identity::of(&engine)?;
@@ -85,7 +90,8 @@ impl Survivor {
             .map_err(|error| error.to_string()),
             false => Err("it is missing".to_owned()),
         };
-        let survivor = Self::over(node_store, Arc::new(engine), log)?;
+        let mut survivor = Self::over(node_store, Arc::new(engine), log)?;
+        survivor.journal_damage = journal_damage.map(|damage| damage.reason);
         Ok((survivor, identity.cluster))
     }
 
@@ -99,6 +105,7 @@ impl Survivor {
             node_store,
             engine: Arc::new(LoadCommits::over(engine)),
             log,
+            journal_damage: None,
             removed: BTreeSet::new(),
         };
         // Before any replay, which can split off a range of which the node is no member but has all rows.
@@ -129,6 +136,7 @@ impl Survivor {
                 node_store: self.node_store,
                 engine: Arc::clone(&self.engine),
                 log: self.log_of(descriptor.range, applied.position)?,
+                may_have_holes: self.journal_damage.is_some(),
                 descriptor,
                 applied,
             })

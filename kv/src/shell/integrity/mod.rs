@@ -17,7 +17,7 @@ mod witness;
 use std::io;
 use std::path::{Path, PathBuf};
 
-pub(crate) use recovery::{TableScope, check_all_tables, check_files};
+pub(crate) use recovery::{TableScope, check_all_tables, check_files, cut_damaged_journal};
 pub(crate) use tree::TableFile;
 pub(crate) use witness::{Versions, Witness};
 

@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 
 use super::journal::{Found, JournalPrefix, JournalReader};
 use super::tree::{self, TableFile, TreeVersion};
-use super::witness::{EARLIER_MARK, SyncedState, Versions, Witness, kept_path};
-use super::{CheckError, damaged, unreadable};
+use super::witness::{EARLIER_MARK, SyncedState, Versions, Witness, discard_witness, kept_path};
+use super::{CheckError, Damage, damaged, unreadable};
 use crate::error::Error;
 use crate::shell::disk::{journal_path, journals};
 use crate::shell::{cannot, sync_directory};
@@ -72,6 +72,43 @@ pub(crate) fn check_files(
     let prepared = checked.prepare();
     prepared.map_err(|error| CheckError::Unchecked(cannot("recover", directory, &error)))?;
     Ok(checked)
+}
+
+/// Makes the *copy* of a database openable if a journal is damaged: it keeps the batches before the damage, and drops
+/// the witness. Returns that damage. The tables may still hold some of the later batches. Blocks on the disk.
+pub(crate) fn cut_damaged_journal(directory: &Path) -> Result<Option<Damage>, Error> {
+    let Err(CheckError::Damaged(damage)) = check_files(directory, &TableScope::Skipped) else {
+        return Ok(None);
+    };
+    if damage.path.extension().is_none_or(|kind| kind != "jnl") {
+        return Ok(None);
+    }
+    let cut = || {
+        let (mut seqno_min, mut expected, mut is_cut) = (0, None, false);
+        for number in journals(directory)? {
+            let path = journal_path(directory, number);
+            is_cut |= expected
+                .replace(number + 1)
+                .is_some_and(|next| next != number);
+            if is_cut {
+                fs::remove_file(path)?;
+                continue;
+            }
+            let mut reader = JournalReader::open(&path, JournalPrefix::default())?;
+            let mut whole = reader.prefix;
+            while let Found::Batch(seqno) = reader.next(u64::MAX)?
+                && seqno >= seqno_min
+            {
+                (whole, seqno_min) = (reader.prefix, seqno + 1);
+            }
+            is_cut = path == damage.path || whole != reader.prefix || !reader.ends_cleanly()?;
+            let file = OpenOptions::new().write(true).open(path)?;
+            file.set_len(whole.bytes)?;
+        }
+        discard_witness(directory)
+    };
+    cut().map_err(|error| cannot("cut the journal in", directory, &error))?;
+    Ok(Some(damage))
 }
 
 /// Reads all tables of a closed database, to find the one that keeps it from opening. Blocks on the disk.

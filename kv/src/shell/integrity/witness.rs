@@ -75,6 +75,12 @@ pub(super) fn kept_path(directory: &Path, number: u64) -> PathBuf {
     directory.join(format!("{number}.{KEPT}"))
 }
 
+/// Removes all that records how far the journals of a closed database were synced.
+pub(super) fn discard_witness(directory: &Path) -> io::Result<()> {
+    remove_if_present(&directory.join(NAME))?;
+    remove_if_present(&directory.join(EARLIER_MARK))
+}
+
 /// The witness of an open database.
 #[derive(Debug)]
 pub(crate) struct Witness {
