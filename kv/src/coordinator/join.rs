@@ -68,7 +68,7 @@ impl Coordinator {
         if let Some(stored) = txn.get(&key).await? {
             let stored: NodeRow = decode_row(&stored)?;
             row.state = stored.state;
-            if stored.version != row.version {
+            if stored.version != row.version && !stored.version.is_empty() {
                 let (node, from, to) = (row.node_store.node, &stored.version, &row.version);
                 let message = format!("{node} runs release {to} in place of {from}");
                 txn.record_event(EventKind::Upgrade, None, &message).await?;

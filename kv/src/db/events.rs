@@ -157,7 +157,8 @@ impl Node {
             }));
         }
         let node = self.id();
-        if stored.is_none() && saves_at_shutdown {
+        // An emptied store has lost the record of the shutdown.
+        if stored.is_none() && saves_at_shutdown && !self.store.is_rebuilding() {
             let message = format!("{node} has started after a crash, a kill or a power failure");
             queue.record(EventKind::NodeCrashed, &message);
         } else {

@@ -107,6 +107,8 @@ kinds! {
     RoleChanged = "role_changed", Info;
     /// A stored setting of the cluster, a database or a role has changed.
     SettingChanged = "setting_changed", Info;
+    /// One of these two changes by a role that cannot create roles. It must not displace those of administrators.
+    ChangedByUser = "changed_by_user", Info;
 
     /// A node's queue was full, so some events are only in that node's log.
     EventsDropped = "events_dropped", Warning;

@@ -34,6 +34,11 @@ pub(super) async fn record_changes(
         if current != session {
             message += &format!(", in a session of \"{}\"", old.roles.name_of(session));
         }
+        let administers = |role: &RoleDesc| role.is_superuser || role.creates_roles;
+        let kind = match old.roles.get(current).is_none_or(administers) {
+            true => kind,
+            false => EventKind::ChangedByUser,
+        };
         let role = old.roles.name_of(current);
         runner.txn.record_event(kind, Some(&role), &message).await?;
     }
