@@ -28,6 +28,7 @@ struct ClusterContact {
     peers: Arc<dyn Peers>,
     view_cache: Arc<ViewCache>,
     identify: Arc<dyn Fn(u64, NodeId) + Send + Sync>,
+    explain_wait: Arc<dyn Fn(String) + Send + Sync>,
 }
 
 /// What the start of a damaged store needs.
@@ -59,7 +60,7 @@ fn refusal(damage: &str, why: &str) -> Error {
         "{damage}\n\
          The node does not start, since it could give wrong answers. {why}.\n\
          To restore a backup, start a node on an empty directory and run `pontoon restore`. Without a backup, \
-         `pontoon salvage` recovers the data if the Raft log is damaged. If a table is, --allow-damage starts the \
+         `pontoon salvage` recovers the data if the Raft log or a journal is damaged. If a table is, --allow-damage starts the \
          node, so that the rest can be dumped."
     );
     Error::Damaged { message }
@@ -80,6 +81,7 @@ impl DamagedStart {
                 peers: Arc::clone(&options.peers),
                 view_cache: Arc::clone(&options.view_cache),
                 identify: Arc::clone(&options.identify),
+                explain_wait: Arc::clone(&options.explain_wait),
             }),
         }
     }
@@ -147,10 +149,12 @@ impl DamagedStart {
             node,
         };
         while let Some(why) = check.why_needed_while_down().await {
-            tracing::error!(
-                "{damage}. The store is rebuilt as soon as the other nodes can do without it, but {why}. If a \
-                 majority is lost for good, use `pontoon salvage` or restore a backup"
+            let wait = format!(
+                "The store is rebuilt as soon as the other nodes can do without it, but {why}. If a majority is \
+                 lost for good, use `pontoon salvage` or restore a backup"
             );
+            tracing::error!("{damage}. {wait}");
+            (contact.explain_wait)(format!("A file is damaged, which the log names. {wait}."));
             self.runtime.sleep(RETRY_DELAY).await;
         }
         Ok((recorded, identity))

@@ -87,6 +87,8 @@ pub struct ClusterOptions {
     pub view_cache: Arc<ViewCache>,
     /// Called with the cluster id and node id before the node sends anything but join requests.
     pub identify: Arc<dyn Fn(u64, NodeId) + Send + Sync>,
+    /// Called with whole sentences while a damaged store waits for its rebuild.
+    pub explain_wait: Arc<dyn Fn(String) + Send + Sync>,
 }
 
 /// The persistent identity of a store.

@@ -10,6 +10,8 @@ use crate::health::Monitor;
 pub(crate) enum StartupPhase {
     /// Opening the store and, for a new node, joining through these addresses.
     Opening(Vec<String>),
+    /// The store is damaged, and waits for its rebuild for this reason.
+    Damaged(String),
     /// Waiting for a quorum to read the catalog.
     Waiting(Arc<Monitor>),
     /// Serving requests.
@@ -20,7 +22,7 @@ impl StartupPhase {
     /// The node's store and its health, once the store is open.
     pub(crate) fn monitor(&self) -> Option<&Arc<Monitor>> {
         match self {
-            Self::Opening(_) => None,
+            Self::Opening(_) | Self::Damaged(_) => None,
             Self::Waiting(monitor) => Some(monitor),
             Self::Serving(sources) => Some(&sources.monitor),
         }
@@ -30,7 +32,7 @@ impl StartupPhase {
     pub(crate) fn sources(&self) -> Option<&Arc<PageSources>> {
         match self {
             Self::Serving(sources) => Some(sources),
-            Self::Opening(_) | Self::Waiting(_) => None,
+            Self::Opening(_) | Self::Damaged(_) | Self::Waiting(_) => None,
         }
     }
 
@@ -42,6 +44,7 @@ impl StartupPhase {
                 let join = join.join(", ");
                 format!("The node is opening its store, or waiting for {join} to let it join.")
             }
+            Self::Damaged(why) => why.clone(),
             Self::Waiting(monitor) => {
                 let diagnosis = monitor.diagnosis();
                 let waits = "The node is waiting for a majority of the cluster";

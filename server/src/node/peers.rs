@@ -20,6 +20,7 @@ use tokio::sync::watch;
 
 use super::Failure;
 use super::joining::{InsecureJoin, TokenJoin};
+use crate::admin::StartupPhase;
 use crate::certs::{self, Authority, CertDir, Credentials, JoinToken, Keyring, SigningRequest};
 use crate::health::{EngineSlot, Monitor};
 use crate::history::History;
@@ -98,7 +99,7 @@ impl Peers {
     }
 
     /// The cluster configuration for opening the store.
-    pub(super) fn cluster_options(&self) -> ClusterOptions {
+    pub(super) fn cluster_options(&self, phase: watch::Sender<StartupPhase>) -> ClusterOptions {
         let identity = Arc::clone(&self.identity);
         ClusterOptions {
             row: self.row.clone(),
@@ -111,6 +112,7 @@ impl Peers {
             watchdog_peers: Arc::new(self.network.with_own_connections()),
             view_cache: Arc::clone(&self.view_cache),
             identify: Arc::new(move |cluster, node| identity.set(cluster, node)),
+            explain_wait: Arc::new(move |why| drop(phase.send_replace(StartupPhase::Damaged(why)))),
         }
     }
 

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::OptionFuture;
+use pontoon_kv::db::ClusterOptions;
 use pontoon_kv::storage::FjallConfig;
 use pontoon_kv::{Db, DbConfig, NodeId};
 use pontoon_sql::engine::{Engine, EngineConfig};
@@ -349,7 +350,8 @@ async fn open(
 ) -> Result<(Arc<Monitor>, Arc<Engine>), Failure> {
     let path = data_dir.to_path_buf();
     let plan = memory::MemoryPlan::new(config);
-    let db = match open_store(config, data_dir, plan.limits.budget, peers.as_ref()).await {
+    let cluster = peers.as_ref().map(|own| own.cluster_options(phase.clone()));
+    let db = match open_store(config, data_dir, plan.limits.budget, cluster).await {
         Ok(db) => db,
         Err(pontoon_kv::Error::NotAdmitted { message }) => return Err(Failure::Join(message)),
         Err(source) => return Err(Failure::Store { path, source }),
@@ -387,7 +389,7 @@ async fn open_store(
     config: &NodeConfig,
     data_dir: &Path,
     memory_bytes: usize,
-    peers: Option<&Peers>,
+    cluster: Option<ClusterOptions>,
 ) -> Result<Db, pontoon_kv::Error> {
     let settings = DbConfig {
         disk_reserve_bytes: config.disk_reserve_bytes,
@@ -402,8 +404,8 @@ async fn open_store(
     }
     .fit_memory(memory_bytes);
     let path = data_dir.join("store");
-    match peers {
-        Some(peers) => Db::open_in_cluster(&path, settings, peers.cluster_options()).await,
+    match cluster {
+        Some(cluster) => Db::open_in_cluster(&path, settings, cluster).await,
         None => Db::open(&path, settings).await,
     }
 }
