@@ -20,7 +20,6 @@ use pontoon_bind::analysis::walk::every_rel_mut;
 use pontoon_bind::tree::{BoundStatement, Expr, Rel};
 use pontoon_bind::writes::steps::{BoundSteps, Step};
 use pontoon_catalog::desc::TableDesc;
-use pontoon_catalog::table::key;
 use pontoon_kv::Key;
 
 use crate::context::ExecContext;
@@ -29,7 +28,7 @@ use crate::integrity::{Events, run_actions_and_checks};
 use crate::prepared::Executable;
 use crate::rows::Values;
 use crate::write::triggers::TriggerState;
-use crate::write::{Returned, RowChange, events_of};
+use crate::write::{Returned, WrittenRows, events_of};
 
 /// A result of up to this many rows is passed to the planner as constants, so that it can choose key lookups.
 const CONSTANT_ROWS_MAX: usize = 100;
@@ -38,8 +37,10 @@ const CONSTANT_ROWS_MAX: usize = 100;
 pub struct StepState {
     /// The rows of finished steps, by CTE.
     results: Mutex<HashMap<u32, Arc<Vec<Values>>>>,
-    /// The keys of the written rows, for each table (by storage id) that several steps write.
-    written: Mutex<HashMap<u32, HashSet<Key>>>,
+    /// The storage ids of the tables that several steps write.
+    repeated: HashSet<u32>,
+    /// The written rows of those.
+    written: Mutex<WrittenRows>,
 }
 
 impl StepState {
@@ -57,11 +58,8 @@ impl StepState {
         });
         Self {
             results: Mutex::default(),
-            written: Mutex::new(
-                repeated
-                    .map(|table| (table.storage, HashSet::new()))
-                    .collect(),
-            ),
+            repeated: repeated.map(|table| table.storage).collect(),
+            written: Mutex::default(),
         }
     }
 
@@ -69,22 +67,14 @@ impl StepState {
         self.results.lock().get(&cte).cloned()
     }
 
-    pub(crate) fn note_written(
-        &self,
-        table: &TableDesc,
-        changes: &[RowChange],
-    ) -> Result<(), SqlError> {
-        if let Some(written) = self.written.lock().get_mut(&table.storage) {
-            for row in changes
-                .iter()
-                .flat_map(|change| change.old.iter().chain(&change.new))
-            {
-                let row_key = key::row_key(table, row)?;
-                memory_limit::track_allocation(size_of::<Key>() + row_key.len())?;
-                written.insert(row_key);
-            }
-        }
-        Ok(())
+    /// Whether a later step has to know the written rows of a table.
+    pub(crate) fn tracks(&self, table: &TableDesc) -> bool {
+        self.repeated.contains(&table.storage)
+    }
+
+    /// Hides these rows from the writes that follow.
+    pub(crate) fn note_written(&self, rows: WrittenRows) {
+        self.written.lock().extend(rows);
     }
 
     /// A copy of the statement that has the small results of earlier steps as constants.
@@ -127,13 +117,9 @@ pub struct CurrentStep {
 
 impl ExecContext {
     /// Whether an earlier step of the statement has written this row.
-    pub(crate) fn is_written_by_step(&self, table: &TableDesc, row_key: &Key) -> bool {
-        self.step.as_ref().is_some_and(|step| {
-            let written = step.state.written.lock();
-            written
-                .get(&table.storage)
-                .is_some_and(|keys| keys.contains(row_key))
-        })
+    pub(crate) fn is_written_by_step(&self, row_key: &Key) -> bool {
+        let step = self.step.as_ref();
+        step.is_some_and(|step| step.state.written.lock().contains(row_key))
     }
 }
 

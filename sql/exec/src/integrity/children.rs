@@ -15,11 +15,11 @@ use pontoon_catalog::table::key;
 use pontoon_kv::{Key, LockStrength, SpanGuard};
 use pontoon_parse::ddl::trigger::TriggerEvent;
 use pontoon_parse::statement::ReferentialAction;
-use pontoon_types::Datum;
+use pontoon_types::{Datum, Oid};
 
 use super::action::ChildChange;
-use super::events::{Cause, Event, Events};
-use super::link::Link;
+use super::events::{Cause, Event, Events, Pending};
+use super::link::{Link, key_to};
 use super::run::{ATTEMPTS_MAX, conflict};
 use crate::context::ExecContext;
 use crate::error::is_rerun;
@@ -29,9 +29,31 @@ use crate::write::{RowChange, RowWriter, apply, lock_as, values_at};
 
 /// Children changed per batch; fewer if the rows are wide.
 const BATCH_ROWS: usize = 16_384;
+/// The memory of one search with a large budget, and what each removed parent takes of it.
+const SEARCH_BYTES: usize = 128 << 20;
+const SEARCH_BYTES_PER_PARENT: usize = 400;
 
-/// The row changes (events) that deleted a parent or changed its key, by the old key in the referenced index.
-type Removed<'a> = BTreeMap<Key, &'a Event>;
+/// Rows of one table that were deleted or have changed their key.
+struct Removed<'a> {
+    link: &'a Link<'a>,
+    /// Their events, by the old key in the referenced index.
+    parents: BTreeMap<Key, &'a Event>,
+}
+
+impl<'a> Removed<'a> {
+    fn of(link: &'a Link<'a>, events: &'a [Event]) -> Result<Self, SqlError> {
+        let bytes = events.len().saturating_mul(SEARCH_BYTES_PER_PARENT);
+        if bytes >= memory_limit::MEDIUM {
+            memory_limit::check_room(bytes)?;
+        }
+        let (mut parents, mut steps) = (BTreeMap::new(), InterruptCounter::default());
+        for parent in events {
+            steps.steps(1)?;
+            parents.extend(link.key_of_parent(&parent.values)?.map(|key| (key, parent)));
+        }
+        Ok(Self { link, parents })
+    }
+}
 
 /// The action of a foreign key for this cause.
 pub(super) fn action_of(foreign_key: &ForeignKeyDesc, cause: Cause) -> ReferentialAction {
@@ -44,7 +66,6 @@ pub(super) fn action_of(foreign_key: &ForeignKeyDesc, cause: Cause) -> Referenti
 
 /// A running search for the children of removed parents.
 struct ChildSearch<'a> {
-    link: &'a Link<'a>,
     removed: &'a Removed<'a>,
     reader: RowReader,
     /// After [`SpanGuard::validate_at_commit`], the commit fails if a concurrent transaction has added a child.
@@ -52,12 +73,13 @@ struct ChildSearch<'a> {
 }
 
 impl<'a> ChildSearch<'a> {
-    async fn start(link: &'a Link<'a>, removed: &'a Removed<'a>) -> Result<Self, SqlError> {
+    async fn start(removed: &'a Removed<'a>) -> Result<Self, SqlError> {
+        let Removed { link, parents } = removed;
         link.cx
             .lock_table(link.child.oid, pontoon_kv::LockMode::RowShare)
             .await?;
-        let keys: Vec<Key> = removed.keys().cloned().collect();
-        let lists: Vec<&[Datum]> = removed.values().map(|parent| &*parent.values).collect();
+        let keys: Vec<Key> = parents.keys().cloned().collect();
+        let lists: Vec<&[Datum]> = parents.values().map(|parent| &*parent.values).collect();
         let spans = link.child_spans(&lists, true)?;
         let guard = link
             .cx
@@ -65,7 +87,6 @@ impl<'a> ChildSearch<'a> {
             .remove_parents(&link.relationship, &keys, &spans)
             .await?;
         Ok(Self {
-            link,
             removed,
             reader: link.read_children(spans),
             guard,
@@ -74,7 +95,7 @@ impl<'a> ChildSearch<'a> {
 
     /// The next children, each with its parent's event; perhaps none. `None` at the end.
     async fn next(&mut self) -> Result<Option<Vec<(Vec<Datum>, &'a Event)>>, SqlError> {
-        let link = self.link;
+        let link = self.removed.link;
         link.cx.eval.check_cancelled()?;
         let Some(block) = self.reader.next().await? else {
             return Ok(None);
@@ -83,7 +104,7 @@ impl<'a> ChildSearch<'a> {
         for n in 0..block.len() {
             let row = layout.datums(block.value(n))?;
             let parent = link.referenced_key(&values_at(&row, &link.desc.columns))?;
-            if let Some(event) = parent.and_then(|key| self.removed.get(&key)) {
+            if let Some(event) = parent.and_then(|key| self.removed.parents.get(&key)) {
                 children.push((row, *event));
             }
         }
@@ -91,43 +112,87 @@ impl<'a> ChildSearch<'a> {
     }
 }
 
-/// Handles the children of parents that were deleted or whose key changed. Returns the events from the
-/// action's writes.
+/// Whether the action gives children the new keys of their parents. One of those may be the old key of another, so
+/// all searches for children must begin before the first change.
+pub(super) fn copies_keys(foreign_key: &ForeignKeyDesc, cause: Cause) -> bool {
+    cause == Cause::ParentUpdated && foreign_key.on_update == ReferentialAction::Cascade
+}
+
+/// Handles the rows of `child` whose parents were deleted or have changed their key. The events of those are listed by
+/// the table that stores them. Returns the events from the action's writes.
 pub(super) async fn handle(
-    link: &Link<'_>,
+    child: Oid,
+    foreign_key: &ForeignKeyDesc,
     cause: Cause,
-    parents: &[Event],
-) -> Result<Arc<Events>, SqlError> {
-    let (mut removed, mut steps) = (Removed::new(), InterruptCounter::default());
-    for parent in parents {
-        steps.steps(1)?;
-        removed.extend(link.key_of_parent(&parent.values)?.map(|key| (key, parent)));
+    parents: &[(Oid, Vec<Event>)],
+    cx: &ExecContext,
+) -> Result<Vec<Pending>, SqlError> {
+    let mut keys = Vec::new();
+    for (written, events) in parents {
+        if let Some(written) = cx.catalog.tables.get(written) {
+            keys.push((key_to(written, foreign_key, cx)?, events.as_slice()));
+        }
     }
-    let (action, mut events) = (action_of(link.desc, cause), Arc::default());
+    let mut links = Vec::new();
+    for (key, events) in &keys {
+        links.push((Link::new(child, key, cx)?, *events));
+    }
+    let mut caused = Vec::new();
+    if copies_keys(foreign_key, cause) || cx.triggers.is_some() {
+        let all = links.iter().map(|(link, events)| Removed::of(link, events));
+        caused = handle_together(all.collect::<Result<_, _>>()?, cause).await?;
+    } else {
+        for (link, events) in &links {
+            for chunk in events.chunks(memory_limit::scaled(SEARCH_BYTES) / SEARCH_BYTES_PER_PARENT)
+            {
+                caused.extend(handle_together(vec![Removed::of(link, chunk)?], cause).await?);
+            }
+        }
+    }
+    Ok(caused)
+}
+
+async fn handle_together(all: Vec<Removed<'_>>, cause: Cause) -> Result<Vec<Pending>, SqlError> {
+    let Some(link) = all.first().map(|first| first.link) else {
+        return Ok(Vec::new());
+    };
+    let (action, mut caused) = (action_of(link.desc, cause), Vec::new());
     if action.writes() {
-        events = act(link, &removed, &ChildChange::new(link, cause)?).await?;
+        caused = act(link, &all, &ChildChange::new(link, cause)?).await?;
     }
+    for removed in all {
+        check_no_child_is_left(removed, action).await?;
+    }
+    Ok(caused)
+}
+
+async fn check_no_child_is_left(
+    mut removed: Removed<'_>,
+    action: ReferentialAction,
+) -> Result<(), SqlError> {
     match action {
-        ReferentialAction::Cascade | ReferentialAction::SetNull => return Ok(events),
+        ReferentialAction::Cascade | ReferentialAction::SetNull => return Ok(()),
         ReferentialAction::Restrict => {}
         // A key that another parent row holds by now is no violation. SET DEFAULT is checked too, because the
         // default may equal the removed key.
         ReferentialAction::NoAction | ReferentialAction::SetDefault => {
-            let keys: Vec<Key> = removed.keys().cloned().collect();
-            let mut stored = link.cx.txn.multi_get(&keys).await?.into_iter();
-            removed.retain(|_, _| stored.next().flatten().is_none());
+            let keys: Vec<Key> = removed.parents.keys().cloned().collect();
+            let mut stored = removed.link.cx.txn.multi_get(&keys).await?.into_iter();
+            removed
+                .parents
+                .retain(|_, _| stored.next().flatten().is_none());
         }
     }
-    if !removed.is_empty() {
-        refuse_children(link, &removed).await?;
+    match removed.parents.is_empty() {
+        true => Ok(()),
+        false => refuse_children(&removed).await,
     }
-    Ok(events)
 }
 
 /// Fails if a removed parent still has a child. Searches again if another transaction has changed that child.
-async fn refuse_children(link: &Link<'_>, removed: &Removed<'_>) -> Result<(), SqlError> {
+async fn refuse_children(removed: &Removed<'_>) -> Result<(), SqlError> {
     for _ in 0..ATTEMPTS_MAX {
-        match refuse_children_once(link, removed).await {
+        match refuse_children_once(removed).await {
             Err(error) if is_rerun(&error) => {}
             outcome => return outcome,
         }
@@ -135,8 +200,8 @@ async fn refuse_children(link: &Link<'_>, removed: &Removed<'_>) -> Result<(), S
     Err(conflict())
 }
 
-async fn refuse_children_once(link: &Link<'_>, removed: &Removed<'_>) -> Result<(), SqlError> {
-    let mut search = ChildSearch::start(link, removed).await?;
+async fn refuse_children_once(removed: &Removed<'_>) -> Result<(), SqlError> {
+    let (link, mut search) = (removed.link, ChildSearch::start(removed).await?);
     while let Some(children) = search.next().await? {
         if let Some((row, parent)) = children.first() {
             // As in PostgreSQL, this waits for a transaction that is deleting the child.
@@ -160,11 +225,15 @@ async fn refuse_children_once(link: &Link<'_>, removed: &Removed<'_>) -> Result<
 /// Applies the action to all children. Retries, keeping its locks, if another transaction changed one.
 async fn act(
     link: &Link<'_>,
-    removed: &Removed<'_>,
+    all: &[Removed<'_>],
     change: &ChildChange,
-) -> Result<Arc<Events>, SqlError> {
+) -> Result<Vec<Pending>, SqlError> {
     if link.cx.triggers.is_some() {
-        return Box::pin(act_with_triggers(link, removed, change)).await;
+        let mut caused = Vec::new();
+        for removed in all {
+            caused.extend(Box::pin(act_with_triggers(removed, change)).await?.take());
+        }
+        return Ok(caused);
     }
     let txn = &link.cx.txn;
     for _ in 0..ATTEMPTS_MAX {
@@ -173,10 +242,10 @@ async fn act(
             changes_to_check: Some(Arc::clone(&events)),
             ..link.cx.clone()
         };
-        match act_once(link, removed, change, &cx).await {
+        match act_once(link, all, change, &cx).await {
             Ok(()) => {
                 txn.release(before)?;
-                return Ok(events);
+                return Ok(events.take());
             }
             Err(error) if is_rerun(&error) => txn.undo_writes(before)?,
             Err(error) => return Err(error),
@@ -187,27 +256,34 @@ async fn act(
 
 async fn act_once(
     link: &Link<'_>,
-    removed: &Removed<'_>,
+    all: &[Removed<'_>],
     change: &ChildChange,
     cx: &ExecContext,
 ) -> Result<(), SqlError> {
-    let mut search = ChildSearch::start(link, removed).await?;
+    let mut searches = Vec::new();
+    for removed in all {
+        searches.push(ChildSearch::start(removed).await?);
+    }
     let (mut batch, mut batch_bytes) = (Vec::new(), 0);
-    while let Some(children) = search.next().await? {
-        for (row, parent) in children {
-            let bytes: usize = row.iter().map(Datum::memory).sum();
-            batch_bytes += bytes;
-            memory_limit::push(&mut batch, change.of(link, row, parent)?, bytes)?;
-        }
-        if (batch.len() >= BATCH_ROWS || batch_bytes >= batch_size::batch_bytes())
-            && !change.changes_unique_keys
-        {
-            apply(link.child, &std::mem::take(&mut batch), cx).await?;
-            batch_bytes = 0;
+    for search in &mut searches {
+        while let Some(children) = search.next().await? {
+            for (row, parent) in children {
+                let bytes: usize = row.iter().map(Datum::memory).sum();
+                batch_bytes += bytes;
+                memory_limit::push(&mut batch, change.of(link, row, parent)?, bytes)?;
+            }
+            if (batch.len() >= BATCH_ROWS || batch_bytes >= batch_size::batch_bytes())
+                && !change.changes_unique_keys
+            {
+                apply(link.child, &std::mem::take(&mut batch), cx).await?;
+                batch_bytes = 0;
+            }
         }
     }
     apply(link.child, &batch, cx).await?;
-    search.guard.validate_at_commit();
+    for search in searches {
+        search.guard.validate_at_commit();
+    }
     Ok(())
 }
 
@@ -224,10 +300,10 @@ fn declaring_table<'a>(link: &Link<'a>) -> &'a Arc<TableDesc> {
 
 /// Applies the action as a statement of the child's owner. Its AFTER triggers are among the returned events.
 async fn act_with_triggers(
-    link: &Link<'_>,
     removed: &Removed<'_>,
     change: &ChildChange,
 ) -> Result<Arc<Events>, SqlError> {
+    let link = removed.link;
     let (root, events, assigned) = (
         declaring_table(link),
         Arc::<Events>::default(),
@@ -243,11 +319,8 @@ async fn act_with_triggers(
         true => (TriggerEvent::Delete, LockStrength::Update),
         false => (TriggerEvent::Update, LockStrength::NoKeyUpdate),
     };
-    let (mut search, mut children, mut keys) = (
-        ChildSearch::start(link, removed).await?,
-        Vec::new(),
-        Vec::new(),
-    );
+    let (mut search, mut children, mut keys) =
+        (ChildSearch::start(removed).await?, Vec::new(), Vec::new());
     while let Some(found) = search.next().await? {
         for (row, parent) in found {
             let bytes = row.iter().map(Datum::memory).sum();

@@ -11,14 +11,14 @@ use pontoon_base::error::SqlError;
 use pontoon_base::scheduling;
 use pontoon_kv::ConflictReason;
 use pontoon_parse::statement::{Deferral, ReferentialAction};
+use pontoon_types::Oid;
 
 use super::children::{self, action_of};
-use super::events::{Cause, Subject};
+use super::events::{Cause, Event, Pending, Subject};
 use super::exclusion::Exclusion;
-use super::link::{Link, key_to};
+use super::link::Link;
 use super::{parents, unique};
 use crate::context::ExecContext;
-use crate::integrity::events::Pending;
 use crate::write::triggers::Firing;
 
 /// Maximum attempts of a check whose rows other transactions change.
@@ -114,16 +114,33 @@ fn handle(
             } else if let Some(foreign_key) = foreign_key {
                 if cause == Cause::ChildWritten {
                     parents::check(&Link::new(table.oid, foreign_key, cx)?, &events).await?;
-                } else if let Some(written) = cx.catalog.tables.get(&subject.written_table) {
-                    let key = key_to(written, foreign_key, cx)?;
-                    let link = Link::new(table.oid, &key, cx)?;
-                    let caused = children::handle(&link, cause, &events).boxed().await?;
-                    queue.extend(caused.take());
+                } else {
+                    let mut parents = vec![(subject.written_table, events)];
+                    if cx.triggers.is_none() && children::copies_keys(foreign_key, cause) {
+                        take_siblings(subject, &mut queue, &mut parents);
+                    }
+                    let handled = children::handle(table.oid, foreign_key, cause, &parents, cx);
+                    queue.extend(handled.boxed().await?);
                 }
             }
         }
         Ok(())
     })
+}
+
+/// Moves the events of the same constraint in other partitions of the written table from the queue to `parents`.
+fn take_siblings(
+    subject: Subject,
+    queue: &mut VecDeque<Pending>,
+    parents: &mut Vec<(Oid, Vec<Event>)>,
+) {
+    let is_sibling = |next: &mut Pending| {
+        matches!(next, Pending::Check(other, _) if other.written_table > subject.written_table
+            && subject == Subject { written_table: subject.written_table, ..*other })
+    };
+    while let Some(Pending::Check(other, events)) = queue.pop_front_if(is_sibling) {
+        parents.push((other.written_table, events));
+    }
 }
 
 fn fire_or_defer(firing: Firing, may_defer: bool, cx: &ExecContext) -> Result<(), SqlError> {

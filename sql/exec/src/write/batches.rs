@@ -23,6 +23,7 @@ use pontoon_plan::result::{RowBatch, RowSource};
 use pontoon_types::{Datum, Oid};
 
 use super::change::{RowChange, apply, lock, rows_per_batch};
+use super::written_rows::WrittenRows;
 use crate::context::ExecContext;
 use crate::error::{is_rerun, rerun};
 use crate::rows::{Executor, has_volatile_call};
@@ -81,6 +82,8 @@ pub(super) enum Batching {
     Independent,
     /// A row may take a unique key that another frees.
     ExchangingKeys,
+    /// ON CONFLICT DO UPDATE, which must not meet a row of an earlier batch.
+    Upserting,
     /// The checks need all rows in one batch.
     Single,
 }
@@ -97,6 +100,8 @@ pub(super) struct BatchedWrite<'a> {
     batching: Batching,
     /// The changes of the batches that have found a unique key taken, by table.
     postponed: BTreeMap<Oid, (Arc<TableDesc>, Vec<RowChange>)>,
+    /// The rows of the batches so far, if later batches or later steps of the statement ask for them.
+    pub(super) written: WrittenRows,
     /// The savepoint before the first batch, if there are several.
     savepoint: Option<Savepoint>,
     /// A row has changed since it was read.
@@ -120,6 +125,7 @@ impl<'a> BatchedWrite<'a> {
             collected: Vec::new().into_iter(),
             batching,
             postponed: BTreeMap::new(),
+            written: WrittenRows::default(),
             savepoint: None,
             is_stale: false,
             admission: Admission::default(),
@@ -196,8 +202,11 @@ impl<'a> BatchedWrite<'a> {
         table: &Arc<TableDesc>,
         changes: &[RowChange],
     ) -> Result<(), SqlError> {
-        if let Some(step) = &self.cx.step {
-            step.state.note_written(table, changes)?;
+        let step = self.cx.step.as_ref();
+        if (self.batching == Batching::Upserting && self.savepoint.is_some())
+            || step.is_some_and(|step| step.state.tracks(table))
+        {
+            self.written.note(table, changes)?;
         }
         match self.apply_or_lock(table, changes).await {
             // The keys are checked before the first write.
@@ -237,12 +246,20 @@ impl<'a> BatchedWrite<'a> {
         } else {
             apply(table, changes, self.cx).await
         };
-        match applied {
+        self.unless_stale(applied).map(drop)
+    }
+
+    /// `None` if the work on a batch has found a concurrent change, which [`Self::end`] then reports.
+    pub(super) fn unless_stale<T>(
+        &mut self,
+        outcome: Result<T, SqlError>,
+    ) -> Result<Option<T>, SqlError> {
+        match outcome {
             Err(error) if is_rerun(&error) && self.savepoint.is_some() => {
                 self.is_stale = true;
-                Ok(())
+                Ok(None)
             }
-            other => other,
+            other => other.map(Some),
         }
     }
 
@@ -252,6 +269,10 @@ impl<'a> BatchedWrite<'a> {
     /// [`rerun`] if a row changed after it was read; the statement's writes are then undone.
     pub(super) fn end(self) -> Result<(), SqlError> {
         debug_assert!(self.postponed.is_empty(), "all changes are applied");
+        // Not earlier: the new key of one row may be the old key of a row in a later batch.
+        if let Some(step) = &self.cx.step {
+            step.state.note_written(self.written);
+        }
         let Some(before) = self.savepoint else {
             return Ok(());
         };

@@ -25,6 +25,8 @@ const BATCH_KEYS: usize = 1 << 16;
 const TERMS_PER_ROW: usize = 32;
 /// Heap bytes assumed per key and value, to reserve memory before they are encoded.
 const SHORT_KEY_BYTES: usize = 64;
+/// What [`apply`] allocates for each key: in its own lists, the lock table and the write buffer.
+const BYTES_PER_APPLIED_KEY: usize = 400;
 /// How many copies of a row exist at once on its way through the commit, the Raft log and the store.
 const COPIES_OF_A_ROW: usize = 8;
 
@@ -256,6 +258,10 @@ pub async fn apply(
 ) -> Result<(), SqlError> {
     if cx.lock_table(table.oid, LockMode::RowExclusive).await? {
         return Err(rerun());
+    }
+    if changes.len() > rows_per_batch(table) {
+        let keys = changes.len() * (1 + table.indexes.len());
+        memory_limit::check_room(keys.saturating_mul(BYTES_PER_APPLIED_KEY))?;
     }
     let KeyChanges {
         rows: mut locks,

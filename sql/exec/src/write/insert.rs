@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use futures::FutureExt;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::interrupt::InterruptCounter;
+use pontoon_base::memory_limit;
 use pontoon_bind::tree::{BoundInsert, Column, ConflictUpdate, Expr, OnConflict};
 use pontoon_catalog::desc::{IndexDesc, TableDesc};
 use pontoon_catalog::table::key;
@@ -21,10 +22,14 @@ use super::partition::{all_or_nothing, is_within_bounds};
 use super::returning::Returned;
 use super::row_id::RowIds;
 use super::storage::null_row;
+use super::written_rows::WrittenRows;
 use crate::context::ExecContext;
 use crate::integrity::Exclusion;
 use crate::prepared::Executable;
 use crate::rows::{Env, Executor, Slots, Subqueries};
+
+/// What locking and reading an arbiter key allocates.
+const BYTES_PER_ARBITER_KEY: usize = 400;
 
 /// Runs INSERT.
 pub async fn insert(
@@ -45,9 +50,27 @@ async fn in_batches(
     cx: &ExecContext,
 ) -> Result<Returned, SqlError> {
     let (plan, wanted) = executable.plan(cx)?;
-    let batching = match insert.on_conflict {
-        Some(_) => Batching::Single,
+    let update = insert
+        .on_conflict
+        .as_ref()
+        .and_then(|on| on.update.as_ref());
+    let batching = match update {
+        Some(update) if sets_unique_key(&insert.table, update) => Batching::Single,
+        Some(_) => Batching::Upserting,
         None => Batching::Independent,
+    };
+    // The subqueries of DO UPDATE see no earlier batch.
+    let with_reader;
+    let cx = match update.is_some_and(has_subquery) && cx.reader.is_none() {
+        true => {
+            let reader = Some(cx.txn.with_current_writes());
+            with_reader = ExecContext {
+                reader,
+                ..cx.clone()
+            };
+            &with_reader
+        }
+        false => cx,
     };
     let mut batches = BatchedWrite::start(plan, &wanted, cx, batching).await?;
     let mut returned = Returned::default();
@@ -57,7 +80,8 @@ async fn in_batches(
                 .boxed()
                 .await?;
         } else {
-            let changes = changes_of(insert, sources, cx).await?;
+            let changes = changes_of(insert, sources, &batches.written, cx).await;
+            let changes = batches.unless_stale(changes)?.unwrap_or_default();
             batches.apply(&insert.table, &changes).await?;
             returned.count += changes.iter().flat_map(|change| &change.new).count();
             returned.rows.extend(return_inserted(insert, &changes, cx)?);
@@ -68,13 +92,25 @@ async fn in_batches(
     Ok(returned)
 }
 
+/// Whether one row may take a unique key that DO UPDATE frees in a later one.
+fn sets_unique_key(table: &TableDesc, update: &ConflictUpdate) -> bool {
+    let assigned = || update.set.iter().chain(&update.generated);
+    let mut unique = table.indexes.iter().filter(|index| index.is_unique());
+    unique.any(|index| assigned().any(|(position, _)| index.depends_on(*position)))
+}
+
+fn has_subquery(update: &ConflictUpdate) -> bool {
+    let values = update.set.iter().map(|(_, value)| value);
+    !Subqueries::of(values.chain(&update.filter).chain(&update.test)).is_empty()
+}
+
 /// Inserts rows whose values are in the order of `insert.columns`.
 pub async fn insert_all(
     insert: &BoundInsert,
     sources: Vec<Vec<Datum>>,
     cx: &ExecContext,
 ) -> Result<Returned, SqlError> {
-    let changes = changes_of(insert, sources, cx).await?;
+    let changes = changes_of(insert, sources, &WrittenRows::default(), cx).await?;
     apply(&insert.table, &changes, cx).await?;
     Ok(Returned {
         rows: return_inserted(insert, &changes, cx)?,
@@ -82,10 +118,12 @@ pub async fn insert_all(
     })
 }
 
-/// Computes one change for each proposed row; an empty one if ON CONFLICT skips the row.
+/// Computes one change for each proposed row; an empty one if ON CONFLICT skips the row. DO UPDATE fails for a row
+/// that the statement has written `earlier`.
 pub(super) async fn changes_of(
     insert: &BoundInsert,
     sources: Vec<Vec<Datum>>,
+    earlier: &WrittenRows,
     cx: &ExecContext,
 ) -> Result<Vec<RowChange>, SqlError> {
     let table = &insert.table;
@@ -110,7 +148,7 @@ pub(super) async fn changes_of(
         Some(conflict) => {
             let changes = Arbiter::new(insert, conflict, &rows, cx)
                 .await?
-                .decide(rows)
+                .decide(rows, earlier)
                 .await?;
             for change in changes.iter().filter(|c| c.old.is_some()) {
                 if let Some(new) = &change.new {
@@ -225,6 +263,8 @@ impl<'a> Arbiter<'a> {
             .into_iter()
             .map(|i| (!key::is_primary(&i)).then_some(i))
             .collect();
+        let _reservation =
+            memory_limit::reserve(rows.len() * indexes.len() * BYTES_PER_ARBITER_KEY)?;
         let mut keys = Vec::with_capacity(rows.len() * indexes.len());
         let mut steps = InterruptCounter::default();
         for row in rows {
@@ -296,8 +336,11 @@ impl<'a> Arbiter<'a> {
     }
 
     /// Turns each proposed row into an insert, an update of the row it conflicts with, or nothing.
-    async fn decide(self, rows: Vec<Vec<Datum>>) -> Result<Vec<RowChange>, SqlError> {
-        let table = &self.insert.table;
+    async fn decide(
+        self,
+        rows: Vec<Vec<Datum>>,
+        earlier: &WrittenRows,
+    ) -> Result<Vec<RowChange>, SqlError> {
         // Effects of earlier rows on arbiter keys.
         let mut written: HashMap<Key, ArbiterKeyState> = HashMap::new();
         let mut changes = Vec::with_capacity(rows.len());
@@ -321,8 +364,9 @@ impl<'a> Arbiter<'a> {
                 changes.push(RowChange::default());
                 continue;
             };
-            let row_key =
-                existing.filter(|key| !already_written && !self.cx.is_written_by_step(table, key));
+            let row_key = existing.filter(|key| {
+                !already_written && !earlier.contains(key) && !self.cx.is_written_by_step(key)
+            });
             let old = self.stored_row(&row_key.ok_or_else(second_update)?).await?;
             // A row that fails WHERE is unchanged, and may conflict again.
             if let Some(new) = self.updated(update, &old, &row).await? {

@@ -13,6 +13,7 @@
 //! * `row_id`: generates the keys of rows without a primary key. `lock_wait`: the policy from `lock_timeout`.
 //! * `values_at`: picks values from a row by position. `values_text`: formats values for an error detail.
 //! * `backfill`: entries of an index that is built while others write. `table_lock`: waits for schema changes.
+//! * `written_rows`: the rows that a statement must not change again.
 //! * `delete_storage`: deletes all rows and index entries of a table. `comparison`: checks an index.
 
 mod backfill;
@@ -32,6 +33,7 @@ pub mod table_lock;
 mod tree;
 pub(crate) mod triggers;
 pub(crate) mod update;
+mod written_rows;
 
 pub use backfill::backfill_rows;
 pub use change::{RowChange, apply, lock, lock_wait, rows_per_batch};
@@ -51,3 +53,4 @@ pub(crate) use change::lock_as;
 pub(crate) use row_by_row::{events_of, row_by_row};
 pub use row_writer::RowWriter;
 pub use triggers::{TriggerState, fire_truncate_triggers};
+pub(crate) use written_rows::WrittenRows;

@@ -1,8 +1,8 @@
 //! INSERT, UPDATE and DELETE with triggers or volatile functions. Each row passes a [`RowWriter`] and RETURNING before
 //! the next one, and a source with volatile calls computes one row at a time.
 
+use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, HashSet};
 use std::slice::from_ref;
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use super::insert::{Arbiter, return_inserted, second_update};
 use super::row_writer::{PlacedRow, RowWriter};
 use super::tree::{insert_into, member_of};
 use super::update::{ChangedRows, assign, evaluated, return_updated, row_of};
-use super::{Returned, RowChange, TriggerState, lock_as, null_row};
+use super::{Returned, RowChange, TriggerState, WrittenRows, lock_as, null_row};
 use crate::rows::{Env, Executor, Pipeline, Slots};
 use crate::{ExecContext, Executable, query};
 
@@ -96,7 +96,7 @@ pub(crate) async fn row_by_row(
         BoundStatement::Insert(BoundInsert {
             on_conflict: Some(conflict),
             ..
-        }) => writer.written = conflict.update.as_ref().map(|_| HashSet::new()),
+        }) => writer.written = conflict.update.as_ref().map(|_| WrittenRows::default()),
         _ => writer.allow_batches()?,
     }
     let mut running = RowByRow {
@@ -107,7 +107,7 @@ pub(crate) async fn row_by_row(
             .as_ref()
             .ok_or_else(|| SqlError::internal("a write would read its own rows"))?,
         slots: Slots::new(&wanted),
-        seen: ChangedRows((!reads_once(&plan)).then(HashSet::new)),
+        seen: ChangedRows((!reads_once(&plan)).then(WrittenRows::default)),
         inserts: BTreeMap::new(),
         returned: Returned::default(),
     };
@@ -250,7 +250,7 @@ impl RowByRow<'_> {
             .written
             .as_ref()
             .is_some_and(|keys| keys.contains(&key))
-            || self.cx.is_written_by_step(&own.table, &key)
+            || self.cx.is_written_by_step(&key)
             || self.reader.buffered_write(&key)? != self.cx.txn.buffered_write(&key)?
         {
             return Err(second_update());

@@ -6,12 +6,11 @@
 //!   index entries of the row as it was read.
 //! * Rows wait for a batch only while no function can run that would see them.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use pontoon_base::error::{SqlError, SqlState};
-use pontoon_base::memory_limit;
 use pontoon_bind::definitions::stored::position_columns;
 use pontoon_bind::queries::table_tree::TableTree;
 use pontoon_bind::tree::Expr;
@@ -20,7 +19,7 @@ use pontoon_catalog::desc::TableDesc;
 use pontoon_catalog::relations::trigger::TriggerDesc;
 use pontoon_catalog::table::key;
 use pontoon_catalog::types::function::functions_in;
-use pontoon_kv::{Key, Txn};
+use pontoon_kv::Txn;
 use pontoon_parse::ddl::trigger::{TriggerEvent, TriggerTiming};
 use pontoon_plan::eval::eval;
 use pontoon_types::{Datum, Oid};
@@ -30,6 +29,7 @@ use super::insert::{moving_update, project};
 use super::partition::{is_within_bounds, route};
 use super::row_id::RowIds;
 use super::triggers::{BoundTrigger, Firing, TableWrite, TriggerState, record_of};
+use super::written_rows::WrittenRows;
 use super::{ByPosition, RowChange, apply, check_change};
 use crate::context::BoundCheck;
 use crate::integrity::Events;
@@ -67,7 +67,7 @@ pub struct RowWriter {
     pending_table: Option<Arc<WrittenTable>>,
     is_batched: bool,
     /// The keys of the new rows, for ON CONFLICT DO UPDATE.
-    pub(super) written: Option<HashSet<Key>>,
+    pub(super) written: Option<WrittenRows>,
     /// It only inserts, and its statement cannot run again.
     is_load: bool,
     executor: Option<Arc<Executor>>,
@@ -559,13 +559,13 @@ impl RowWriter {
                     ids.assign(new)?;
                 }
                 if let Some(written) = &mut self.written {
-                    let key = key::row_key(table, new)?;
-                    memory_limit::track_allocation(size_of::<Key>() + key.len())?;
-                    written.insert(key);
+                    written.insert(key::row_key(table, new)?)?;
                 }
             }
-            if let Some(step) = &self.cx.step {
-                step.state.note_written(table, changes)?;
+            if let Some(step) = self.cx.step.as_ref().filter(|own| own.state.tracks(table)) {
+                let mut written = WrittenRows::default();
+                written.note(table, changes)?;
+                step.state.note_written(written);
             }
             loop {
                 match apply(table, changes, &self.storing).await {

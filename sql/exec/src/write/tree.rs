@@ -4,7 +4,7 @@
 //!
 //! An update that changes a row's partition deletes it from the old one and inserts it into the new one.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use pontoon_base::error::SqlError;
@@ -25,6 +25,7 @@ use super::partition::{Routed, grouped, route};
 use super::returning::Returned;
 use super::row_id::RowIds;
 use super::update::{ChangedRows, assign, evaluated, return_updated, row_of};
+use super::written_rows::WrittenRows;
 use crate::context::ExecContext;
 use crate::prepared::Executable;
 use crate::rows::{Env, Slots};
@@ -97,7 +98,8 @@ pub(super) async fn insert_batch(
             insert,
             cx,
         )?;
-        let changes = changes_of(&own, rows, cx).await?;
+        let changes = changes_of(&own, rows, &batches.written, cx).await;
+        let changes = batches.unless_stale(changes)?.unwrap_or_default();
         decided.push((own, numbers, changes));
     }
     for (own, numbers, changes) in decided {
@@ -206,7 +208,7 @@ pub(super) async fn update(
     cx: &ExecContext,
 ) -> Result<Returned, SqlError> {
     let (plan, wanted) = executable.plan(cx)?;
-    let mut seen = ChangedRows((!reads_once(&plan)).then(HashSet::new));
+    let mut seen = ChangedRows((!reads_once(&plan)).then(WrittenRows::default));
     let (slots, mut steps) = (Slots::new(&wanted), InterruptCounter::default());
     let mut batches = BatchedWrite::start(plan, &wanted, cx, Batching::ExchangingKeys).await?;
     let mut returned = Returned::default();
@@ -260,7 +262,7 @@ pub(super) async fn delete(
     cx: &ExecContext,
 ) -> Result<Returned, SqlError> {
     let (plan, wanted) = executable.plan(cx)?;
-    let mut seen = ChangedRows((!reads_once(&plan)).then(HashSet::new));
+    let mut seen = ChangedRows((!reads_once(&plan)).then(WrittenRows::default));
     let slots = Slots::new(&wanted);
     let mut batches = BatchedWrite::start(plan, &wanted, cx, Batching::Independent).await?;
     let mut returned = Returned::default();

@@ -1,6 +1,5 @@
 //! UPDATE and DELETE.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use futures::FutureExt;
@@ -9,7 +8,6 @@ use pontoon_base::interrupt::InterruptCounter;
 use pontoon_bind::tree::{BoundDelete, BoundUpdate, Column, Expr};
 use pontoon_catalog::desc::TableDesc;
 use pontoon_catalog::table::key;
-use pontoon_kv::Key;
 use pontoon_plan::eval::eval;
 use pontoon_types::Datum;
 
@@ -18,6 +16,7 @@ use super::change::RowChange;
 use super::constraint::check_change;
 use super::partition::all_or_nothing;
 use super::returning::Returned;
+use super::written_rows::WrittenRows;
 use crate::context::{BoundCheck, ExecContext};
 use crate::prepared::Executable;
 use crate::rows::{Env, Slots};
@@ -42,7 +41,7 @@ pub(super) fn row_of(
 
 /// The keys of the rows that a statement has changed, so that a row which a join returns twice changes once.
 /// `None` if the source cannot repeat a row.
-pub(super) struct ChangedRows(pub(super) Option<HashSet<Key>>);
+pub(super) struct ChangedRows(pub(super) Option<WrittenRows>);
 
 impl ChangedRows {
     /// Whether the statement has not changed a row yet, here or in an earlier *step*: another write in WITH, or
@@ -57,8 +56,11 @@ impl ChangedRows {
             return Ok(true);
         }
         let row_key = key::row_key(table, row)?;
-        let is_new = !cx.is_written_by_step(table, &row_key)
-            && self.0.as_mut().is_none_or(|seen| seen.insert(row_key));
+        let is_new = !cx.is_written_by_step(&row_key)
+            && self
+                .0
+                .as_mut()
+                .map_or(Ok(true), |seen| seen.insert(row_key))?;
         if !is_new && cx.step.as_ref().is_some_and(|step| step.is_merge_action) {
             let message = "MERGE command cannot affect row a second time";
             return Err(
@@ -96,7 +98,7 @@ pub async fn update(
     }
     let table = &update.table;
     let (plan, wanted) = executable.plan(cx)?;
-    let mut seen = ChangedRows((!reads_once(&plan)).then(HashSet::new));
+    let mut seen = ChangedRows((!reads_once(&plan)).then(WrittenRows::default));
     let slots = Slots::new(&wanted);
     let checks = cx.node_resources.checks(table, cx)?;
     let mut batches = BatchedWrite::start(plan, &wanted, cx, Batching::ExchangingKeys).await?;
@@ -195,7 +197,7 @@ pub async fn delete(
     }
     let table = &delete.table;
     let (plan, wanted) = executable.plan(cx)?;
-    let mut seen = ChangedRows((!reads_once(&plan)).then(HashSet::new));
+    let mut seen = ChangedRows((!reads_once(&plan)).then(WrittenRows::default));
     let slots = Slots::new(&wanted);
     let mut batches = BatchedWrite::start(plan, &wanted, cx, Batching::Independent).await?;
     let mut returned = Returned::default();

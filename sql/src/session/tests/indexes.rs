@@ -119,7 +119,34 @@ async fn an_update_of_several_batches_may_exchange_its_keys() {
             .await;
         assert_eq!(c.first_row(&rows(result)).await, "9000", "{change}");
     }
+    let in_steps = "WITH none AS (DELETE FROM t WHERE n < 0) UPDATE t SET id = id + 1";
+    c.check(in_steps, "UPDATE 9000").await;
+    assert_eq!(c.first_row(&rows("id = -n")).await, "9000");
     let collision = c.sql("UPDATE t SET u = -(u % 8999)").await;
     assert!(collision.starts_with("23505"), "{collision}");
     assert_eq!(c.first_row(&rows("u > 0")).await, "9000");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upsert_of_several_batches_acts_as_one() {
+    let mut c = connect(&engine().await);
+    c.first_row(
+        "CREATE TABLE t (id int PRIMARY KEY, u int UNIQUE, n bigint);
+         DO $$ BEGIN FOR i IN 1..5 LOOP CREATE INDEX ON t (n) WHERE n < 0; END LOOP; END $$",
+    )
+    .await;
+    let insert = |id, action| {
+        format!(
+            "INSERT INTO t SELECT {id}, {id}, 0 FROM generate_series(1, 9000) g ON CONFLICT (id) DO {action}"
+        )
+    };
+    c.check(&insert("g % 8500", "NOTHING"), "INSERT 0 8500")
+        .await;
+    let twice = c.sql(&insert("g % 8600", "UPDATE SET n = 1")).await;
+    assert!(twice.starts_with("21000"), "{twice}");
+    // The subquery of the second batch does not see the first.
+    let counting = "UPDATE SET n = 1 + (SELECT n FROM t first WHERE id = 1)";
+    c.check(&insert("g", counting), "INSERT 0 9000").await;
+    let totals = "SELECT count(*) || ' ' || sum(n) FROM t";
+    assert_eq!(c.first_row(totals).await, "9001 8499");
 }
