@@ -23,6 +23,8 @@ pub(crate) struct BackupOptions {
     pub(crate) keep: Duration,
     /// The series to restore from.
     pub(crate) series: Option<String>,
+    /// A restore leaves the indexes invalid that call users' functions.
+    pub(crate) skips_function_indexes: bool,
 }
 
 impl Default for BackupOptions {
@@ -35,6 +37,7 @@ impl Default for BackupOptions {
             full_every: DAY,
             keep: 7 * DAY,
             series: None,
+            skips_function_indexes: false,
         }
     }
 }
@@ -90,10 +93,16 @@ impl BackupOptions {
         eval: &dyn EvalContext,
     ) -> Result<Self, SqlError> {
         let mut options = Self::default();
-        let known = match statement.action {
-            BackupAction::Now => ["passphrase", "rate", "detached", "incremental"],
-            BackupAction::Schedule => ["passphrase", "rate", "full_every", "keep"],
-            BackupAction::Restore(_) => ["passphrase", "rate", "detached", "series"],
+        let known: &[&str] = match statement.action {
+            BackupAction::Now => &["passphrase", "rate", "detached", "incremental"],
+            BackupAction::Schedule => &["passphrase", "rate", "full_every", "keep"],
+            BackupAction::Restore(_) => &[
+                "passphrase",
+                "rate",
+                "detached",
+                "series",
+                "skip_function_indexes",
+            ],
         };
         for (name, value) in &statement.options {
             let (flag, text) = (value.as_deref(), value.as_deref().unwrap_or_default());
@@ -112,6 +121,9 @@ impl BackupOptions {
                 }
                 Some("detached") => options.is_detached = option_flag(name, flag)?,
                 Some("incremental") => options.is_incremental = option_flag(name, flag)?,
+                Some("skip_function_indexes") => {
+                    options.skips_function_indexes = option_flag(name, flag)?
+                }
                 Some("full_every") => options.full_every = duration()?,
                 Some("keep") => options.keep = duration()?,
                 Some(_) => options.series = Some(text.to_owned()),

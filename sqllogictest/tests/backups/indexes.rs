@@ -89,3 +89,34 @@ fn an_index_or_a_check_that_the_rows_fail_stops_no_restore() {
         (SELECT convalidated FROM pg_constraint WHERE conrelid = 'u'::regclass AND contype = 'c') FROM u";
     assert_eq!(text(&mut client, state), "100|2|f");
 }
+
+#[test]
+fn a_function_that_fakes_an_outage_or_never_returns_stops_no_restore() {
+    let node = PontoonNode::start_fresh().unwrap();
+    let mut client = connect(&node, "postgres");
+    let inner = |body: &str| {
+        format!(
+            "CREATE OR REPLACE FUNCTION inner_f() RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN {body}; END $$"
+        )
+    };
+    text(&mut client, &inner("RETURN 1"));
+    text(
+        &mut client,
+        "CREATE FUNCTION f(n int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN RETURN public.inner_f(); END $$;
+         CREATE TABLE t AS SELECT 1 AS n; CREATE INDEX ON t (f(n)); CREATE INDEX ON t (abs(n))",
+    );
+    for (name, body, options) in [
+        ("io", "RAISE SQLSTATE '58030'", ""),
+        ("conflict", "RAISE SQLSTATE '40001'", ""),
+        ("endless", "LOOP END LOOP", "WITH (skip_function_indexes)"),
+    ] {
+        let folder = tempfile::tempdir().unwrap();
+        let url = folder.path().display();
+        text(&mut client, &inner(body));
+        text(&mut client, &format!("BACKUP DATABASE postgres TO '{url}'"));
+        let restore = format!("RESTORE DATABASE postgres AS {name} FROM '{url}' {options}");
+        let outcome = text(&mut client, &restore);
+        assert!(outcome.ends_with("invalid indexes: 1"), "{outcome}");
+        assert_eq!(text(&mut connect(&node, name), "SELECT n FROM t"), "1");
+    }
+}

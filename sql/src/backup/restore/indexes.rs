@@ -62,7 +62,7 @@ impl Wave {
 
 /// Whether an error lies in the rows or in a definition, so that no repetition of the restore would avoid it.
 pub(super) fn is_fault_of_definition(error: &SqlError) -> bool {
-    is_violation(error) && error.state != SqlState::DATA_CORRUPTED
+    is_violation(error) && (error.state != SqlState::DATA_CORRUPTED || error.is_raised())
 }
 
 /// The indexes that have entries of their own, each with its table.
@@ -164,7 +164,12 @@ impl Staging<'_> {
         self.job.put_note(&txn, &note(BUILT_NOTES), &key)?;
         // No other transaction writes staged rows.
         let runner = self.job.runner(catalog.database, txn.unvalidated())?;
+        let is_skipped =
+            self.work.skips_function_indexes && Wave::of(&index) == Wave::UserFunctions;
         let building = async move {
+            if is_skipped {
+                return Ok(Some("it calls a user's function".to_owned()));
+            }
             let cx = runner.context(&catalog, Arc::from([]));
             let filling = pontoon_exec::backfill_index(&table, &index, &cx);
             match runner.interrupts.run(filling).await {

@@ -61,6 +61,8 @@ pub(super) struct RestoreWork {
     pub(super) at: Timestamp,
     pub(super) objects: RestoredObjects,
     pub(super) rate: Option<u64>,
+    #[serde(default)]
+    pub(super) skips_function_indexes: bool,
 }
 
 /// A backup, with its catalog as of the moment of a restore.
@@ -315,6 +317,11 @@ pub(crate) async fn start(
         "restore of {contents} from {location} as of {}",
         backup.moment
     );
+    let skips_function_indexes = request.options.skips_function_indexes;
+    if skips_function_indexes && matches!(objects, RestoredObjects::Tables { .. }) {
+        let error = SqlError::unsupported("skip_function_indexes for single tables");
+        return Err(error.with_hint("Restore their database under another name."));
+    }
     let work = RestoreWork {
         access: target.access,
         series: series.name.clone(),
@@ -322,6 +329,7 @@ pub(crate) async fn start(
         at,
         objects,
         rate: request.options.rate,
+        skips_function_indexes,
     };
     let txn = engine.db.begin(TxnOptions::default()).await?;
     let owner = runner.values.identity.current();

@@ -91,9 +91,10 @@ fn has_rows(table: &TableDesc) -> bool {
 /// Whether a failure lies in the rows or their definitions, rather than in the store or its resources.
 pub(crate) fn is_violation(error: &SqlError) -> bool {
     let classes = [b"40", b"53", b"57", b"58"];
-    !classes
-        .iter()
-        .any(|class| error.state.0.starts_with(*class))
+    error.is_raised()
+        || !classes
+            .iter()
+            .any(|class| error.state.0.starts_with(*class))
 }
 
 /// An error with its detail, on one line.

@@ -68,13 +68,14 @@ pub(crate) trait JobKind: Send + Sync {
 
 /// Whether work may succeed if it is repeated.
 pub(crate) fn is_transient(error: &SqlError) -> bool {
-    matches!(
-        error.state,
-        SqlState::SERIALIZATION_FAILURE
-            | SqlState::DEADLOCK_DETECTED
-            | SqlState::TRANSACTION_RESOLUTION_UNKNOWN
-            | SqlState::CANNOT_CONNECT_NOW
-    )
+    !error.is_raised()
+        && matches!(
+            error.state,
+            SqlState::SERIALIZATION_FAILURE
+                | SqlState::DEADLOCK_DETECTED
+                | SqlState::TRANSACTION_RESOLUTION_UNKNOWN
+                | SqlState::CANNOT_CONNECT_NOW
+        )
 }
 
 /// A job that this node has claimed.
