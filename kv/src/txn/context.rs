@@ -52,6 +52,8 @@ pub struct TxnContext {
     pub(crate) scratch: Arc<dyn Scratch>,
     pub(super) parked_scans: ParkedScans,
     pub(super) write_memory: Arc<WriteMemory>,
+    /// The same limit for the temporary tables of all sessions.
+    pub(super) private_memory: Arc<WriteMemory>,
     /// The storage engine, whose compaction backlog throttles large transactions.
     pub(crate) engine: Arc<dyn Engine>,
 }
@@ -77,6 +79,7 @@ impl TxnContext {
             scratch,
             parked_scans: ParkedScans::default(),
             write_memory: WriteMemory::new(&router.config),
+            private_memory: WriteMemory::new(&router.config),
             engine,
         })
     }

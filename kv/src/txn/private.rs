@@ -8,12 +8,17 @@
 //! Invariant: no private key is proposed, validated, or sent to a range.
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::keys::{Key, Value, decode_table_prefix};
 use crate::range::WriteEntry;
 use crate::timestamp::Timestamp;
 use crate::txn::buffer::{WriteBuffer, WriteView};
 use crate::txn::transaction::Txn;
+use crate::txn::write_memory::{BufferShare, WriteMemory};
 
 /// The first id of a private table.
 pub const FIRST_PRIVATE_TABLE_ID: u32 = 1 << 31;
@@ -38,9 +43,19 @@ pub(super) fn private_write(value: Option<Value>) -> WriteEntry {
     }
 }
 
+/// The part of a session's private rows in the memory of all sessions; `None` while it has none.
+#[derive(Clone, Default)]
+struct SessionShare(Option<Arc<Mutex<Option<BufferShare>>>>);
+
+impl fmt::Debug for SessionShare {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SessionShare").finish_non_exhaustive()
+    }
+}
+
 /// Private rows as of one moment. A clone shares them.
 #[derive(Clone, Debug, Default)]
-pub struct PrivateRows(pub(super) BTreeMap<PrivateIndex, WriteView>);
+pub struct PrivateRows(pub(super) BTreeMap<PrivateIndex, WriteView>, SessionShare);
 
 impl PrivateRows {
     /// Whether no private table has a write, counting deletions.
@@ -51,7 +66,7 @@ impl PrivateRows {
 
 /// The private rows of a transaction.
 #[derive(Default)]
-pub(super) struct PrivateBuffers(pub(super) BTreeMap<PrivateIndex, WriteBuffer>);
+pub(super) struct PrivateBuffers(pub(super) BTreeMap<PrivateIndex, WriteBuffer>, SessionShare);
 
 impl PrivateBuffers {
     pub(super) fn put(&mut self, index: PrivateIndex, key: Key, value: Option<Value>) {
@@ -62,25 +77,39 @@ impl PrivateBuffers {
     }
 
     pub(super) fn view(&mut self) -> PrivateRows {
-        PrivateRows(
-            self.0
-                .iter_mut()
-                .map(|(index, rows)| (*index, rows.view()))
-                .collect(),
-        )
+        if self.0.is_empty() {
+            return PrivateRows::default();
+        }
+        let views = self.0.iter_mut().map(|(index, rows)| (*index, rows.view()));
+        PrivateRows(views.collect(), self.1.clone())
     }
 
     pub(super) fn restore(&mut self, rows: &PrivateRows) {
         self.0.clear();
+        self.1 = rows.1.clone();
         for (index, view) in &rows.0 {
             self.0.entry(*index).or_default().restore(view);
         }
     }
 
-    /// The index to spill, if the buffers exceed their memory limit or `bytes_max`.
-    pub(super) fn index_to_spill(&mut self, bytes_max: usize) -> Option<(PrivateIndex, WriteView)> {
-        if self.0.values().map(WriteBuffer::bytes).sum::<usize>() <= MEMORY_BYTES_MAX.min(bytes_max)
-        {
+    /// Reports the bytes in memory. Returns them, and whether they have to spill for the sake of other sessions.
+    pub(super) fn record(&mut self, memory: &Arc<WriteMemory>) -> (usize, bool) {
+        let bytes = self.0.values().map(WriteBuffer::bytes).sum();
+        let share = self.1.0.get_or_insert_default();
+        (bytes, memory.record(&mut share.lock(), bytes))
+    }
+
+    /// The index to spill, if the buffers exceed their memory limit, `bytes_max`, or their part of `memory`.
+    pub(super) fn index_to_spill(
+        &mut self,
+        bytes_max: usize,
+        memory: &Arc<WriteMemory>,
+    ) -> Option<(PrivateIndex, WriteView)> {
+        if self.0.is_empty() {
+            return None;
+        }
+        let (bytes, is_crowded) = self.record(memory);
+        if bytes <= MEMORY_BYTES_MAX.min(bytes_max) && !is_crowded {
             return None;
         }
         let (index, rows) = self.0.iter_mut().max_by_key(|(_, rows)| rows.bytes())?;

@@ -39,7 +39,7 @@ impl Txn {
     pub async fn spill_if_full(&self) -> Result<(), Error> {
         let txn_context = &self.inner.txn_context;
         let (config, memory) = (&txn_context.router.config, &txn_context.write_memory);
-        let bytes_max = config.txn_spill_bytes();
+        let (bytes_max, private_max) = (config.txn_spill_bytes(), config.small_cache_bytes() / 2);
         let (bytes, has_grown, is_crowded, private) = {
             let state = &mut *self.inner.state.lock();
             let bytes = state.writes.bytes();
@@ -47,14 +47,18 @@ impl Txn {
             let size_before = std::mem::replace(&mut state.checked_size, checked_size);
             let is_crowded =
                 size_before != checked_size && memory.record(&mut state.buffer_share, bytes);
-            let private = state.private.index_to_spill(config.small_cache_bytes() / 2);
+            let private = state
+                .private
+                .index_to_spill(private_max, &txn_context.private_memory);
             (bytes, size_before < checked_size, is_crowded, private)
         };
         if let Some((index, view)) = private {
             let run = self.write_run(&view).await?;
-            if let Some(rows) = self.inner.state.lock().private.0.get_mut(&index) {
+            let buffers = &mut self.inner.state.lock().private;
+            if let Some(rows) = buffers.0.get_mut(&index) {
                 rows.replace(&view, run);
             }
+            buffers.record(&txn_context.private_memory);
         }
         if has_grown {
             let waited = wait_for_compaction(&*txn_context.engine, &txn_context.runtime);

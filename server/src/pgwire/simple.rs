@@ -44,6 +44,7 @@ impl<S: Stream> Connection<S> {
     async fn query_inner(&mut self, sql: &str) -> Result<(), SqlError> {
         self.unnamed = None;
         self.session.close_statement("");
+        self.session.admit_text(sql).await?;
         let statements = self.session.split(sql)?;
         if statements.is_empty() {
             self.session.finish().await?;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use pontoon_base::admission::{Admission, admit};
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::interrupt::Interrupts;
 use pontoon_base::privileges::Privileges;
@@ -31,6 +32,8 @@ use crate::engine::run::Runner;
 
 /// Input beyond this size is converted on another thread, and this much is collected for it: several batches.
 const READ_AHEAD_BYTES: usize = 2 << 20;
+/// Input beyond this size makes COPY a long statement, which waits for memory.
+const LONG_BYTES: usize = 128 << 10;
 
 /// Receives COPY data.
 struct CopyIn {
@@ -52,6 +55,8 @@ struct CopyIn {
     /// It calls functions that may run for long.
     is_long: bool,
     job: Option<Arc<ImportJob>>,
+    /// From [`LONG_BYTES`] to the end.
+    admission: Option<Admission>,
 }
 
 impl CopyIn {
@@ -155,8 +160,11 @@ impl CopyIn {
 
     async fn consume_chunk(&mut self, chunk: &[u8]) -> Result<(), SqlError> {
         self.interrupts.check()?;
-        self.reader.lock().push(Some(chunk))?;
         self.bytes += chunk.len();
+        if self.bytes > LONG_BYTES && self.admission.is_none() {
+            self.admission = Some(self.interrupts.run(Box::pin(admit())).await?);
+        }
+        self.reader.lock().push(Some(chunk))?;
         let keeps_unread = if self.reads_ahead() {
             READ_AHEAD_BYTES
         } else {
@@ -412,5 +420,6 @@ pub(crate) fn copy_in(
         writer,
         is_long,
         job,
+        admission: None,
     })))
 }

@@ -76,7 +76,10 @@ impl Session {
         self.reset_cancel_and_deadline();
         self.report_active(sql, now_micros());
         let interrupts = self.interrupts();
-        let result = interrupts.scope(self.try_prepare(name, sql, types)).await;
+        let result = match self.admit_text(sql).await {
+            Ok(()) => interrupts.scope(self.try_prepare(name, sql, types)).await,
+            refused => refused,
+        };
         if result.is_err() {
             self.abort();
         }

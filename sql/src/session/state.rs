@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use hashbrown::HashMap;
+use pontoon_base::admission::{Admission, admit};
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::interrupt::{CancelHandle, Interrupts};
 use pontoon_base::scheduling;
@@ -155,6 +156,8 @@ pub struct Session {
     pub(super) conflicts_id: Option<i64>,
     /// Statements that the client has sent ahead, next to run first, so that their rows can be prefetched.
     pub(super) pipelined_statements: VecDeque<PipelinedStatement>,
+    /// From the parsing of a long text to the end of its query string, or Sync.
+    text_admission: Option<Admission>,
     /// Runs the functions of a statement that cannot keep their effects.
     pub(super) caller: Arc<Caller>,
     /// The variables of a function, while a utility statement of it runs.
@@ -209,7 +212,18 @@ impl Session {
             statistics_key: None,
             conflicts_id: None,
             pipelined_statements: VecDeque::new(),
+            text_admission: None,
         }
+    }
+
+    /// Waits for the memory of a long text's syntax tree and plan, which take hundreds of times its size.
+    pub async fn admit_text(&mut self, sql: &str) -> Result<(), SqlError> {
+        const LONG_BYTES: usize = 32 << 10;
+        if sql.len() >= LONG_BYTES && self.text_admission.is_none() {
+            self.reset_cancel_and_deadline();
+            self.text_admission = Some(self.interrupts().run(Box::pin(admit())).await?);
+        }
+        Ok(())
     }
 
     /// Parses a whole query string.
@@ -286,6 +300,7 @@ impl Session {
 
     /// End of a query string, or Sync: commits an implicit transaction.
     pub async fn finish(&mut self) -> Result<(), SqlError> {
+        self.text_admission = None;
         if self.in_block() {
             return Ok(());
         }
@@ -299,6 +314,7 @@ impl Session {
     /// Called after an error is sent to the client. Rolls back an implicit transaction or marks a block as
     /// failed. The session does this itself for its own errors; this call covers errors raised by the server.
     pub fn fail(&mut self) {
+        self.text_admission = None;
         self.abort();
         if !self.in_block() {
             self.drop_portals();

@@ -109,6 +109,44 @@ fn large_writes_finish() {
 }
 
 #[test]
+fn upserts_and_cascades_of_many_rows_finish() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = start(folder.path());
+    let mut client = connect(&node);
+    let tables = "CREATE TABLE t (id int PRIMARY KEY, n int);
+        CREATE TABLE c (id int PRIMARY KEY REFERENCES t ON DELETE CASCADE)";
+    client.query_all(tables).unwrap();
+    for sql in [
+        "INSERT INTO t SELECT generate_series, 0 FROM generate_series(1, 400000) ON CONFLICT DO NOTHING",
+        "INSERT INTO t SELECT * FROM t ON CONFLICT (id) DO UPDATE SET n = 1",
+        "INSERT INTO c SELECT id FROM t WHERE n = 1",
+        "DELETE FROM t",
+    ] {
+        assert_eq!(run(&mut client, sql), "400000", "{sql}");
+        assert_within_budget(&node, sql);
+    }
+    assert_eq!(run(&mut client, "SELECT count(*) FROM c"), "0");
+}
+
+#[test]
+fn long_statements_and_temporary_tables_of_many_sessions_take_turns() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = start(folder.path());
+    run(&mut connect(&node), "CREATE TABLE t (id int, v text)");
+    let rows = Vec::from_iter((0..5_000).map(|id| format!("({id}, 'a')")));
+    let insert = format!("INSERT INTO t VALUES {}", rows.join(", "));
+    let temporary =
+        "CREATE TEMP TABLE own AS SELECT i, repeat('x', 1000) FROM generate_series(1, 5000) i";
+    let all_have_one = Barrier::new(80);
+    in_sessions(&node, 80, |client, _| {
+        let counts = [&insert, temporary].map(|sql| client.query(sql).map(|done| done.affected()));
+        all_have_one.wait();
+        assert_eq!(counts.map(Result::unwrap), [5_000; 2]);
+    });
+    assert_within_budget(&node, "80 long statements and temporary tables");
+}
+
+#[test]
 fn many_sorts_at_once_take_turns() {
     let folder = tempfile::tempdir().unwrap();
     let node = start(folder.path());

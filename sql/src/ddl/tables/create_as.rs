@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use pontoon_base::admission::admit;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::privileges::AclClass;
 use pontoon_bind::rights::access::check_lookups;
@@ -202,6 +203,8 @@ impl Ddl {
         query: FillQuery<'_>,
         (reader, catalog): &QuerySource,
     ) -> Result<u64, SqlError> {
+        // The query may end long before its rows are stored.
+        let _admission = admit().await?;
         let (mut rows, output_columns) = match query {
             FillQuery::Written(query) => reader.stream_statement(catalog, query).await?,
             FillQuery::Stored(query) => reader.stream_stored(catalog, query).await?,
