@@ -74,8 +74,8 @@ pub(crate) fn check_files(
     Ok(checked)
 }
 
-/// Makes the *copy* of a database openable if a journal is damaged: it keeps the batches before the damage, and drops
-/// the witness. Returns that damage. The tables may still hold some of the later batches. Blocks on the disk.
+/// Makes the *copy* of a database openable if a journal is damaged: it cuts each journal at its first bad batch, and
+/// drops the witness. Returns that damage. The tables may still hold some of the dropped batches. Blocks on the disk.
 pub(crate) fn cut_damaged_journal(directory: &Path) -> Result<Option<Damage>, Error> {
     let Err(CheckError::Damaged(damage)) = check_files(directory, &TableScope::Skipped) else {
         return Ok(None);
@@ -84,16 +84,11 @@ pub(crate) fn cut_damaged_journal(directory: &Path) -> Result<Option<Damage>, Er
         return Ok(None);
     }
     let cut = || {
-        let (mut seqno_min, mut expected, mut is_cut) = (0, None, false);
-        for number in journals(directory)? {
+        let (numbers, mut seqno_min) = (journals(directory)?, 0);
+        let (first, last) = (numbers.first().unwrap_or(&0), numbers.last().unwrap_or(&0));
+        for number in *first..=*last {
             let path = journal_path(directory, number);
-            is_cut |= expected
-                .replace(number + 1)
-                .is_some_and(|next| next != number);
-            if is_cut {
-                fs::remove_file(path)?;
-                continue;
-            }
+            let file = OpenOptions::new().create(true).append(true).open(&path)?;
             let mut reader = JournalReader::open(&path, JournalPrefix::default())?;
             let mut whole = reader.prefix;
             while let Found::Batch(seqno) = reader.next(u64::MAX)?
@@ -101,8 +96,6 @@ pub(crate) fn cut_damaged_journal(directory: &Path) -> Result<Option<Damage>, Er
             {
                 (whole, seqno_min) = (reader.prefix, seqno + 1);
             }
-            is_cut = path == damage.path || whole != reader.prefix || !reader.ends_cleanly()?;
-            let file = OpenOptions::new().write(true).open(path)?;
             file.set_len(whole.bytes)?;
         }
         discard_witness(directory)
