@@ -107,7 +107,7 @@ kinds! {
     RoleChanged = "role_changed", Info;
     /// A stored setting of the cluster, a database or a role has changed.
     SettingChanged = "setting_changed", Info;
-    /// One of these two changes by a role that cannot create roles. It must not displace those of administrators.
+    /// An ordinary role has changed its password or a setting, which must not displace the events of administrators.
     ChangedByUser = "changed_by_user", Info;
 
     /// A node's queue was full, so some events are only in that node's log.

@@ -57,7 +57,8 @@ pub(crate) async fn ensure_certificate(
         format!(
             "{node} has {what} in {}, and cannot issue one without the other nodes ({error})\n\
              Run `pontoon node token` on the machine of a running node, and start this one with --join \
-             HOST:PORT of that node and --join-token TOKEN: it keeps its node id and its data.",
+             HOST:PORT of that node and --join-token TOKEN: it keeps its node id and its data.\n\
+             If the certificates of all nodes have expired, set their clocks back for one start.",
             directory.path().display()
         )
     })

@@ -84,6 +84,25 @@ impl AdmittedStatements {
 #[derive(Debug, Default)]
 pub struct Admission(Option<(u64, CancelHandle)>);
 
+impl Admission {
+    /// Waits for a new reservation if this one has lapsed or was never made. A statement that may have waited for
+    /// its client calls it before each batch, since the resident size does not show what that will need.
+    ///
+    /// # Errors
+    /// Those of [`admit`].
+    pub async fn renew(&mut self) -> Result<(), SqlError> {
+        let is_reserved = self.0.as_ref().is_some_and(|(number, _)| {
+            let admitted_at = ADMITTED.lock().running.get(number).copied();
+            admitted_at.is_some_and(|at| at.elapsed() < RESERVED_FOR)
+        });
+        if !is_reserved {
+            drop(std::mem::take(self));
+            *self = admit().await?;
+        }
+        Ok(())
+    }
+}
+
 impl Drop for Admission {
     fn drop(&mut self) {
         if let Some((number, statement)) = &self.0 {

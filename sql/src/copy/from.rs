@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use pontoon_base::admission::{Admission, admit};
+use pontoon_base::admission::Admission;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::interrupt::Interrupts;
 use pontoon_base::privileges::Privileges;
@@ -33,7 +33,7 @@ use crate::engine::run::Runner;
 /// Input beyond this size is converted on another thread, and this much is collected for it: several batches.
 const READ_AHEAD_BYTES: usize = 2 << 20;
 /// Input beyond this size makes COPY a long statement, which waits for memory.
-const LONG_BYTES: usize = 128 << 10;
+const LONG_BYTES: usize = 16 << 10;
 
 /// Receives COPY data.
 struct CopyIn {
@@ -56,7 +56,7 @@ struct CopyIn {
     is_long: bool,
     job: Option<Arc<ImportJob>>,
     /// From [`LONG_BYTES`] to the end.
-    admission: Option<Admission>,
+    admission: Admission,
 }
 
 impl CopyIn {
@@ -137,6 +137,7 @@ impl CopyIn {
         }
         let reads_ahead = self.reads_ahead();
         while self.reader.lock().unread_bytes() >= keeps_unread {
+            self.wait_for_memory().await?;
             let batch = match self.ready.take() {
                 None => self.reader.lock().next_full_batch()?,
                 ready => ready,
@@ -152,6 +153,13 @@ impl CopyIn {
         Ok(())
     }
 
+    async fn wait_for_memory(&mut self) -> Result<(), SqlError> {
+        match self.bytes > LONG_BYTES {
+            true => self.interrupts.run(Box::pin(self.admission.renew())).await,
+            false => Ok(()),
+        }
+    }
+
     fn reads_ahead(&self) -> bool {
         self.bytes >= READ_AHEAD_BYTES
             && self.writer.is_none()
@@ -161,9 +169,7 @@ impl CopyIn {
     async fn consume_chunk(&mut self, chunk: &[u8]) -> Result<(), SqlError> {
         self.interrupts.check()?;
         self.bytes += chunk.len();
-        if self.bytes > LONG_BYTES && self.admission.is_none() {
-            self.admission = Some(self.interrupts.run(Box::pin(admit())).await?);
-        }
+        self.wait_for_memory().await?;
         self.reader.lock().push(Some(chunk))?;
         let keeps_unread = if self.reads_ahead() {
             READ_AHEAD_BYTES
@@ -420,6 +426,6 @@ pub(crate) fn copy_in(
         writer,
         is_long,
         job,
-        admission: None,
+        admission: Admission::default(),
     })))
 }

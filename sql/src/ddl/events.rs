@@ -28,14 +28,20 @@ pub(super) async fn record_changes(
     [old, new]: [&CatalogSnapshot; 2],
     changed: &BTreeSet<ObjectId>,
 ) -> Result<(), SqlError> {
-    for (kind, mut message) in changed.iter().flat_map(|id| changes_of(*id, old, new)) {
+    let of_object = |id: &ObjectId| {
+        let groups = |catalog: &CatalogSnapshot| Some(catalog.roles.get(id.1)?.member_of.clone());
+        let grants = id.0 == RowKind::Role && groups(old) != groups(new);
+        let changes = changes_of(*id, old, new).into_iter();
+        changes.map(move |(kind, message)| (kind, message, grants))
+    };
+    for (kind, mut message, grants) in changed.iter().flat_map(of_object) {
         let identity = &runner.values.identity;
         let (current, session) = (identity.current(), identity.session.0);
         if current != session {
             message += &format!(", in a session of \"{}\"", old.roles.name_of(session));
         }
         let administers = |role: &RoleDesc| role.is_superuser || role.creates_roles;
-        let kind = match old.roles.get(current).is_none_or(administers) {
+        let kind = match grants || old.roles.get(current).is_none_or(administers) {
             true => kind,
             false => EventKind::ChangedByUser,
         };

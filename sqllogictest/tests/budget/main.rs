@@ -147,6 +147,19 @@ fn long_statements_and_temporary_tables_of_many_sessions_take_turns() {
 }
 
 #[test]
+fn many_loads_of_short_rows_take_turns() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = start(folder.path());
+    run(&mut connect(&node), "CREATE TABLE t (n int)");
+    let data = "1\n".repeat(30_000);
+    in_sessions(&node, 80, |client, _| {
+        let copy = client.simple_with_copy("COPY t FROM STDIN", Some(data.as_bytes()));
+        assert_eq!(copy.unwrap()[0].affected(), 30_000);
+    });
+    assert_within_budget(&node, "80 loads of 60 KB");
+}
+
+#[test]
 fn many_sorts_at_once_take_turns() {
     let folder = tempfile::tempdir().unwrap();
     let node = start(folder.path());

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use pontoon_base::error::SqlError;
+use pontoon_base::error::{SqlError, SqlState};
 use pontoon_catalog::desc::{CatalogSnapshot, RelationKind, TableDesc};
 use pontoon_catalog::names;
 use pontoon_exec::ExecContext;
@@ -91,7 +91,10 @@ fn has_rows(table: &TableDesc) -> bool {
 /// Whether a failure lies in the rows or their definitions, rather than in the store or its resources.
 pub(crate) fn is_violation(error: &SqlError) -> bool {
     let classes = [b"40", b"53", b"57", b"58"];
-    error.is_raised()
+    // A user's function can raise any state, and ask for any amount of memory.
+    let is_in_function = error.state == SqlState::OUT_OF_MEMORY && error.context.is_some();
+    is_in_function
+        || error.is_raised()
         || !classes
             .iter()
             .any(|class| error.state.0.starts_with(*class))
