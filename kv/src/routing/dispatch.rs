@@ -258,15 +258,19 @@ impl Router {
             return;
         };
         let route = route.clone();
-        self.runtime.spawn(async move {
-            let until = router.runtime.monotonic() + BEST_EFFORT_TIMEOUT;
-            while let Err(PeerError::Refused(Refusal::NotLeader(_))) =
-                router.attempt(&route, &request, BEST_EFFORT_TIMEOUT).await
-                && router.runtime.monotonic() < until
-            {
-                router.runtime.sleep(RETRY_DELAY).await;
-            }
-        });
+        self.runtime
+            .spawn(async move { router.send_best_effort(&route, &request).await });
+    }
+
+    /// Sends a request whose failure does no lasting harm, and waits for a short time at most.
+    pub(crate) async fn send_best_effort(&self, route: &Route, request: &Request) {
+        let until = self.runtime.monotonic() + BEST_EFFORT_TIMEOUT;
+        while let Err(PeerError::Refused(Refusal::NotLeader(_))) =
+            self.attempt(route, request, BEST_EFFORT_TIMEOUT).await
+            && self.runtime.monotonic() < until
+        {
+            self.runtime.sleep(RETRY_DELAY).await;
+        }
     }
 
     /// Makes one local or remote attempt; `time_limit` bounds the wait for an election or a remote response.

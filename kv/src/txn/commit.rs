@@ -115,6 +115,7 @@ impl Txn {
             locks.put_into(&mut self.inner.state.lock());
         } else if committed.is_ok() {
             self.publish_row_changes();
+            locks.release_and_wait().await;
         }
         committed
     }
@@ -369,10 +370,13 @@ impl Txn {
 
     /// Discards the writes and releases the locks.
     pub fn rollback(&self) {
+        drop(self.end_for_rollback());
+    }
+
+    /// Discards the writes, and returns the locks.
+    pub(super) fn end_for_rollback(&self) -> HeldLocks<'_> {
         let mut state = self.inner.state.lock();
         state.end();
-        let locks = HeldLocks::take(&self.inner, &mut state);
-        drop(state);
-        drop(locks);
+        HeldLocks::take(&self.inner, &mut state)
     }
 }

@@ -192,13 +192,20 @@ impl Txn {
         strength: LockStrength,
         wait: LockWait,
     ) -> Result<(Timestamp, Vec<LockedRow>), Error> {
-        let read = {
+        debug_assert!(
+            self.pinned_read.is_none(),
+            "a snapshot handle does not lock"
+        );
+        let (read, has_undone) = {
             let state = self.inner.state.lock();
             if state.finished {
                 return Err(Error::Finished);
             }
-            state.read
+            (state.read, state.remote_locks.has_undone())
         };
+        if has_undone {
+            Box::pin(self.release_undone_locks()).await;
+        }
         let policy = LockPolicy { strength, wait };
         let sorted;
         let keys = if keys.is_sorted() {
@@ -253,8 +260,10 @@ impl Txn {
 
     /// The row's newest version; `None` unless a prefetch has locked the row with at least `strength`.
     fn prefetched_lock(&self, key: &Key, strength: LockStrength) -> Option<NewestVersion> {
-        let written = self.inner.state.lock().prefetched.take_lock(key, strength);
-        written.map(NewestVersion::found)
+        let mut state = self.inner.state.lock();
+        let written = state.prefetched.take_lock(key, strength)?;
+        state.remote_locks.note(key);
+        Some(NewestVersion::found(written))
     }
 
     /// Moves the read timestamp if one of the rows that were locked is newer.
@@ -490,6 +499,7 @@ impl Txn {
             for (key, locked) in left.drain(..locked.len().min(left.len())).zip(locked) {
                 if let Locked::Yes(written) = locked {
                     let newest = written.map_or(NewestVersion::Unknown, NewestVersion::found);
+                    self.inner.state.lock().remote_locks.note(&key);
                     held.push((key, newest));
                 }
             }

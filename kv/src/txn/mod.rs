@@ -14,6 +14,7 @@
 //! * `backlog`: delays large transactions while compaction is behind.
 //! * `bulk`: checks and buffers batches of writes.
 //! * `spill`: moves writes to files. `run`: one such file. `newest`: a merge that keeps each key's newest entry.
+//! * `remote_locks`: releases row locks on other nodes before a rollback or a commit answers.
 //! * `write_memory`: the limits that all write buffers and all large commits of a node share.
 //! * `read`: performs reads. `reads`: the read set. `many`: multi-key reads. `probe`: health checks.
 //! * `close_parked_scans`: the task that closes the snapshots of long scans, which hold memory.
@@ -64,6 +65,7 @@ mod probe;
 mod read;
 mod reads;
 mod references;
+mod remote_locks;
 mod request_stats;
 mod row_changes;
 mod row_ids;

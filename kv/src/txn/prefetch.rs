@@ -52,6 +52,11 @@ impl Prefetched {
         (held >= strength).then_some(written)
     }
 
+    /// Has later statements request their locks again.
+    pub(super) fn forget_locks(&mut self) {
+        self.locked.clear();
+    }
+
     /// Caches `rows`, read at `read`. `weakest` is the weakest lock strength in the request, if it had locks.
     fn note(&mut self, read: Timestamp, weakest: Option<LockStrength>, rows: Vec<PrefetchedRow>) {
         if self.read != read || self.values.len() > ROWS_MAX {
@@ -102,7 +107,8 @@ impl Txn {
     /// Whether `key` has a buffered write or a cached value, so that reading it needs no request.
     fn is_known(&self, key: &Key) -> bool {
         let state = self.inner.state.lock();
-        !matches!(self.own_write(&state, key), Ok(None)) || state.known(key).is_some()
+        !matches!(self.own_write(&state, key), Ok(None))
+            || state.known(key, self.read_at(&state)).is_some()
     }
 
     /// Builds the request from the rows in `span` that are worth prefetching.
@@ -115,11 +121,11 @@ impl Txn {
         // At READ COMMITTED later statements read at a newer timestamp, so only their locks are useful.
         let is_read_committed = self.inner.options.isolation == IsolationLevel::ReadCommitted;
         let state = self.inner.state.lock();
-        let mut seen = BTreeSet::from([first.key.clone()]);
+        let (at, mut seen) = (self.read_at(&state), BTreeSet::from([first.key.clone()]));
         let mut rows = vec![first];
         for row in next {
             let key = &row.key;
-            let is_known = state.known(key).is_some()
+            let is_known = state.known(key, at).is_some()
                 || state.prefetched.locked.contains_key(key)
                 || !matches!(self.own_write(&state, key), Ok(None));
             let is_useful = span.contains(key) && (row.locks() || !is_read_committed) && !is_known;
@@ -130,7 +136,7 @@ impl Txn {
         PrefetchRequest {
             owner: self.owner(),
             rows,
-            at: state.read,
+            at,
         }
     }
 

@@ -38,7 +38,8 @@ impl Txn {
             if let Some(own) = self.own_write(&state, key)? {
                 return Ok(own.value);
             }
-            (state.read, state.known(key))
+            let read = self.read_at(&state);
+            (read, state.known(key, read))
         };
         let value = match known {
             Some(value) => value,
@@ -75,7 +76,7 @@ impl Txn {
             if own.is_some_and(|write| write.value.is_some()) {
                 return Ok(Some(self.inner.start));
             }
-            state.read
+            self.read_at(&state)
         };
         let router = &self.inner.txn_context.router;
         let deadline = &router.deadline();
@@ -247,6 +248,7 @@ impl Txn {
         if state.finished {
             return Err(Error::Finished);
         }
+        let read = self.read_at(&state);
         let (mut own, mut known) = (
             Vec::with_capacity(keys.len()),
             Vec::with_capacity(keys.len()),
@@ -256,10 +258,10 @@ impl Txn {
             own.push(written.is_some());
             known.push(match written {
                 Some(own) => Some(own.value),
-                None => state.known(key),
+                None => state.known(key, read),
             });
         }
-        Ok((state.read, own, known))
+        Ok((read, own, known))
     }
 
     /// Adds keys to the read set, except those flagged in `own`: they have a buffered write, so the write
@@ -296,7 +298,7 @@ impl Txn {
     pub fn scan(&self, span: Span, options: ScanOptions) -> Scan {
         let (read, view) = {
             let mut state = self.inner.state.lock();
-            (state.read, self.own_writes(&mut state, &span))
+            (self.read_at(&state), self.own_writes(&mut state, &span))
         };
         Scan::new(self.clone(), read, view, span, &options)
     }
@@ -347,7 +349,7 @@ impl Txn {
         }
         let replica = self.inner.txn_context.router.local_replica_of(span)?;
         let leads = self.inner.txn_context.router.is_presumed_leader(&replica);
-        leads.then(|| replica.watch(span.clone(), state.read))
+        leads.then(|| replica.watch(span.clone(), self.read_at(&state)))
     }
 
     /// The sorted keys of `within` that this or another transaction has written since the initial scan of
@@ -358,7 +360,7 @@ impl Txn {
             if state.finished {
                 return Err(Error::Finished);
             }
-            (state.read, self.own_writes(&mut state, within))
+            (self.read_at(&state), self.own_writes(&mut state, within))
         };
         let txn_context = &self.inner.txn_context;
         let replica = txn_context.router.local_replica_of(within);

@@ -20,8 +20,6 @@
 //!
 //! Row locks make the second transaction wait instead of fail. Correctness does not depend on them.
 
-use std::sync::Arc;
-
 use futures::FutureExt;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -109,10 +107,9 @@ impl Txn {
     #[must_use]
     pub fn unvalidated(&self) -> Self {
         Self {
-            inner: Arc::clone(&self.inner),
-            visible_writes: self.visible_writes.clone(),
             is_validated: false,
             is_provisional: false,
+            ..self.clone()
         }
     }
 

@@ -16,7 +16,7 @@ use crate::keys::{Span, after};
 use crate::requests::{FollowerRead, ScanPage, ScanPages};
 use crate::routing::{PAGE_BYTES, Route, ScannedRows};
 use crate::timestamp::Timestamp;
-use crate::txn::api::{IsolationLevel, KvBatch, ScanOptions};
+use crate::txn::api::{KvBatch, ScanOptions};
 use crate::txn::buffer::WriteView;
 use crate::txn::parked::ParkedRows;
 use crate::txn::private::private_index;
@@ -57,15 +57,6 @@ pub struct Scan {
     done: bool,
     /// The span holds rows that only this session sees, such as those of a temporary table.
     is_private: bool,
-}
-
-impl Txn {
-    /// At READ COMMITTED, returns to the read timestamp of an earlier statement, for the later scans of its cursor.
-    pub fn resume_statement(&self, read: Timestamp) {
-        if self.inner.options.isolation == IsolationLevel::ReadCommitted {
-            self.inner.state.lock().read = read;
-        }
-    }
 }
 
 impl Scan {

@@ -26,6 +26,7 @@ use crate::txn::object_locks::LockedTableReads;
 use crate::txn::prefetch::Prefetched;
 use crate::txn::private::{PrivateBuffers, PrivateRows};
 use crate::txn::reads::ReadSet;
+use crate::txn::remote_locks::RemoteLocks;
 use crate::txn::request_stats::RequestCounters;
 use crate::txn::row_changes::RowChanges;
 use crate::txn::row_ids::UnusedRowIds;
@@ -42,6 +43,8 @@ pub(super) struct SavepointState {
     pub(super) private: PrivateRows,
     /// The length of [`State::locks`] at the savepoint.
     pub(super) locks: usize,
+    /// [`RemoteLocks::count`] at the savepoint.
+    pub(super) remote_locks: usize,
     /// [`ReadSet::covered_count`] at the savepoint.
     pub(super) covered_reads: usize,
     /// What the constraints of the writes since then have read, which a rollback makes irrelevant.
@@ -82,6 +85,7 @@ pub(super) struct State {
     pub(super) has_compressed_locks: bool,
     /// Ranges with remote leaders in which it may hold locks.
     pub(super) remote: Vec<Route>,
+    pub(super) remote_locks: RemoteLocks,
     pub(super) absent_keys: AbsentKeys,
     pub(super) prefetched: Prefetched,
     /// Keys referenced by foreign keys, whose rows are locked and whose removal the commit validates.
@@ -101,11 +105,11 @@ impl State {
         }
     }
 
-    /// The stored value of a key as of the read timestamp, if that is known.
-    pub(super) fn known(&self, key: &[u8]) -> KnownValue {
-        match self.absent_keys.holds(self.read, key) {
+    /// The stored value of a key as of `read`, if that is known.
+    pub(super) fn known(&self, key: &[u8], read: Timestamp) -> KnownValue {
+        match self.absent_keys.holds(read, key) {
             true => Some(None),
-            false => self.prefetched.value(self.read, key),
+            false => self.prefetched.value(read, key),
         }
     }
 
@@ -233,6 +237,19 @@ impl<'a> HeldLocks<'a> {
         if self.inner.holder == self.inner.start {
             self.remote.retain(|remote| remote.range() != range);
         }
+    }
+
+    /// Releases the locks, and waits for the leaders on other nodes. After a cancellation the drop tells them again.
+    pub(super) async fn release_and_wait(&mut self) {
+        if self.remote.is_empty() {
+            return;
+        }
+        let has_compressed = std::mem::take(&mut self.has_compressed);
+        let keys = std::mem::take(&mut self.keys);
+        self.inner.release_all(&keys, has_compressed, &[]);
+        let unlocks = self.remote.iter().map(|route| (route.clone(), Unlock::All));
+        Box::pin(self.inner.unlock_remote_now(unlocks.collect())).await;
+        self.remote.clear();
     }
 
     /// Transfers the locks to a transaction that has none yet.

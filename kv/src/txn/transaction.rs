@@ -26,6 +26,7 @@ use crate::txn::object_locks::LockedTableReads;
 use crate::txn::prefetch::Prefetched;
 use crate::txn::private::{PrivateBuffers, PrivateRows, private_index, private_write};
 use crate::txn::reads::ReadSet;
+use crate::txn::remote_locks::RemoteLocks;
 use crate::txn::request_stats::RequestCounters;
 use crate::txn::row_ids::UnusedRowIds;
 use crate::txn::state::{HeldLocks, Inner, SavepointState, State};
@@ -43,6 +44,8 @@ pub struct Txn {
     pub(super) inner: Arc<Inner>,
     /// The buffered writes that this handle sees; `None` for all.
     pub(super) visible_writes: Option<Arc<(WriteView, PrivateRows)>>,
+    /// The timestamp at which this handle reads; `None` for the transaction's.
+    pub(super) pinned_read: Option<Timestamp>,
     /// False exempts reads through this handle from validation; true leaves that to the transaction.
     pub(super) is_validated: bool,
     /// Reads through this handle go to [`State::provisional_reads`].
@@ -124,10 +127,12 @@ impl Txn {
         let mut old = self.inner.state.lock();
         old.end();
         HeldLocks::take(&self.inner, &mut old).put_into(inner.state.get_mut());
+        inner.state.get_mut().remote_locks = std::mem::take(&mut old.remote_locks);
         drop(old);
         Ok(Self {
             inner: Arc::new(inner),
             visible_writes: None,
+            pinned_read: None,
             is_validated: true,
             is_provisional: false,
         })
@@ -189,6 +194,7 @@ impl Txn {
             locks: Vec::new(),
             has_compressed_locks: false,
             remote: Vec::new(),
+            remote_locks: RemoteLocks::default(),
             absent_keys: AbsentKeys::default(),
             prefetched: Prefetched::default(),
             referenced: BTreeSet::new(),
@@ -213,6 +219,7 @@ impl Txn {
         Self {
             inner: Arc::new(inner),
             visible_writes: None,
+            pinned_read: None,
             is_validated: true,
             is_provisional: false,
         }
@@ -224,11 +231,32 @@ impl Txn {
         let mut state = self.inner.state.lock();
         let visible = (state.writes.view(), state.private.view());
         Self {
-            inner: Arc::clone(&self.inner),
             visible_writes: Some(Arc::new(visible)),
-            is_validated: self.is_validated,
-            is_provisional: self.is_provisional,
+            ..self.clone()
         }
+    }
+
+    /// A handle that goes on reading what this one reads now, whatever later statements write or see. It must
+    /// neither lock nor write.
+    ///
+    /// Only READ COMMITTED needs a timestamp of its own. At other levels the timestamp moves only if all reads
+    /// so far would be the same there.
+    pub fn with_snapshot(&self) -> Self {
+        let is_read_committed = self.inner.options.isolation == IsolationLevel::ReadCommitted;
+        let handle = match self.visible_writes {
+            Some(_) => self.clone(),
+            None => self.with_current_writes(),
+        };
+        Self {
+            pinned_read: is_read_committed.then(|| self.read_timestamp()),
+            ..handle
+        }
+    }
+
+    /// The timestamp at which this handle reads.
+    #[inline]
+    pub(super) fn read_at(&self, state: &State) -> Timestamp {
+        self.pinned_read.unwrap_or(state.read)
     }
 
     /// The buffered write of a key, as this handle sees it. An unwritten private key yields a deletion, so
@@ -262,7 +290,7 @@ impl Txn {
     /// The timestamp at which it reads.
     #[inline]
     pub fn read_timestamp(&self) -> Timestamp {
-        self.inner.state.lock().read
+        self.read_at(&self.inner.state.lock())
     }
 
     /// How it was opened.
@@ -368,7 +396,7 @@ impl Txn {
             return None;
         }
         Some(OracleReading {
-            at: state.read,
+            at: self.read_at(&state),
             catalog_changed_at: state.catalog_changed_at,
         })
     }
@@ -504,8 +532,10 @@ impl Txn {
         let id = state.next_savepoint;
         let (writes, locks) = (state.writes.view(), state.locks.len());
         let (private, covered_reads) = (state.private.view(), state.reads.covered_count());
+        let remote_locks = state.remote_locks.count();
         state.savepoints.push(SavepointState {
             id,
+            remote_locks,
             writes,
             private,
             locks,
@@ -516,7 +546,8 @@ impl Txn {
     }
 
     /// Undoes all writes since the savepoint, which stays usable, and releases the locks taken since.
-    /// Compressed (bulk) row locks and locks at remote leaders stay until the transaction ends.
+    /// [`Self::release_undone_locks`] completes that at remote leaders. Compressed (bulk) row locks stay until the
+    /// transaction ends.
     pub fn rollback_to(&self, savepoint: Savepoint) -> Result<(), Error> {
         let mut guard = self.inner.state.lock();
         let state = &mut *guard;
@@ -535,6 +566,9 @@ impl Txn {
         state.announced.clear();
         state.locked_table_reads.roll_back_to(savepoint);
         let released = state.locks.split_off(saved.locks.min(state.locks.len()));
+        state
+            .remote_locks
+            .roll_back_to(saved.remote_locks, &state.locks);
         state.undo_events(savepoint);
         drop(guard);
         self.inner.release(&released);

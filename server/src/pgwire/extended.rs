@@ -188,6 +188,7 @@ impl<S: Stream> Connection<S> {
         if self.session.wants_prefetch() {
             self.queue_prefetch(name);
         }
+        let is_last = frames::is_sync_next(&self.io.input);
         let outcome = {
             let Self {
                 io,
@@ -195,7 +196,8 @@ impl<S: Stream> Connection<S> {
                 cancel,
                 ..
             } = self;
-            io.run_cancellable(cancel, session.execute(name)).await?
+            io.run_cancellable(cancel, session.execute(name, is_last))
+                .await?
         };
         let tag = match outcome {
             Outcome::Rows {

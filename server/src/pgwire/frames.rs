@@ -132,6 +132,19 @@ pub(crate) fn peek(input: &[u8]) -> Option<u8> {
     }
 }
 
+/// Whether `input` begins with a Sync, or has only Close and Flush before one.
+pub(crate) fn is_sync_next(mut input: &[u8]) -> bool {
+    while let Ok(Some(n)) = frame_bytes(input)
+        && let Some((frame, rest)) = input.split_at_checked(n)
+    {
+        match frame.first() {
+            Some(b'C' | b'H') => input = rest,
+            kind => return kind == Some(&b'S'),
+        }
+    }
+    false
+}
+
 /// Pipeline lookahead: the complete, short Bind frames at the start of `input`. Skips Close, Describe,
 /// Execute and Flush, and stops at any other frame.
 pub(crate) fn pipelined_binds(input: &[u8]) -> Vec<Frame> {

@@ -162,6 +162,9 @@ impl<'a> Binder<'a> {
 
     /// Makes the variables of a function visible to its statement.
     pub fn set_variables(&mut self, variables: Option<Arc<Variables>>) {
+        if variables.as_ref().is_some_and(|all| all.is_in_bound_body) {
+            self.text = self.text.body(true);
+        }
         self.variables = variables;
     }
 

@@ -90,8 +90,14 @@ impl ExecContext {
         self.changes_to_check = is_checked.then(Arc::default);
     }
 
+    /// What the statement's queries read, for a result that later statements of the transaction outlive.
+    pub(crate) fn snapshot(&self) -> Txn {
+        self.reader.as_ref().unwrap_or(&self.txn).with_snapshot()
+    }
+
     /// This context with the rights of a role, for the code of a table that it owns.
-    pub(crate) fn acting_as(&self, role: Oid) -> Self {
+    #[must_use]
+    pub fn acting_as(&self, role: Oid) -> Self {
         let eval = self
             .eval
             .writes()
@@ -205,6 +211,8 @@ pub struct BoundCheck {
     pub condition: Expr,
     /// For the constraints of a domain, the position of its column.
     pub column: Option<usize>,
+    /// The user-defined functions and operators of the condition, which the writing role must be able to execute.
+    pub(crate) functions: Vec<Oid>,
 }
 
 /// Cached state derived from one version of a table.

@@ -5,7 +5,6 @@ use futures::future::{BoxFuture, Either, select};
 use futures::{FutureExt, StreamExt};
 use pontoon_base::error::SqlError;
 use pontoon_base::scheduling;
-use pontoon_kv::{Timestamp, Txn};
 use pontoon_plan::result::{RowBatch, RowSource};
 
 use crate::context::ExecContext;
@@ -20,8 +19,6 @@ struct OnDemandRows {
     /// Owns the pipeline and answers `requests`. `None` after an error or a cancel in the middle of a row.
     producer: Option<BoxFuture<'static, Result<(), SqlError>>>,
     requests: mpsc::UnboundedSender<RowRequest>,
-    txn: Txn,
-    read_at: Timestamp,
 }
 
 /// The rows of a query, in the snapshot of the current statement and without the transaction's later writes.
@@ -30,9 +27,9 @@ pub fn rows_on_demand(
     mut cx: ExecContext,
 ) -> Result<Box<dyn RowSource>, SqlError> {
     executable.check_runnable(&cx.catalog, &*cx.eval)?;
-    let ((plan, wanted), txn) = (executable.plan(&cx)?, cx.txn.clone());
+    let (plan, wanted) = executable.plan(&cx)?;
     // A query starts again if it loses a fragment.
-    (cx.reader, cx.distribute) = (Some(txn.with_current_writes()), false);
+    (cx.reader, cx.distribute) = (Some(cx.snapshot()), false);
     // At most one request waits.
     let (requests, mut received) = mpsc::unbounded::<RowRequest>();
     let producer = async move {
@@ -48,8 +45,6 @@ pub fn rows_on_demand(
     Ok(Box::new(OnDemandRows {
         producer: Some(producer.boxed()),
         requests,
-        read_at: txn.read_timestamp(),
-        txn,
     }))
 }
 
@@ -66,11 +61,7 @@ impl RowSource for OnDemandRows {
                 .unbounded_send(request)
                 .map_err(|_| has_failed())?;
             scheduling::move_to_pool().await;
-            let latest = self.txn.read_timestamp();
-            self.txn.resume_statement(self.read_at);
-            let first = select(producer, answer).await;
-            self.txn.resume_statement(latest);
-            match first {
+            match select(producer, answer).await {
                 Either::Left((ended, _)) => ended.map(|()| None),
                 Either::Right((rows, producer)) => {
                     self.producer = Some(producer);

@@ -66,7 +66,7 @@ pub fn is_worth_vectorizing(plan: &Plan) -> bool {
             is_short: true,
             ..
         } if works_by_row(input) => false,
-        _ if limits_volatile_calls(plan) => false,
+        _ if plan.is_interleaved || limits_volatile_calls(plan) => false,
         Op::Join {
             lateral: true,
             left,
@@ -146,7 +146,8 @@ pub async fn run(
     let columns = Arc::clone(&query.output);
     // A lock may force a statement retry, so no row is sent before all are locked.
     if runs_on_datafusion(&plan, &cx) && !query.takes_locks {
-        let executor = Executor::new(cx.clone());
+        let reader = Some(cx.snapshot());
+        let executor = Executor::new(ExecContext { reader, ..cx });
         let source = vector::stream(&executor, &plan, &wanted).await?;
         return Ok(Outcome::Rows {
             columns,

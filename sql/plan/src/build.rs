@@ -10,7 +10,7 @@ use pontoon_types::Datum;
 use crate::access::{ScannedTable, catalog_key};
 use crate::node::{Op, Plan};
 use crate::planner::{Goal, Planner};
-use crate::rules::{claims, pushdown};
+use crate::rules::{claims, early_end, guards, pushdown};
 use crate::{cost, free};
 
 /// The guessed rows of a catalog table with and without a key, and of the result of an earlier step.
@@ -111,7 +111,8 @@ impl Planner<'_> {
                     | Rel::CteRef { .. } => self.source(rel, &above),
                     _ => self.operator(rel, below, goal)?,
                 };
-                Some(self.filter(plan, above))
+                (above.is_empty() || guards::may_sort_early(&plan, goal.order))
+                    .then(|| self.filter(plan, above))
             }
         })
     }
@@ -254,7 +255,10 @@ impl Planner<'_> {
                 let mut input = self
                     .limit(input, false)
                     .unwrap_or_else(|| self.build(input, below, goal.rows));
-                claims::mark_candidates(&mut input, locks);
+                // Without a limit the result depends on every row that the search passes over.
+                if matches!(input.op, Op::Limit { .. }) || goal.rows.is_some() {
+                    claims::mark_candidates(&mut input, locks);
+                }
                 let rows = input.rows;
                 input.below(rows, |input| Op::Lock {
                     input,
@@ -414,6 +418,9 @@ impl Planner<'_> {
         else {
             return None;
         };
+        if let Some(body) = early_end::within_its_reader(rel) {
+            return self.build_for(&body, below, goal);
+        }
         let may_be_batched = recursive.is_none() && !self.is_repeated && !free::has_effects(query);
         let query = Box::new(with_columns(
             self.build(query, Vec::new(), None),

@@ -188,6 +188,7 @@ impl Plan {
             rows,
             id: 0,
             subplans: Vec::new(),
+            is_interleaved: false,
         }
     }
 

@@ -15,7 +15,7 @@ use crate::environment::Environment;
 use crate::guard::Guard;
 use crate::node::{Access, Op, Plan, SubPlan};
 use crate::planner::Planner;
-use crate::rules::{empty, volatile_order};
+use crate::rules::{call_order, empty, guards, volatile_order};
 use crate::{free, prune};
 
 static NEXT_OPERATOR_ID: AtomicU64 = AtomicU64::new(1);
@@ -89,11 +89,13 @@ impl Planner<'_> {
         empty::remove_empty_joins(plan);
         prune::prune(plan, &free::ids(wanted));
         self.complete(plan);
+        call_order::mark_interleaved(plan);
     }
 
     /// Numbers the operators, plans their subqueries, and makes scans index-only where that is possible.
     fn complete(&mut self, plan: &mut Plan) {
         volatile_order::sort_before_calls(plan);
+        guards::order_conditions(plan);
         plan.id = NEXT_OPERATOR_ID.fetch_add(1, Ordering::Relaxed);
         let mut queries = Vec::new();
         prune::for_each_expr(plan, &mut |expr| free::subqueries(expr, &mut queries));

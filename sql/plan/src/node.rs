@@ -30,6 +30,8 @@ pub struct Plan {
     pub id: u64,
     /// The plans of the subqueries in its own expressions.
     pub subplans: Vec<Arc<SubPlan>>,
+    /// Its calls alternate with those of its inputs, so the row engine runs it on one row at a time.
+    pub is_interleaved: bool,
 }
 
 /// Estimated microseconds.
@@ -66,6 +68,7 @@ impl Clone for Plan {
             cost: self.cost,
             id: self.id,
             subplans: self.subplans.clone(),
+            is_interleaved: self.is_interleaved,
         }
     }
 }

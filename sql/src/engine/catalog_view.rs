@@ -203,7 +203,13 @@ impl SharedSession {
                     .iter()
                     .filter(|index| has(committed, index) && !has(old, index)),
             );
-            if old.storage != table.storage || (used.is_write && !built.is_empty()) {
+            let children = &committed.inheritance.children;
+            let has_lost_child =
+                (old.inheritance.children.iter()).any(|own| !children.contains(own));
+            if old.storage != table.storage
+                || has_lost_child
+                || (used.is_write && !built.is_empty())
+            {
                 return Err(schema_conflict());
             }
             if !built.is_empty() {

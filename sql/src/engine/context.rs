@@ -12,6 +12,7 @@ use pontoon_base::interrupt::{CancelHandle, Interrupts};
 use pontoon_catalog::CatalogCache;
 use pontoon_catalog::desc::{CatalogSnapshot, SequenceDesc};
 use pontoon_catalog::relations::temporary::TEMPORARY;
+use pontoon_catalog::settings::ignored::notice_of_assignment;
 use pontoon_catalog::settings::modes::DeclaredModes;
 use pontoon_catalog::settings::values::{SavedSettings, SettingValues, Settings};
 use pontoon_catalog::settings::variables::check_settable;
@@ -188,6 +189,13 @@ impl SharedSession {
                 Some(Xoroshiro128StarStar::seed_from_u64(scaled.cast_unsigned()));
         }
         Ok(())
+    }
+
+    /// Tells the client if a variable that it has just set has no effect.
+    pub(crate) fn note_assignment(&self, name: &str, value: Option<&str>) {
+        if let Some(notice) = value.and_then(|value| notice_of_assignment(name, value)) {
+            self.notice(notice);
+        }
     }
 
     /// Queues a notice or warning for the client, subject to `client_min_messages`.

@@ -54,6 +54,7 @@ impl StatementContext {
             check_settable(name, self.catalog.rights(owner).is_superuser())?;
         }
         self.assign(name, value, local)?;
+        self.shared.note_assignment(name, value);
         self.settings_changed.set();
         Ok(())
     }

@@ -166,6 +166,7 @@ impl Routine {
             conflict: self.program.settings.conflict,
             tables: self.tables.clone(),
             constants: None,
+            is_in_bound_body: self.function.bound_body.is_some(),
             collation: self.collation,
         }
     }

@@ -399,7 +399,7 @@ impl Session {
         let effects = Arc::new(Mutex::new(tx.call_effects()?));
         let effects = Arc::clone(tx.cursor_effects.get_or_insert(effects));
         runner.functions = Some(Arc::new(Caller {
-            reader: Some(runner.txn.with_current_writes()),
+            reader: Some(runner.txn.with_snapshot()),
             has_open_readers: true,
             effects: Some(effects),
             nesting: Nesting {
@@ -440,9 +440,14 @@ impl Session {
         let effects = (calls == FunctionCalls::Volatile)
             .then(|| self.transaction().call_effects())
             .transpose()?;
+        // With volatile calls the statement itself reads through it, and may lock. Its rows do not outlive it.
+        let reader = match effects {
+            Some(_) => runner.txn.with_current_writes(),
+            None => runner.txn.with_snapshot(),
+        };
         let caller = Arc::new(Caller {
             nesting,
-            reader: Some(runner.txn.with_current_writes()),
+            reader: Some(reader),
             has_open_readers: self.has_open_readers,
             effects: effects.map(|effects| Arc::new(Mutex::new(effects))),
         });

@@ -315,7 +315,7 @@ impl Session {
                 Some(rest.source)
             }
             None if portal.is_started() => None,
-            None => match self.try_execute(name).await? {
+            None => match self.try_execute(name, false).await? {
                 Outcome::Rows { source, .. } => Some(source),
                 _ => None,
             },

@@ -344,11 +344,16 @@ impl Session {
     }
 
     /// Execute: starts a portal, once. If it reaches a row limit, the server hands the rest of the result to
-    /// [`Self::suspend_portal`].
-    pub async fn execute(&mut self, portal: &str) -> Result<Outcome, SqlError> {
+    /// [`Self::suspend_portal`]. `is_last` says that Sync follows, and so ends an implicit transaction.
+    pub async fn execute(&mut self, portal: &str, is_last: bool) -> Result<Outcome, SqlError> {
         self.begin_command();
         let interrupts = self.interrupts();
-        let result = interrupts.scope(self.try_execute(portal)).await;
+        self.is_first_execute = self.is_before_first_statement();
+        let is_whole_txn = is_last && self.is_first_execute;
+        let result = interrupts
+            .scope(self.try_execute(portal, is_whole_txn))
+            .await;
+        self.is_first_execute = false;
         if result.is_err() {
             self.abort();
         }
@@ -385,6 +390,7 @@ impl Session {
     pub(super) fn try_execute<'a>(
         &'a mut self,
         name: &'a str,
+        is_whole_txn: bool,
     ) -> BoxFuture<'a, Result<Outcome, SqlError>> {
         Box::pin(async move {
             let Some(portal) = self.portals.get_mut(name) else {
@@ -413,9 +419,10 @@ impl Session {
             let work = StatementToRun::Prepared(prepared);
             if is_query_or_dml(&parsed.statement) {
                 self.check_not_failed(&parsed.statement)?;
-                return self.run_bound(&work, params, false).await;
+                return self.run_bound(&work, params, is_whole_txn).await;
             }
-            self.dispatch(&parsed.statement, work, params, false).await
+            self.dispatch(&parsed.statement, work, params, is_whole_txn)
+                .await
         })
     }
 

@@ -59,6 +59,7 @@ impl Session {
             conflict: NameConflict::Error,
             collation: None,
             constants: Some(values.into()),
+            is_in_bound_body: false,
         }));
         let change = SchemaChange::CreateTableAs(Box::new(CreateTableAs {
             query: sql.parsed.statement.clone(),

@@ -158,6 +158,8 @@ pub struct Session {
     pub(super) pipelined_statements: VecDeque<PipelinedStatement>,
     /// From the parsing of a long text to the end of its query string, or Sync.
     text_admission: Option<Admission>,
+    /// An Execute is running that has begun an implicit transaction. Its procedure may end that, whatever follows.
+    pub(super) is_first_execute: bool,
     /// Runs the functions of a statement that cannot keep their effects.
     pub(super) caller: Arc<Caller>,
     /// The variables of a function, while a utility statement of it runs.
@@ -213,6 +215,7 @@ impl Session {
             conflicts_id: None,
             pipelined_statements: VecDeque::new(),
             text_admission: None,
+            is_first_execute: false,
         }
     }
 
@@ -268,11 +271,7 @@ impl Session {
             self.record_and_log_start(statement);
             self.text = Arc::clone(&statement.text);
             self.has_open_readers = self.has_open_portals(None);
-            let is_whole_txn = last
-                && self
-                    .transaction
-                    .as_ref()
-                    .is_none_or(|t| !t.block && t.statements == 0);
+            let is_whole_txn = last && self.is_before_first_statement();
             let recent = self.recent.of(statement);
             let work = recent.as_deref().map_or(
                 StatementToRun::Unprepared(&statement.statement),
@@ -296,6 +295,12 @@ impl Session {
             }
             result
         })
+    }
+
+    /// Whether the next statement is the first of an implicit transaction.
+    pub(super) fn is_before_first_statement(&self) -> bool {
+        let transaction = self.transaction.as_ref();
+        transaction.is_none_or(|tx| !tx.block && tx.statements == 0)
     }
 
     /// End of a query string, or Sync: commits an implicit transaction.

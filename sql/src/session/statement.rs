@@ -209,6 +209,7 @@ impl Session {
             }
             value => self.assign(name, value, set.local).await?,
         }
+        self.shared.note_assignment(name, value.as_deref());
         done("SET")
     }
 

@@ -198,7 +198,7 @@ impl Client {
             })
             .collect();
         self.0.bind("", "", values, &[]).await?;
-        let outcome = self.0.execute("").await?;
+        let outcome = self.0.execute("", false).await?;
         let out = self.drain(outcome, "").await?;
         self.0.finish().await?;
         Ok(out)
@@ -329,7 +329,8 @@ async fn variables() {
     .await;
     c.check(
         "BEGIN; SET LOCAL work_mem = '1GB'; SHOW work_mem; COMMIT; SHOW work_mem",
-        "BEGIN\nSET\n1GB\nSHOW\nCOMMIT\n4MB\nSHOW",
+        "BEGIN\nSET\n1GB\nSHOW\nCOMMIT\n4MB\nSHOW\n\
+         Notice: 00000 parameter \"work_mem\" has no effect in Pontoon",
     )
     .await;
     c.check(

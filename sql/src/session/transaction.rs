@@ -449,6 +449,9 @@ impl Session {
     pub(crate) async fn rollback_work(&mut self) {
         if let Some(mut tx) = self.transaction.take() {
             self.shared.end_rolled_back_transaction(&tx.settings);
+            if let Some(txn) = &tx.txn {
+                txn.rollback_and_wait().boxed().await;
+            }
             tx.roll_back();
         }
         self.release_advisory().await;
@@ -788,6 +791,9 @@ impl Session {
         (tx.failed, tx.replay_log) = (false, None);
         if let Some(number) = tx.savepoints.last().map(|entry| entry.number) {
             self.close_cursors_after(number);
+        }
+        if let Some(txn) = &self.transaction().txn {
+            txn.release_undone_locks().await;
         }
         advisory::unlock(locks).boxed().await;
         shared.locks.roll_back_to(object_locks).boxed().await

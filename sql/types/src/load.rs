@@ -9,7 +9,7 @@ use crate::geometry::is_geometric;
 use crate::oid::Oid;
 use crate::other::has_spelling;
 use crate::registry::{
-    Cast, CastContext, CastMethod, Comparison, Function, FunctionBody, Operator, TypeInfo,
+    Cast, CastContext, CastMethod, Comparison, Effect, Function, FunctionBody, Operator, TypeInfo,
     Volatility,
 };
 
@@ -81,6 +81,7 @@ pub static SUPPORT_FUNCTIONS: LazyLock<Vec<Function>> = LazyLock::new(|| {
             strict: strict == "t",
             volatility: volatility_of(volatility),
             is_long: false,
+            effect: Effect::None,
             body: FunctionBody::Scalar {
                 eval: |_, _| Err(SqlError::internal("a support function is called")),
                 vector: None,
@@ -426,6 +427,7 @@ fn load_functions() -> Vec<&'static Function> {
             strict: strict == "t",
             volatility: volatility_of(volatility),
             is_long: is_long(name, args),
+            effect: effect_of(name, volatility_of(volatility)),
             body,
         }));
     }
@@ -494,5 +496,31 @@ fn is_long(name: &str, args: &[Oid]) -> bool {
         "crypt" | "xmlexists" | "xpath" | "xpath_exists" => true,
         "exp" | "ln" | "log" | "pow" | "power" | "round" | "sqrt" => args.contains(&Oid::NUMERIC),
         _ => name.contains("regex") || name == "substring" && *args == [Oid::TEXT, Oid::TEXT],
+    }
+}
+
+/// pg_proc does not tell a volatile function that changes something from one that only observes.
+fn effect_of(name: &str, volatility: Volatility) -> Effect {
+    const CHANGING: [&str; 11] = [
+        "pontoon_call",
+        "set",
+        "pg_advisory_",
+        "pg_try_advisory_",
+        "pg_notify",
+        "pg_sleep",
+        "lo_",
+        "loread",
+        "lowrite",
+        "query_to_xml",
+        "cursor_to_xml",
+    ];
+    match (name, volatility) {
+        ("nextval" | "currval" | "lastval" | "setval", _) => Effect::UsesSequence,
+        (_, Volatility::Volatile) if CHANGING.iter().any(|start| name.starts_with(start)) => {
+            Effect::Changes
+        }
+        (_, Volatility::Volatile)
+        | ("current_setting" | "pontoon_call" | "pontoon_call_set", _) => Effect::Observes,
+        _ => Effect::None,
     }
 }

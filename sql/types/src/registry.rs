@@ -56,6 +56,19 @@ pub enum Volatility {
     Volatile,
 }
 
+/// How a call and the other calls of its statement can tell in which order they run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Effect {
+    /// They cannot.
+    None,
+    /// Its result may show what another call has changed.
+    Observes,
+    /// It moves or reads the sequence that its first argument names, or else any.
+    UsesSequence,
+    /// It may change anything that another call observes.
+    Changes,
+}
+
 /// The body of a scalar function on single values.
 pub type ScalarFn = fn(&dyn EvalContext, &[Datum]) -> Result<Datum, SqlError>;
 
@@ -160,6 +173,8 @@ pub struct Function {
     pub volatility: Volatility,
     /// Whether a single call on short arguments may run long, by building large values or by searching.
     pub is_long: bool,
+    /// Whether the order of its calls among others matters.
+    pub effect: Effect,
     /// Its body.
     pub body: FunctionBody,
 }

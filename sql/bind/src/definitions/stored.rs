@@ -11,7 +11,7 @@ use pontoon_catalog::access::rights::Rights;
 use pontoon_catalog::access::securable::Securable;
 use pontoon_catalog::desc::{ColumnDesc, TableDesc};
 use pontoon_catalog::stored_sql::column_reference::{column_reference, field_reference};
-use pontoon_catalog::types::function::functions_in;
+use pontoon_types::defined::user_function::CallSignature;
 use pontoon_types::{Datum, Oid, PgType};
 use sqlparser::ast::{Expr as Ast, Value};
 
@@ -86,30 +86,37 @@ pub fn are_equivalent(cx: &BindContext<'_>, texts: [&str; 2], columns: &[ColumnD
 
 /// Fails unless a role may execute the functions that an expression calls.
 pub fn check_calls(e: &Expr, rights: &Rights<'_>) -> Result<(), SqlError> {
-    let mut pending = vec![e];
+    check_executable(&called_functions(e), rights)
+}
+
+/// Fails unless a role may execute these functions, or those of these operators.
+pub fn check_executable(functions: &[Oid], rights: &Rights<'_>) -> Result<(), SqlError> {
+    let all = &rights.catalog.functions;
+    for called in functions.iter().filter_map(|oid| all.get(oid)) {
+        let behind = called
+            .as_operator()
+            .map(|operator| all.get(&operator.function));
+        if let Some(function) = behind.unwrap_or(Some(called)) {
+            let function = Securable::Function(Arc::clone(function));
+            rights.check(&function, Privileges::EXECUTE)?;
+        }
+    }
+    Ok(())
+}
+
+/// The user-defined functions and operators that an expression calls.
+pub fn called_functions(e: &Expr) -> Vec<Oid> {
+    let (mut pending, mut called) = (vec![e], Vec::new());
     while let Some(e) = pending.pop() {
-        let called = match e {
-            Expr::Call { function, args, .. } => {
-                as_user_call(function, args).map(|(name, _)| format!("{name}("))
-            }
-            _ => None,
-        };
-        let called = called
-            .iter()
-            .flat_map(|name| functions_in(name))
-            .map(|(oid, _)| oid);
-        for function in called.filter_map(|oid| rights.catalog.functions.get(&oid)) {
-            let parts = function
-                .as_operator()
-                .and_then(|own| rights.catalog.functions.get(&own.function));
-            rights.check(
-                &Securable::Function(Arc::clone(parts.unwrap_or(function))),
-                Privileges::EXECUTE,
-            )?;
+        if let Expr::Call { function, args, .. } = e
+            && as_user_call(function, args).is_some()
+            && let Some(Expr::Const(signature, _)) = args.get(1)
+        {
+            called.extend(CallSignature::from_datum(signature, 0).map(|call| call.function));
         }
         e.for_each_child(&mut |child| pending.push(child));
     }
-    Ok(())
+    called
 }
 
 /// Binds a stored default, cast to its column's type.

@@ -19,6 +19,26 @@ const CASE_FUNCTIONS: [(&str, &str); 2] = [
     ("lower", "pontoon_icu_lower"),
     ("upper", "pontoon_icu_upper"),
 ];
+/// The functions of the operators that order texts.
+const COMPARISONS: [(&str, &str); 8] = [
+    ("text_lt", "<"),
+    ("text_le", "<="),
+    ("text_gt", ">"),
+    ("text_ge", ">="),
+    ("bpcharlt", "<"),
+    ("bpcharle", "<="),
+    ("bpchargt", ">"),
+    ("bpcharge", ">="),
+];
+/// Other functions that order texts, and know only byte order.
+const BYTE_ORDERED: [&str; 6] = [
+    "bttextcmp",
+    "bpcharcmp",
+    "text_larger",
+    "text_smaller",
+    "bpchar_larger",
+    "bpchar_smaller",
+];
 /// `min` and `max`, each with its variant for keys.
 const EXTREMES: [(&str, &str); 2] = [("min", "pontoon_min_key"), ("max", "pontoon_max_key")];
 
@@ -278,6 +298,25 @@ impl<'a> Binder<'a> {
             {
                 args.push(locale_argument(locale));
                 return self.internal_call(variant, args, ty);
+            }
+        }
+        let comparison = COMPARISONS.iter().find(|(name, _)| *name == function.name);
+        let is_byte_ordered = BYTE_ORDERED.contains(&function.name);
+        if (comparison.is_some() || is_byte_ordered || function.name == "width_bucket")
+            && let Some(locale) =
+                self.ordering_locale(self.derivation_of_all(&args), args.first())?
+        {
+            if is_byte_ordered {
+                let name = function.name;
+                return Err(SqlError::unsupported(format!(
+                    "{name}() under an ICU collation"
+                )));
+            }
+            let keys = args.into_iter().map(|arg| self.collation_key(arg, locale));
+            args = keys.collect::<Result<_, _>>()?;
+            if let Some((_, symbol)) = comparison {
+                let op = self.type_operator(symbol, Oid::BYTEA, 0)?;
+                return Ok(self.make_call(op.function, args, ty, op.comparison));
             }
         }
         Ok(self.make_call(function, args, ty, None))

@@ -576,6 +576,9 @@ impl Binder<'_> {
                 other => other.map(|_| Expr::Const(Datum::Null, PgType::new(Oid::UNKNOWN))),
             };
         };
+        if op.left == Oid::TID && super::collated::is_ordering(op) {
+            crate::scope::system_column::widen_ctid_bound(&mut args)?;
+        }
         let op = self.collate_operator(op, &mut args)?;
         Ok(self.make_call(op.function, args, ty, op.comparison))
     }

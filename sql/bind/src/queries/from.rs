@@ -646,13 +646,14 @@ impl Binder<'_> {
         })
     }
 
-    /// [`Self::in_other_text`] for SQL that is kept as it was written, such as a function's body. Its names
+    /// [`Self::in_other_text`] for a function's body, or a query in a string. Unless it `is_bound`, its names
     /// resolve as those of the statement do, also within a view.
-    pub(crate) fn in_written_text<T>(
+    pub(crate) fn in_body_text<T>(
         &mut self,
+        is_bound: bool,
         bind: impl FnOnce(&mut Self) -> Result<T, SqlError>,
     ) -> Result<T, SqlError> {
-        self.in_text(self.text.written(), |binder| {
+        self.in_text(self.text.body(is_bound), |binder| {
             binder.in_other_text(None, bind)
         })
     }

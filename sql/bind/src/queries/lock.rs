@@ -136,9 +136,11 @@ impl Binder<'_> {
             }
             let items = covered(clause, level)?;
             self.record_lock(id, clause, &items);
-            let strength = match clause.lock_type {
-                LockType::Share => LockStrength::Share,
-                LockType::Update => LockStrength::Update,
+            let strength = match (clause.lock_type, self.clauses.is_weak_lock(id)) {
+                (LockType::Share, true) => LockStrength::KeyShare,
+                (LockType::Share, false) => LockStrength::Share,
+                (LockType::Update, true) => LockStrength::NoKeyUpdate,
+                (LockType::Update, false) => LockStrength::Update,
             };
             let wait = match clause.nonblock {
                 None => LockWait::Wait(None),

@@ -192,7 +192,7 @@ impl Binder<'_> {
     fn query_rows(&mut self, sql: &str) -> Result<QueryRows, SqlError> {
         // A view stores the string as it is, so names in it are neither qualified nor required to be.
         let uses = self.uses.members().len();
-        let bound = self.in_written_text(|binder| {
+        let bound = self.in_body_text(false, |binder| {
             let query = pontoon_parse::parse_query(sql.trim_end().trim_end_matches(';'))?;
             let query = binder.clauses.open(&query);
             binder.bind_query(query, None, true)

@@ -234,6 +234,13 @@ impl Binder<'_> {
         self.require(None, Protected::Function(Arc::clone(function)), None);
     }
 
+    /// Requires that `role` may execute the function `oid`, if that is a user's.
+    pub(crate) fn require_execute_for(&mut self, role: Oid, oid: Oid) {
+        if let Some(function) = self.cx.catalog.functions.get(&oid) {
+            self.require(Some(role), Protected::Function(Arc::clone(function)), None);
+        }
+    }
+
     /// Requires SELECT on a relation that is scanned, or on the columns whose reads the result records.
     pub(crate) fn require_scan(&mut self, relation: &TableDesc) -> ColumnReads {
         let reads = ColumnReads::default();

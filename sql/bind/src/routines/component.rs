@@ -130,7 +130,8 @@ impl<'a> Binder<'a> {
             return Ok(value);
         }
         let inputs = Vec::from_iter(arguments.iter().map(|own| own.ty().oid));
-        let signature = function.signature_for(&inputs, result);
+        let mut signature = function.signature_for(&inputs, result);
+        signature.collation = self.collation_of_arguments(&arguments);
         let (function, args) = self.handed_over(UserCall {
             function: Arc::clone(function),
             arguments,

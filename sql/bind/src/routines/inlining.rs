@@ -283,7 +283,7 @@ impl Binder<'_> {
             arguments,
             depth,
         });
-        let value = self.in_written_text(bind);
+        let value = self.in_body_text(function.bound_body.is_some(), bind);
         self.inlining.calls.pop();
         if self.inlining.excludes_volatile_readers
             && function.volatility == 'v'

@@ -115,7 +115,8 @@ impl<'a> Binder<'a> {
         self.call_signature(operator, &operator.parameter_types, actual)
     }
 
-    fn operator_call(&mut self, call: UserCall) -> Result<Expr, SqlError> {
+    fn operator_call(&mut self, mut call: UserCall) -> Result<Expr, SqlError> {
+        call.signature.collation = self.collation_of_arguments(&call.arguments);
         let ty = self.base_type(call.signature.result);
         let (function, args) = self.handed_over(call)?;
         Ok(self.make_call(function, args, ty, None))

@@ -288,11 +288,7 @@ impl<'a> Binder<'a> {
             }
         }
         let mut signature = CallSignature {
-            collation: self
-                .derivation_of_all(&*args)
-                .resolved(self.cx.catalog, "")
-                .ok()
-                .flatten(),
+            collation: self.collation_of_arguments(args),
             ..self.call_signature(found.function, &declared, &actual)?
         };
         self.keep_polymorphic_domain(&found, parts, &mut signature);
@@ -311,6 +307,12 @@ impl<'a> Binder<'a> {
             arguments,
             signature,
         }))
+    }
+
+    /// The collation that a function's variables get; `None` for the default, and if the arguments conflict.
+    pub(super) fn collation_of_arguments(&self, arguments: &[Expr]) -> Option<Oid> {
+        let derivation = self.derivation_of_all(arguments);
+        derivation.resolved(self.cx.catalog, "").ok().flatten()
     }
 
     /// Makes `anyelement` mean the domain that all polymorphic arguments have.
@@ -478,6 +480,12 @@ impl<'a> Binder<'a> {
             _ => ("", FunctionCalls::Stable),
         };
         self.uses.add_user_call(calls);
+        if let Some(aggregate) = function.as_aggregate() {
+            let parts = [aggregate.fold.step]
+                .into_iter()
+                .chain(aggregate.fold.finish);
+            parts.for_each(|part| self.require_execute_for(function.owner, part));
+        }
         let name = match (function.oid, function.as_operator()) {
             (Oid::INVALID, _) => function.body.clone(),
             (oid, Some(operator)) => {

@@ -80,6 +80,8 @@ pub struct Variables {
     pub collation: Option<Oid>,
     /// For a statement that takes no parameters, such as CREATE TABLE AS, their values.
     pub constants: Option<Arc<[Datum]>>,
+    /// The statement is of a `RETURN` or `BEGIN ATOMIC` body, whose names do not depend on the search path.
+    pub is_in_bound_body: bool,
 }
 
 /// The error for a field of a record variable that holds no row.
@@ -184,8 +186,7 @@ impl Binder<'_> {
 
     /// The variables that the current text sees. Views, policies and expanded functions see none.
     pub(crate) fn visible_variables(&self) -> Option<&Variables> {
-        self.variables()
-            .filter(|_| self.text.depth() == 0 && !self.text.is_stored())
+        self.variables().filter(|_| self.text.sees_variables())
     }
 
     /// The variable whose name starts at a position with the part `first`.

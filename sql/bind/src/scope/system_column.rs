@@ -55,6 +55,23 @@ pub(crate) fn check_age(function: &Function, args: &[Expr]) -> Result<(), SqlErr
     }
 }
 
+/// Makes the highest page of PostgreSQL cover all longer keys, if one operand of `<` or the like is a row's `ctid`.
+pub(crate) fn widen_ctid_bound(operands: &mut [Expr]) -> Result<(), SqlError> {
+    fn is_ctid(expr: &Expr) -> bool {
+        match expr {
+            Expr::Call { function, .. } => function.name == "pontoon_ctid",
+            Expr::Case { otherwise, .. } => otherwise.as_deref().is_some_and(is_ctid),
+            _ => false,
+        }
+    }
+    if operands.iter().any(is_ctid) {
+        for bound in operands.iter_mut().filter(|operand| !is_ctid(operand)) {
+            *bound = call("pontoon_ctid_bound", vec![bound.clone()], None)?;
+        }
+    }
+    Ok(())
+}
+
 /// A call of a built-in function whose name has one signature.
 fn call(name: &str, args: Vec<Expr>, comparison: Option<Comparison>) -> Result<Expr, SqlError> {
     let function = registry().sole_function(name)?;

@@ -12,6 +12,7 @@ pub(crate) struct TextOrigin {
     depth: usize,
     role: Option<Oid>,
     is_stored: bool,
+    is_bound_body: bool,
     names: Option<DefinedNames>,
 }
 
@@ -31,6 +32,11 @@ impl TextOrigin {
         self.is_stored
     }
 
+    /// Whether the text may name the variables of the statement's function.
+    pub(crate) fn sees_variables(&self) -> bool {
+        self.depth == 0 && (!self.is_stored || self.is_bound_body)
+    }
+
     /// Within a stored query, what its names stand for.
     pub(crate) fn names(&self) -> Option<&DefinedNames> {
         self.names.as_ref()
@@ -40,15 +46,18 @@ impl TextOrigin {
     pub(crate) fn stored(&self, names: Option<&DefinedNames>) -> Self {
         Self {
             is_stored: true,
+            is_bound_body: false,
             names: names.cloned(),
             ..*self
         }
     }
 
-    /// SQL in the place of this text whose names resolve as a client's do, such as a function's body.
-    pub(crate) fn written(&self) -> Self {
+    /// The body of a function in the place of this text. Its names resolve as a client's do, unless they were
+    /// bound when the function was created.
+    pub(crate) fn body(&self, is_bound: bool) -> Self {
         Self {
-            is_stored: false,
+            is_stored: is_bound,
+            is_bound_body: is_bound,
             names: None,
             ..*self
         }

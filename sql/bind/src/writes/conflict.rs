@@ -86,6 +86,8 @@ impl Binder<'_> {
             }
             None => None,
         };
+        let tests = self.visibility_tests(to, &existing)?;
+        let filter = tests.into_iter().chain(filter).reduce(only_if);
         let generated = self.generated_values(t, &existing)?;
         let test = self
             .check_options(to, &existing)?
@@ -116,7 +118,8 @@ impl Binder<'_> {
             (TestedRow::Conflicting, &update.existing),
         )?;
         update.filter = Some(match update.filter.take() {
-            Some(filter) => only_if(filter, test),
+            // WHERE must not see a hidden row.
+            Some(filter) => only_if(test, filter),
             None => test,
         });
         let test = self.policy_test(guarded, commands, (TestedRow::New, &update.existing))?;

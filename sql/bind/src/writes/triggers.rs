@@ -86,6 +86,11 @@ impl Binder<'_> {
                 }
             }
         }
+        has_triggers |= self
+            .cx
+            .eval
+            .setting("pontoon.force_row_by_row")
+            .is_some_and(|value| value == "on");
         if has_triggers {
             self.uses.add_triggers();
         }

@@ -592,6 +592,33 @@ impl Binder<'_> {
         Ok(rel)
     }
 
+    /// The tests that raise an error if a view hides the row that DO UPDATE has found, whose columns are `row`.
+    pub(crate) fn visibility_tests(
+        &mut self,
+        to: &Destination,
+        row: &[(usize, Column)],
+    ) -> Result<Vec<Expr>, SqlError> {
+        let (mut tests, ty) = (Vec::new(), PgType::new(Oid::BOOL));
+        if to.layers.is_empty() {
+            return Ok(tests);
+        }
+        let conditions = self.seen_row(to, row)?.conditions;
+        for (layer, condition) in to.layers.iter().zip(conditions).rev() {
+            let Some(condition) = condition else { continue };
+            let view = Expr::Const(
+                Datum::text(layer.view.name.as_str()),
+                PgType::new(Oid::TEXT),
+            );
+            let fail = self.internal_call("pontoon_hidden_conflict", vec![view], ty)?;
+            tests.push(Expr::Case {
+                whens: vec![(condition, Expr::Const(Datum::Bool(true), ty))],
+                otherwise: Some(Box::new(fail)),
+                ty,
+            });
+        }
+        Ok(tests)
+    }
+
     /// The tests that raise an error if a new row, whose columns are `row`, violates a CHECK OPTION.
     pub(crate) fn check_options(
         &mut self,

@@ -108,6 +108,7 @@ impl Shape<'_> {
         if !is_point_access {
             return None;
         }
+        pontoon_plan::put_guards_first(&mut self.conditions);
         let mut needed: std::collections::BTreeSet<ColId> =
             self.conditions.iter().flat_map(Expr::columns).collect();
         needed.extend(used.flat_map(Expr::columns));

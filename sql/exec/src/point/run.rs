@@ -202,9 +202,12 @@ impl PointPlan {
 
 impl PointRead {
     fn keys(&self, cx: &ExecContext) -> Result<Vec<Key>, SqlError> {
-        match resolve(&self.table, &self.access, cx.operands(&NoRow))? {
-            Keys::Points(keys) => Ok(keys),
-            Keys::Spans(_) | Keys::Search(_) => Err(SqlError::internal("a point read with spans")),
+        let operands = cx.operands(&NoRow);
+        match resolve(&self.table, &self.access, operands) {
+            Ok(Keys::Points(keys)) => Ok(keys),
+            Ok(_) => Err(SqlError::internal("a point read with spans")),
+            Err(error) if operands.exclude_all(&self.filter, &error) => Ok(Vec::new()),
+            Err(error) => Err(error),
         }
     }
 

@@ -15,6 +15,7 @@ use super::Values;
 use super::env::{Env, Slots};
 use super::executor::{Executor, Subqueries};
 use super::order::append_group_key;
+use super::pipeline::Pipeline;
 use super::user_aggregate::UserAggregate;
 
 /// The aggregate implementation of a function.
@@ -201,9 +202,16 @@ impl Executor {
         outer: Option<&Env<'_>>,
     ) -> Result<Vec<Values>, SqlError> {
         let (input, ..) = parts(plan)?;
-        let rows = self.run(input, outer, None).await?;
         let mut grouper = Grouper::new(plan)?;
-        grouper.feed(plan, self, &rows, outer).await?;
+        if plan.is_interleaved {
+            let mut source = Box::new(Pipeline::new(self, input, outer));
+            while let Some(row) = source.next_rows(1).await? {
+                grouper.feed(plan, self, &row, outer).await?;
+            }
+        } else {
+            let rows = self.run(input, outer, None).await?;
+            grouper.feed(plan, self, &rows, outer).await?;
+        }
         grouper.finish(plan, &self.cx.eval)
     }
 

@@ -88,7 +88,7 @@ pub(super) fn is_reference(plan: &Plan, cte: u32) -> bool {
     matches!(plan.op, Op::CteRef { cte: read, .. } if read == cte)
 }
 
-/// Whether `plan` defines a volatile CTE whose only reader takes one row at a time.
+/// Whether `plan` defines a CTE whose only reader takes one row at a time, and that has volatile calls or may never end.
 pub(super) fn defines_streamed_cte(plan: &Plan) -> bool {
     let Op::With {
         cte,
@@ -100,7 +100,12 @@ pub(super) fn defines_streamed_cte(plan: &Plan) -> bool {
     else {
         return false;
     };
-    (has_volatile_call(query) || recursive.iter().any(|(step, _)| has_volatile_call(step)))
+    // The other side of a join may be too large for the row engine.
+    let may_stop = || !any_streamed(body, &|own| matches!(own.op, Op::Join { .. }));
+    (has_volatile_call(query)
+        || recursive
+            .iter()
+            .any(|(step, _)| has_volatile_call(step) || may_stop()))
         && any_streamed(body, &|own| is_reference(own, *cte))
         && reference_count(body, *cte) == 1
 }
@@ -182,6 +187,7 @@ pub(super) fn needs_pipeline(plan: &Plan, stops_early: bool) -> bool {
             | Op::With { .. }
     );
     is_always_streamed(plan)
+        || plan.is_interleaved
         || limits_volatile_calls(plan)
         || (stops_early && ((!passes_limit && reads_on_demand(plan)) || calls_on_demand(plan)))
 }

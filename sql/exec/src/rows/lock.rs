@@ -3,7 +3,7 @@
 //! Locking a row that changed after the transaction's snapshot advances that snapshot. The rows read so far
 //! may then be stale, so the statement runs again.
 //!
-//! With SKIP LOCKED, a serializable transaction validates only the rows that it takes: any row that a concurrent
+//! With SKIP LOCKED and a limit, a serializable transaction validates only the rows that it takes: any row that a concurrent
 //! transaction writes might have been skipped. If it finds no candidate at all, it validates the whole search.
 
 use std::collections::HashSet;

@@ -264,7 +264,8 @@ impl<'a> Pipeline<'a> {
     async fn open(&mut self) -> Result<Vec<Values>, SqlError> {
         let (executor, plan, outer) = (self.executor, self.plan, self.outer);
         executor.register_subplans(plan);
-        self.is_exact = calls_on_demand(plan)
+        self.is_exact = plan.is_interleaved
+            || calls_on_demand(plan)
             || (!self.streamed_ctes.is_empty()
                 && any_streamed(plan, &|own| self.definition_of(own).is_some()));
         let is_batched = outer.is_none()

@@ -35,7 +35,7 @@ pub fn keys_of(
     env: Option<&Env<'_>>,
 ) -> Result<Keys, SqlError> {
     let operands = cx.operands(env.map_or(&NoRow as &dyn Row, |env| env));
-    match &scan.access {
+    let keys = match &scan.access {
         Access::Full => Ok(Keys::Spans(vec![key::index_span(
             scan.table.storage,
             key::PRIMARY,
@@ -43,7 +43,11 @@ pub fn keys_of(
         Access::Part(part) => Ok(Keys::Spans(part.spans.to_vec())),
         Access::Key(access) => resolve(&scan.table, access, operands),
         Access::Search(access) => resolve_search(&scan.table, access, operands),
-    }
+    };
+    keys.or_else(|error| match operands.exclude_all(&scan.filter, &error) {
+        true => Ok(Keys::Spans(Vec::new())),
+        false => Err(error),
+    })
 }
 
 /// A scan that decodes one row at a time.

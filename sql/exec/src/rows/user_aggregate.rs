@@ -49,11 +49,11 @@ impl UserAggregate {
         };
         let finish = fold
             .finish
-            .map(|oid| Component::new(oid, &inputs, signature.result, &**cx))
+            .map(|oid| Component::new(oid, &inputs, signature.result, signature.collation, &**cx))
             .transpose()?;
         let stored_as = base_of(state, cx.types()).unwrap_or(PgType::new(state));
         Ok(Self {
-            step: Component::new(fold.step, &inputs, state, &**cx)?,
+            step: Component::new(fold.step, &inputs, state, signature.collation, &**cx)?,
             finish: finish.map(|own| (own, nulls)),
             state: fold
                 .initial

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::bind_stored_expression;
-use pontoon_bind::definitions::stored::table_columns;
+use pontoon_bind::definitions::stored::{called_functions, check_executable, table_columns};
 use pontoon_bind::tree::{ColId, Expr};
 use pontoon_catalog::desc::TableDesc;
 use pontoon_plan::eval::{Row, eval};
@@ -36,15 +36,18 @@ pub fn bind_checks(table: &Arc<TableDesc>, cx: &ExecContext) -> Result<Vec<Bound
             })?;
             checks.push(BoundCheck {
                 name: String::new(),
+                functions: called_functions(&cast),
                 condition: Expr::Row(vec![cast], None),
                 column: Some(position as usize),
             });
         }
     }
     for check in &table.checks {
+        let condition = bind_text(&check.expr, table, cx)?;
         checks.push(BoundCheck {
             name: check.name.clone(),
-            condition: bind_text(&check.expr, table, cx)?,
+            functions: called_functions(&condition),
+            condition,
             column: None,
         });
     }
@@ -97,6 +100,10 @@ pub(crate) fn check_change(
     (old, row): (Option<&[Datum]>, &[Datum]),
     cx: &ExecContext,
 ) -> Result<(), SqlError> {
+    // The statement has not named this table if it is a partition, a child, or the target of a cascade.
+    for check in checks.iter().filter(|own| !own.functions.is_empty()) {
+        check_executable(&check.functions, &cx.catalog.rights(cx.eval.current_role()))?;
+    }
     for (value, column) in row.iter().zip(&table.columns) {
         // attnum 0 is the hidden row id.
         if column.not_null && !column.dropped && column.attnum != 0 && value.is_null() {

@@ -275,8 +275,15 @@ impl<'a> Arbiter<'a> {
         }
         keys.sort_unstable();
         keys.dedup();
-        lock(cx, &keys).await?;
+        if conflict.update.is_some() {
+            lock(cx, &keys).await?;
+        }
         let found = cx.txn.multi_get(&keys).await?;
+        if conflict.update.is_none() {
+            // DO NOTHING leaves the rows that it finds to other writers.
+            let absent = keys.iter().zip(&found).filter(|(_, found)| found.is_none());
+            lock(cx, &Vec::from_iter(absent.map(|(key, _)| key.clone()))).await?;
+        }
         let stored: HashMap<Key, Value> = keys
             .into_iter()
             .zip(found)

@@ -4,7 +4,7 @@ use pontoon_types::body::{Args, DatumResult, Scalar};
 use pontoon_types::datum::Datum;
 use pontoon_types::errors::wrong_argument;
 use pontoon_types::kinds::lsn::decode;
-use pontoon_types::kinds::tid::{key_of, of_key};
+use pontoon_types::kinds::tid::{as_bound, key_of, of_key};
 use pontoon_types::kinds::xid8::xid8;
 use pontoon_types::oid::Oid;
 use pontoon_types::order::sort_key;
@@ -26,6 +26,13 @@ fn ctid(_: &dyn EvalContext, args: &[Datum]) -> DatumResult {
         sort_key::append(value, *ty, &mut key);
     }
     of_key(&key).ok_or_else(|| wrong_argument("pontoon_ctid"))
+}
+
+fn ctid_bound(_: &dyn EvalContext, args: &[Datum]) -> DatumResult {
+    match args.datum(0) {
+        Datum::Other(value) if let Some(bound) = as_bound(value.bytes()) => Ok(bound),
+        _ => Err(wrong_argument("pontoon_ctid_bound")),
+    }
 }
 
 /// The 32 bits of a transaction id that the type `xid` has.
@@ -64,6 +71,7 @@ pub(crate) const FUNCTIONS: &[Scalar] = &[
     ("xid8send", send_function),
     ("xid8toxid", xid8_to_xid),
     ("pontoon_ctid", ctid),
+    ("pontoon_ctid_bound", ctid_bound),
     ("pontoon_xmin", xmin),
     // An age is the distance covered towards wraparound, which does not occur here.
     ("xid_age", |_, _| Ok(Datum::Int4(0))),

@@ -104,6 +104,16 @@ pub(crate) const SCALARS: &[Scalar] = &[
     ("pontoon_cursor_key", cursor_key),
     ("pontoon_check_option", check_option),
     ("pontoon_deny", deny),
+    ("pontoon_hidden_conflict", |_, a| {
+        let message = format!(
+            "conflicting row is not visible through view \"{}\"",
+            a.text(0)?
+        );
+        Err(SqlError::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            message,
+        ))
+    }),
     ("pontoon_call", |cx, a| {
         Ok(cx.user_code()?.call_function(a)?.pop().unwrap_or_default())
     }),

@@ -91,6 +91,14 @@ fn blocking_pids(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Array(Arc::new(ArrayValue::vector(Oid::INT4, pids))))
 }
 
+/// Whether a session waits for one of some others.
+fn is_blocked_by(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let (blockers, others) = (cx.cluster()?.blocking_pids(a.int4(0)?)?, a.datum(1));
+    let mut others = others.elements().iter();
+    let blocks = |pid: &Datum| matches!(pid, Datum::Int4(pid) if blockers.contains(pid));
+    Ok(Datum::Bool(others.any(blocks)))
+}
+
 fn cancel(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     cx.cluster()?
         .signal(a.int4(0)?, Signal::Cancel, Duration::ZERO)
@@ -301,6 +309,7 @@ pub(crate) const SCALARS: &[Scalar] = &[
     ("pg_terminate_backend", terminate),
     ("pg_stat_statements_reset", reset_statistics),
     ("pg_blocking_pids", blocking_pids),
+    ("pg_isolation_test_session_is_blocked", is_blocked_by),
     ("current_query", |cx, _| {
         Ok(Datum::Text(cx.session()?.current_query()))
     }),

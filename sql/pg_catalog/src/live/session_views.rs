@@ -105,7 +105,10 @@ fn setting_row(v: &Variable, cx: &dyn EvalContext) -> Row {
         },
         Datum::text(v.category),
         Datum::text(v.description),
-        NULL,
+        match v.is_ignored() {
+            true => Datum::text("Has no effect."),
+            false => NULL,
+        },
         Datum::text(context),
         Datum::text(kind),
         Datum::text(source),

@@ -34,6 +34,16 @@ impl Operands<'_> {
     fn value(self, operand: &Expr) -> Result<Datum, SqlError> {
         eval(operand, self.row, self.cx, self.params)
     }
+
+    /// Whether one of `conditions` is not true whatever the table's row, so that the `error` of a key is void.
+    pub fn exclude_all(self, conditions: &[Expr], error: &SqlError) -> bool {
+        // A condition that needs a column of the table fails here.
+        let is_not_true = |condition| {
+            let value = self.value(condition);
+            value.is_ok_and(|value| !matches!(value, Datum::Bool(true)))
+        };
+        (error.is_data_error() || error.is_raised()) && conditions.iter().any(is_not_true)
+    }
 }
 
 /// The keys of an access with all values known.

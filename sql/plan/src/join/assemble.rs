@@ -9,6 +9,7 @@ use crate::build::empty_if_false;
 use crate::node::{Cost, HashedLookup, JoinType, Op, Plan};
 use crate::planner::{Goal, Planner};
 use crate::rules::decorrelation::{ctes_if_independent, keys_and_residual, with_hash_table};
+use crate::rules::guards;
 use crate::{cost, free};
 
 /// The leaves that are tried as the start for the first rows in any order.
@@ -182,7 +183,7 @@ impl JoinPricer<'_, '_> {
             .planner
             .sorted(&leaf.rel, leaf.conditions.clone(), Goal { rows, ..goal });
         order.cost = order.cost * share.max(1.0 / start.rows).min(1.0) + plan.cost_of(rows);
-        Some((plan, order))
+        guards::may_sort_early(&plan, goal.order).then_some((plan, order))
     }
 
     fn take_whole(&mut self, leaf: usize) -> Option<Plan> {

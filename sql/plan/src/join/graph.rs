@@ -107,7 +107,8 @@ impl<'r> JoinGraph<'r> {
             |condition: Option<&Expr>| self.joins == 0 || !condition.is_some_and(is_volatile);
         match rel {
             Rel::Filter { input, predicate } if may_move(Some(predicate)) => {
-                self.above.extend(planner.conjuncts(predicate));
+                // An inner condition may guard an outer one.
+                self.above.splice(..0, planner.conjuncts(predicate));
                 return with_stack(|| self.flatten(planner, input));
             }
             Rel::Join {
@@ -137,7 +138,7 @@ impl<'r> JoinGraph<'r> {
                     .map(|on| planner.conjuncts(on))
                     .unwrap_or_default();
                 if kind == JoinType::Inner {
-                    self.above.append(&mut on);
+                    self.above.splice(..0, std::mem::take(&mut on));
                 }
                 let start = self.leaves.len();
                 with_stack(|| self.flatten(planner, first));

@@ -11,6 +11,7 @@ use pontoon_bind::analysis::walk::is_volatile;
 use pontoon_bind::tree::{ColId, Expr, Rel};
 use pontoon_types::registry::Comparison;
 
+use super::guards::guarded_key;
 use crate::free;
 use crate::node::{HashedLookup, JoinKey, Op, Plan};
 use crate::planner::{Goal, Planner};
@@ -62,7 +63,11 @@ pub(crate) fn keys_and_residual(
             .map(|key| keys.push(key))
             .is_none()
     });
-    (keys, conditions)
+    let guarded = |key: JoinKey| JoinKey {
+        left: guarded_key(key.left, &conditions, right),
+        right: key.right,
+    };
+    (keys.into_iter().map(guarded).collect(), conditions)
 }
 
 /// The CTEs that `rel` with these conditions reads, if its rows are the same for all enclosing rows.
@@ -98,19 +103,20 @@ pub(crate) fn with_hash_table(single: Plan, hashed: HashedLookup) -> Plan {
 }
 
 impl Planner<'_> {
-    /// Plans a filter, with the conditions that are pushed into it.
+    /// Plans a filter, with the conditions that are `pushed` into it. Its own come first, since they may guard those.
     pub(crate) fn filtered(
         &mut self,
         input: &Rel,
         predicate: &Expr,
-        mut conditions: Vec<Expr>,
+        pushed: Vec<Expr>,
         goal: Goal<'_>,
     ) -> Option<Plan> {
-        let pushed = conditions.len();
-        conditions.extend(self.conjuncts(predicate));
+        let mut conditions = self.conjuncts(predicate);
+        let written = conditions.len();
+        conditions.extend(pushed);
         let may_hash = self.is_repeated && goal.order.is_empty() && self.explores();
         let hashed = may_hash
-            .then(|| self.hashed_alternative(input, &conditions, pushed))
+            .then(|| self.hashed_alternative(input, &conditions, written))
             .flatten();
         let single = self.join_group(input, conditions, goal)?;
         Some(match hashed {
@@ -119,17 +125,17 @@ impl Planner<'_> {
         })
     }
 
-    /// The first `pushed` conditions alone call for no hash table: the operator that they come from has one.
+    /// Only the first `written` conditions call for a hash table: the operator that the others come from has one.
     fn hashed_alternative(
         &mut self,
         input: &Rel,
         conditions: &[Expr],
-        pushed: usize,
+        written: usize,
     ) -> Option<HashedLookup> {
         let own = free::ids(&input.output());
         conditions
             .iter()
-            .skip(pushed)
+            .take(written)
             .find_map(|condition| equality(condition, &|id| own.contains(id)))?;
         let (independent, correlated): (Vec<_>, Vec<_>) = conditions
             .iter()

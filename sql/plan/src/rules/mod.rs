@@ -11,12 +11,18 @@
 //! | `postpone`, `late_projection` | runs the subqueries of a select list after joins, and after a limit |
 //! | `claims` | marks the scans that find the candidates of SKIP LOCKED |
 //! | `volatile_order` | sorts before a volatile filter |
+//! | `call_order` | marks the operators that take one row at a time for the sake of their calls |
+//! | `guards` | tests conditions before the keys and conditions that they protect |
+//! | `early_end` | moves a recursive CTE into the EXISTS that reads it |
 //! | `empty` | removes joins without rows |
 
+pub(crate) mod call_order;
 pub(crate) mod claims;
 pub(crate) mod decorrelation;
+pub(crate) mod early_end;
 pub(crate) mod empty;
 mod extremes;
+pub(crate) mod guards;
 pub(crate) mod late_projection;
 mod leakproof;
 pub(crate) mod outer_joins;

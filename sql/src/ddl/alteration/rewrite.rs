@@ -179,7 +179,10 @@ impl Ddl {
         let changed = Vec::from_iter(sources.keys().copied());
         let new = for_copied_rows(&*self.change.put_table(new)?, &changed);
         let after = self.change.snapshot_so_far();
-        let context = self.runner.context(&after, Arc::from([]));
+        let context = self
+            .runner
+            .context(&after, Arc::from([]))
+            .acting_as(new.owner);
         let completion = RowCompletion::new(&new, sources, &context)?;
         while let Some(batch) = source.next().await? {
             let mut rows = rows_of(batch, &columns);
@@ -210,7 +213,10 @@ impl Ddl {
         self.change.drop_storage(new.storage)?;
         let new = self.change.put_table(with_storage(new, storage))?;
         let after = self.change.snapshot_so_far();
-        let context = self.runner.context(&after, Arc::from([]));
+        let context = self
+            .runner
+            .context(&after, Arc::from([]))
+            .acting_as(new.owner);
         // The old table has enforced the constraints on the other columns.
         let is_changed = |index: &IndexDesc| sources.keys().any(|at| index.depends_on(*at));
         for index in &new.indexes {

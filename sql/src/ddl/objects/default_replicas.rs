@@ -15,6 +15,20 @@ use super::database::set_variable;
 use crate::ddl::execute::Ddl;
 
 impl Ddl {
+    /// [`set_variable`] with the rights of the current role, and a notice if the variable has no effect.
+    pub(crate) fn store_setting(
+        &self,
+        settings: &mut Vec<(String, String)>,
+        variable: Option<(&str, Option<&[SetValue]>)>,
+    ) -> Result<(), SqlError> {
+        set_variable(settings, variable, self.rights().is_superuser())?;
+        if let Some((name, Some(values))) = variable {
+            let value = join_set_values(name, values)?;
+            self.runner.shared.note_assignment(name, value.as_deref());
+        }
+        Ok(())
+    }
+
     /// [`set_variable`] for the settings of a database or of the cluster, which may hold a default replica count.
     pub(crate) fn set_variable_or_replicas(
         &mut self,
@@ -24,7 +38,7 @@ impl Ddl {
         let Some((name, values)) =
             variable.filter(|(name, _)| name.eq_ignore_ascii_case(DEFAULT_REPLICAS))
         else {
-            return set_variable(settings, variable, self.rights().is_superuser());
+            return self.store_setting(settings, variable);
         };
         settings.retain(|(known, _)| known != DEFAULT_REPLICAS);
         if let Some(value) = values.map_or(Ok(None), |values| join_set_values(name, values))? {

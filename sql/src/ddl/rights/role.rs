@@ -17,7 +17,6 @@ use pontoon_types::acl::POSTGRES_ROLE;
 use pontoon_types::datetime::parse_timestamptz;
 
 use crate::ddl::execute::Ddl;
-use crate::ddl::objects::database::set_variable;
 use crate::engine::identity::is_role_variable;
 
 /// The attributes that only a superuser gives or takes, and what messages call their holders.
@@ -314,7 +313,7 @@ impl Ddl {
             .entry(database.map_or(0, |database| database.oid.0))
             .or_default();
         let variable = variable.map(|(name, values)| (name.as_str(), values.as_deref()));
-        set_variable(settings, variable, self.rights().is_superuser())?;
+        self.store_setting(settings, variable)?;
         role.settings.retain(|_, settings| !settings.is_empty());
         self.change.put_role(role)
     }

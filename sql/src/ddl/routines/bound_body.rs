@@ -1,6 +1,7 @@
 //! Bodies of the form `BEGIN ATOMIC` or `RETURN`, whose names are resolved when the function is created.
 //!
-//! The stored text names functions and types by OID, and relations with their schemas. It runs as any SQL body does.
+//! The stored text names functions and types by OID, and relations with their schemas. It is bound as stored
+//! SQL, so a caller's search path adds no function or operator to it.
 //!
 //! Invariant: the text always means the relations and columns of [`BoundBody::uses`]. They cannot be dropped
 //! without the function, and a change that gives the text another meaning fails.

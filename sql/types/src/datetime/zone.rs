@@ -252,7 +252,12 @@ fn posix(name: &str) -> Option<i32> {
         b'0'..=b'9' => (-1, rest),
         _ => return None,
     };
-    parse_hms(digits).map(|s| sign * s)
+    // Without a colon all digits are hours here.
+    let seconds = match digits.contains(':') {
+        true => parse_hms(digits),
+        false => parse_hms(&format!("{digits}:0")),
+    };
+    seconds.map(|s| sign * s)
 }
 
 /// "5", "05", "0530", "5:30", "5:30:15" as seconds. As in PostgreSQL, an offset is less than a week.

@@ -200,16 +200,21 @@ pub enum Component {
 }
 
 impl Component {
-    /// The function `oid` for arguments of the types `inputs`.
+    /// The function `oid` for arguments of the types `inputs`, which have this collation.
     pub fn new(
         oid: Oid,
         inputs: &[Oid],
         result: Oid,
+        collation: Option<Oid>,
         cx: &dyn EvalContext,
     ) -> Result<Self, SqlError> {
         match (cx.types().user_function(oid), registry().function(oid)) {
             (Some(own), _) => Ok(Self::Defined {
-                signature: own.signature_for(inputs, result).to_datum(),
+                signature: CallSignature {
+                    collation,
+                    ..own.signature_for(inputs, result)
+                }
+                .to_datum(),
                 is_strict: own.is_strict,
             }),
             (_, Some(own)) => Ok(Self::BuiltIn(
@@ -257,7 +262,13 @@ impl OperatorDesc {
         args: &[Datum],
         cx: &dyn EvalContext,
     ) -> Result<Datum, SqlError> {
-        let function = Component::new(self.function, &signature.inputs, signature.result, cx)?;
+        let function = Component::new(
+            self.function,
+            &signature.inputs,
+            signature.result,
+            signature.collation,
+            cx,
+        )?;
         let [left, array, Datum::Bool(all)] = args else {
             return function.call(args.to_vec(), cx);
         };

@@ -9,6 +9,8 @@
 //! bytes of the block (2) ‖ block, big endian, without leading zeros ‖ offset (2)
 //! ```
 
+use std::sync::LazyLock;
+
 use num_bigint::BigUint;
 use pontoon_base::error::{SqlError, SqlState};
 
@@ -75,6 +77,19 @@ pub fn of_key(key: &[u8]) -> Option<Datum> {
     match (block, low) {
         (Some(Ok(block)), Some(Ok(low))) => tid(&block.to_be_bytes(), SHORT | low),
         _ => tid(key, u16::try_from(key.len()).ok()?),
+    }
+}
+
+/// A stored value as the bound of a range of `ctid`. Tools end their last range at the highest block of PostgreSQL,
+/// so that becomes a value above all keys.
+pub fn as_bound(bytes: &[u8]) -> Option<Datum> {
+    static ABOVE_ALL_KEYS: LazyLock<Option<Datum>> =
+        LazyLock::new(|| tid(&vec![u8::MAX; u16::MAX.into()], u16::MAX));
+    let (block, offset) = decode(bytes)?;
+    // The other offsets of that block are those of keys.
+    match block == [u8::MAX; BLOCK_BYTES_MIN] && matches!(offset, 0 | 1 | u16::MAX) {
+        true => ABOVE_ALL_KEYS.clone(),
+        false => tid(block, offset),
     }
 }
 

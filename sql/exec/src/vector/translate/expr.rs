@@ -13,7 +13,6 @@ use datafusion::logical_expr::{
 };
 use pontoon_base::error::SqlError;
 use pontoon_base::interrupt;
-use pontoon_base::stack::with_stack;
 use pontoon_bind::analysis::walk::{is_volatile, is_volatile_rel};
 use pontoon_bind::tree::{ColId, Column, Expr, Subquery};
 use pontoon_plan::free;
@@ -49,9 +48,8 @@ impl Translator<'_> {
             .for_each(|expr| free::subqueries(expr, &mut queries));
         let by_row =
             |query: &&Subquery| !free::of_subquery(query).is_empty() || is_volatile_rel(&query.rel);
-        // Batch evaluation finishes one call for all rows before the next call, so `currval` would not see the
-        // `nextval` of its own row.
-        if exprs.into_iter().map(sequence_calls).sum::<usize>() > 1 || queries.iter().any(by_row) {
+        // Batch evaluation finishes one call for all rows before the next call.
+        if pontoon_plan::are_calls_ordered(exprs) || queries.iter().any(by_row) {
             return Ok(None);
         }
         let (mut subqueries, slots) = (SubqueryResults::new(), Slots::default());
@@ -147,15 +145,6 @@ impl Scope<'_> {
         };
         Ok(ScalarUDF::from(function).call(args))
     }
-}
-
-/// How many calls in an expression move or read a sequence.
-fn sequence_calls(expr: &Expr) -> usize {
-    let names = ["nextval", "currval", "lastval", "setval"];
-    let mut calls =
-        usize::from(matches!(expr, Expr::Call { function, .. } if names.contains(&function.name)));
-    with_stack(|| expr.for_each_child(&mut |child| calls += sequence_calls(child)));
-    calls
 }
 
 /// A bound expression as a function of its columns, and of any further ones. Equality is by identity.

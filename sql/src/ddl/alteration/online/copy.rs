@@ -95,6 +95,7 @@ impl<'a> TableCopy<'a> {
         rows: Vec<Vec<Datum>>,
         cx: &ExecContext,
     ) -> Result<(), SqlError> {
+        let cx = &cx.acting_as(table.owner);
         let inserting = async {
             let checks = cx.node_resources.checks(&self.staged, cx)?;
             for row in &rows {
@@ -180,6 +181,7 @@ impl<'a> TableCopy<'a> {
                 new: None,
             });
         }
-        Box::pin(apply(&self.staged, &changes, cx)).await
+        let as_owner = cx.acting_as(self.staged.owner);
+        Box::pin(apply(&self.staged, &changes, &as_owner)).await
     }
 }

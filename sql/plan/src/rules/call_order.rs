@@ -1,0 +1,157 @@
+//! Finds the calls that must alternate row by row, as in PostgreSQL, since one can observe what another changes.
+//!
+//! Both engines otherwise finish an operator for many rows before the next one, and DataFusion also a call.
+
+use std::cell::RefCell;
+
+use pontoon_base::stack::with_stack;
+use pontoon_bind::analysis::walk::any_expr;
+use pontoon_bind::tree::Expr;
+use pontoon_types::registry::{Effect, Function};
+use pontoon_types::{Datum, Oid};
+
+use crate::node::{JoinType, Op, Plan};
+use crate::prune;
+
+/// The effects of some calls.
+#[derive(Clone, Default)]
+struct Calls {
+    changes: bool,
+    observes: bool,
+    /// `None` for a sequence that is not known.
+    sequences: Vec<Option<Oid>>,
+    /// The order of two of the calls matters.
+    are_ordered: bool,
+}
+
+impl Calls {
+    fn of(function: &Function, args: &[Expr]) -> Self {
+        let sequence = || match args.first() {
+            Some(Expr::Const(Datum::Oid(sequence), _)) => Some(*sequence),
+            _ => None,
+        };
+        Self {
+            changes: function.effect == Effect::Changes,
+            observes: function.effect != Effect::None,
+            sequences: Vec::from_iter((function.effect == Effect::UsesSequence).then(sequence)),
+            are_ordered: false,
+        }
+    }
+
+    /// Whether the order of one of these calls and one of the `others` matters.
+    fn meet(&self, others: &Self) -> bool {
+        let may_be_shared = |sequence: &Option<Oid>| {
+            let mut used = others.sequences.iter();
+            used.any(|other| sequence.zip(*other).is_none_or(|(one, other)| one == other))
+        };
+        (self.changes && others.observes)
+            || (others.changes && self.observes)
+            || self.sequences.iter().any(may_be_shared)
+    }
+
+    fn add(&mut self, others: &Self) {
+        if !others.observes {
+            return;
+        }
+        self.are_ordered |= others.are_ordered || self.meet(others);
+        self.changes |= others.changes;
+        self.observes = true;
+        self.sequences.extend(&others.sequences);
+        self.sequences.sort_unstable();
+        self.sequences.dedup();
+    }
+
+    fn add_expr(&mut self, expr: &Expr) {
+        match expr {
+            Expr::Call { function, args, .. } => self.add(&Self::of(function, args)),
+            Expr::Subquery(query) => {
+                let inner = RefCell::new(Self::default());
+                any_expr(&query.rel, &|node| {
+                    if let Expr::Call { function, args, .. } = node {
+                        inner.borrow_mut().add(&Self::of(function, args));
+                    }
+                    false
+                });
+                self.add(&inner.into_inner());
+            }
+            _ => {}
+        }
+        with_stack(|| expr.for_each_child(&mut |child| self.add_expr(child)));
+    }
+
+    fn of_operator(plan: &Plan) -> Self {
+        let mut calls = Self::default();
+        prune::for_each_expr(plan, &mut |expr| calls.add_expr(expr));
+        let mut add = |function, args| calls.add(&Self::of(function, args));
+        match &plan.op {
+            Op::Function { function, args, .. } => add(function, args),
+            Op::ProjectSet { sets, .. } => sets.iter().for_each(|(set, args)| add(set, args)),
+            Op::Aggregate { calls, .. } => calls.iter().for_each(|call| add(call.function, &[])),
+            _ => {}
+        }
+        calls
+    }
+}
+
+/// Whether these expressions must be computed for one row after the other.
+pub fn are_calls_ordered<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> bool {
+    let mut calls = Calls::default();
+    exprs.into_iter().for_each(|expr| calls.add_expr(expr));
+    calls.are_ordered
+}
+
+/// The calls of a plan.
+#[derive(Default)]
+struct PlanCalls {
+    all: Calls,
+    /// Those that it makes between two of its rows.
+    between_rows: Calls,
+}
+
+/// Sets [`Plan::is_interleaved`].
+pub(crate) fn mark_interleaved(plan: &mut Plan) {
+    mark(plan);
+}
+
+fn mark(plan: &mut Plan) -> PlanCalls {
+    let inputs = prune::children_mut(plan).into_iter();
+    let inputs = Vec::from_iter(inputs.map(|input| with_stack(|| mark(input))));
+    let (mut own, mut below) = (Calls::of_operator(plan), Calls::default());
+    let mut all = own.clone();
+    inputs.iter().for_each(|input| all.add(&input.all));
+    match (&plan.op, inputs.as_slice()) {
+        (Op::Sort { .. } | Op::Window { .. }, _)
+        | (
+            Op::Join {
+                kind: JoinType::Right | JoinType::Full,
+                ..
+            },
+            _,
+        ) => own = Calls::default(),
+        (Op::Join { lateral, .. }, [left, right]) => {
+            below.add(&left.between_rows);
+            if *lateral {
+                own.add(&right.all);
+            }
+        }
+        (Op::With { .. }, [definition @ .., body]) => {
+            definition.iter().for_each(|part| own.add(&part.all));
+            below.add(&body.between_rows);
+        }
+        _ => inputs
+            .iter()
+            .for_each(|input| below.add(&input.between_rows)),
+    }
+    plan.is_interleaved = own.meet(&below);
+    own.add(&below);
+    match plan.op {
+        Op::Aggregate { .. } => PlanCalls {
+            all,
+            ..PlanCalls::default()
+        },
+        _ => PlanCalls {
+            all,
+            between_rows: own,
+        },
+    }
+}

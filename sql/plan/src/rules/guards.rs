@@ -1,0 +1,108 @@
+//! Keeps an expression from being computed for rows that a condition, its *guard*, excludes.
+//!
+//! PostgreSQL promises no order of conditions, but tests those of inner queries and cheap ones first. Programs rely
+//! on that. Here only conditions that cannot fail move ahead, so no move causes an error.
+
+use std::collections::BTreeSet;
+
+use pontoon_base::stack::with_stack;
+use pontoon_bind::tree::{CastKind, ColId, Expr, SortKey};
+use pontoon_types::registry::Function;
+
+use crate::node::{Op, Plan};
+use crate::prune;
+
+/// Built-in functions that return a result for all arguments, besides comparisons.
+const TOTAL_FUNCTIONS: [&str; 12] = [
+    "btrim",
+    "cardinality",
+    "char_length",
+    "json_typeof",
+    "jsonb_contains",
+    "jsonb_exists",
+    "jsonb_object_field",
+    "jsonb_object_field_text",
+    "jsonb_typeof",
+    "lower",
+    "starts_with",
+    "upper",
+];
+/// Those that can fail only for their pattern.
+const MATCHING_FUNCTIONS: [&str; 8] = [
+    "texticlike",
+    "texticnlike",
+    "texticregexeq",
+    "texticregexne",
+    "textlike",
+    "textnlike",
+    "textregexeq",
+    "textregexne",
+];
+
+fn is_total(function: &Function, args: &[Expr]) -> bool {
+    TOTAL_FUNCTIONS.contains(&function.name)
+        || (function.name == "length" && args.len() == 1)
+        || (MATCHING_FUNCTIONS.contains(&function.name) && matches!(args, [_, Expr::Const(..)]))
+}
+
+/// Whether an expression has no effect, and a result for every row.
+pub(crate) fn cannot_fail(expr: &Expr) -> bool {
+    let mut holds = match expr {
+        Expr::Call {
+            function,
+            args,
+            comparison,
+            ..
+        } => comparison.is_some() || is_total(function, args),
+        Expr::ArrayCompare { comparison, .. } => comparison.is_some(),
+        Expr::Cast { kind, .. } => matches!(kind, CastKind::Binary | CastKind::Collate(_)),
+        Expr::Array { .. } | Expr::Subscript { .. } | Expr::Subquery(_) => false,
+        _ => true,
+    };
+    with_stack(|| expr.for_each_child(&mut |child| holds = holds && cannot_fail(child)));
+    holds
+}
+
+/// Moves the conditions that cannot fail before the others.
+pub fn put_guards_first(conditions: &mut [Expr]) {
+    if conditions.len() > 1 {
+        conditions.sort_by_cached_key(|condition| !cannot_fail(condition));
+    }
+}
+
+/// Orders the conditions of one operator.
+pub(crate) fn order_conditions(plan: &mut Plan) {
+    match &mut plan.op {
+        Op::Scan(scan) => put_guards_first(&mut scan.filter),
+        Op::Filter { conditions, .. }
+        | Op::Join {
+            residual: conditions,
+            ..
+        } => put_guards_first(conditions),
+        _ => {}
+    }
+}
+
+/// The key of a join's left rows, made NULL for those that `conditions` without a column of `right` exclude.
+pub(crate) fn guarded_key(key: Expr, conditions: &[Expr], right: &BTreeSet<ColId>) -> Expr {
+    let is_guard = |own: &&Expr| own.columns().is_disjoint(right) && cannot_fail(own);
+    let guards = Vec::from_iter(conditions.iter().filter(is_guard).cloned());
+    if guards.is_empty() || cannot_fail(&key) {
+        return key;
+    }
+    Expr::Case {
+        ty: key.ty(),
+        whens: vec![(Expr::And(guards), key)],
+        otherwise: None,
+    }
+}
+
+/// Whether a plan in this order may feed an operator that drops rows: it computes no key that can fail, or that
+/// shows a hidden row to a user's function. An index has its keys already.
+pub(crate) fn may_sort_early(plan: &Plan, order: &[SortKey]) -> bool {
+    fn sorts(plan: &Plan) -> bool {
+        matches!(plan.op, Op::Sort { .. })
+            || with_stack(|| prune::children(plan).into_iter().any(sorts))
+    }
+    order.iter().all(|key| cannot_fail(&key.expr)) || !sorts(plan)
+}
