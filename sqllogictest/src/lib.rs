@@ -7,7 +7,8 @@
 //!
 //! It uses only the wire protocol and the binary's command line, so its checks also run against PostgreSQL 15.
 //!
-//! `target` is the database that a suite runs against. `scripts` runs the suites that bring their own script,
+//! `target` is the database that a suite runs against, and `mode` the path that its statements take.
+//! `scripts` runs the suites that bring their own script,
 //! and `known` compares the failures of a suite with its committed list.
 
 pub mod cases;
@@ -15,6 +16,7 @@ pub mod corpus;
 pub mod generate;
 pub mod introspection;
 pub mod known;
+pub mod mode;
 pub mod scripts;
 pub mod server;
 pub mod tally;

@@ -20,6 +20,7 @@ use pontoon_sqllogictest::corpus::{Dialect, Exclusions, SlowRecords, Suite, Unst
 use pontoon_sqllogictest::generate::{GenerateOptions, generate};
 use pontoon_sqllogictest::introspection::replay;
 use pontoon_sqllogictest::known::KnownFailures;
+use pontoon_sqllogictest::mode::Mode;
 use pontoon_sqllogictest::scripts::{SCRIPT_SUITES, run_script};
 use pontoon_sqllogictest::server::Engine;
 use pontoon_sqllogictest::tally::{FileResult, Tally, shortened};
@@ -57,12 +58,9 @@ struct Options {
     /// Run our own cases.
     #[arg(long)]
     cases: bool,
-    /// Replay the transactions of our own cases wherever that is allowed. Fails if none is replayed.
-    #[arg(long, requires = "cases", conflicts_with_all = ["connect", "rewrite", "with"])]
-    force_replay: bool,
-    /// Run every scan of our own cases on DataFusion, with several partitions.
-    #[arg(long, requires = "cases", conflicts_with_all = ["force_replay", "rewrite", "with"])]
-    force_datafusion: bool,
+    /// The path that the statements of our own cases, or the generated ones, are made to take.
+    #[arg(long, value_enum, default_value_t, conflicts_with_all = ["rewrite", "with"])]
+    mode: Mode,
     /// Run a sample of the SQLite files.
     #[arg(long)]
     sqlite: bool,
@@ -244,6 +242,7 @@ fn generated(options: &Options) -> Result<bool, BoxError> {
         statements: options.statements,
         left_out: options.leave_out.clone(),
         pontoon: connect_address(options)?,
+        mode: options.mode,
     })?;
     let mut refused: Vec<(&String, &usize)> = findings.refused.iter().collect();
     refused.sort_by_key(|(message, count)| (std::cmp::Reverse(**count), message.as_str()));
@@ -296,12 +295,7 @@ fn own_cases(
     report: &mut String,
 ) -> Result<bool, BoxError> {
     let files = case_files(options)?;
-    if options.force_replay {
-        target.force_replay();
-    }
-    if options.force_datafusion {
-        target.force_datafusion();
-    }
+    target.mode = options.mode;
     let tally = run_cases(&options.case_dir, &files, target, &mut progress(options))?;
     for failure in tally.failures() {
         println!("  {}  {}", failure.place, shortened(&failure.sql, 100));
@@ -309,7 +303,7 @@ fn own_cases(
     }
     print_rate("own cases", &tally, 0);
     append_report("own cases", &tally, report);
-    let replays = options.force_replay.then(|| target.replays());
+    let replays = (options.mode == Mode::Replay).then(|| target.replays());
     if let Some(replays) = replays {
         println!("own cases: {replays} replays");
     }

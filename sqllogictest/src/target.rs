@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use crate::mode::Mode;
 use crate::server::{Engine, Server, ServerControlError};
 use crate::wire::{Address, Client, WireError};
 
@@ -21,7 +22,8 @@ pub struct Target {
     /// The number of empty databases requested so far, one per test file.
     files: u64,
     restarts: u64,
-    settings: &'static [(&'static str, &'static str)],
+    /// The path of the statements of our own cases.
+    pub mode: Mode,
     /// The replays of the servers that have been replaced.
     earlier_replays: u64,
 }
@@ -58,7 +60,7 @@ impl Target {
             wait_max,
             files: 0,
             restarts: 0,
-            settings: &[],
+            mode: Mode::Usual,
             earlier_replays: 0,
         })
     }
@@ -73,7 +75,7 @@ impl Target {
             wait_max,
             files: 0,
             restarts: 0,
-            settings: &[],
+            mode: Mode::Usual,
             earlier_replays: 0,
         }
     }
@@ -86,26 +88,6 @@ impl Target {
     /// How often the server has died.
     pub fn deaths(&mut self) -> u64 {
         u64::from(!self.alive()) + self.restarts
-    }
-
-    /// Makes the sessions of our own cases replay their transactions wherever they may.
-    pub fn force_replay(&mut self) {
-        self.settings = &[("pontoon.force_replay", "on")];
-    }
-
-    /// Makes them run every scan on DataFusion, with several partitions.
-    pub fn force_datafusion(&mut self) {
-        self.settings = &[("pontoon.force_datafusion", "on"), ("pontoon.workers", "2")];
-    }
-
-    /// Whether they do.
-    pub fn forces_datafusion(&self) -> bool {
-        self.settings.contains(&("pontoon.force_datafusion", "on"))
-    }
-
-    /// The startup parameters of those sessions.
-    pub(crate) fn settings(&self) -> &'static [(&'static str, &'static str)] {
-        self.settings
     }
 
     /// How many replays have succeeded on the servers that this runner has started.

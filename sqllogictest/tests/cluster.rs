@@ -46,6 +46,8 @@ mod restart;
 mod rights;
 #[path = "cluster/roles.rs"]
 mod roles;
+#[path = "cluster/row_locks.rs"]
+mod row_locks;
 #[path = "cluster/row_versions.rs"]
 mod row_versions;
 #[path = "cluster/runaways.rs"]

@@ -200,3 +200,37 @@ fn rolling_back_a_lock_upgrade_that_waited_keeps_the_share_lock() {
         .unwrap_err();
     assert_eq!(error.code(), Some("55P03"), "{error}");
 }
+
+#[test]
+fn the_four_locks_conflict_as_in_postgresql() {
+    let server = with_jobs();
+    let [mut holder, mut other] = [(); 2].map(|()| server.session().unwrap());
+    let modes = ["KEY SHARE", "SHARE", "NO KEY UPDATE", "UPDATE"];
+    let lock = |mode| format!("SELECT FROM jobs WHERE id = 1 FOR {mode} NOWAIT");
+    for (held, mode) in modes.iter().enumerate() {
+        holder
+            .query_all(&format!("{BEGIN}; {}", lock(mode)))
+            .unwrap();
+        let conflicts = modes
+            .each_ref()
+            .map(|mode| other.query(&lock(mode)).is_err());
+        assert_eq!(
+            conflicts,
+            [0, 1, 2, 3].map(|asked| held + asked >= 3),
+            "{mode}"
+        );
+        holder.query("ROLLBACK").unwrap();
+    }
+}
+
+#[test]
+fn do_nothing_locks_no_row_that_it_finds() {
+    let server = with_jobs();
+    let [mut holder, mut other] = [(); 2].map(|()| server.session().unwrap());
+    let insert = format!("{BEGIN}; INSERT INTO jobs VALUES (1), (2000) ON CONFLICT DO NOTHING");
+    assert_eq!(holder.query(&insert).unwrap().affected(), 1);
+    let lock = "SELECT FROM jobs WHERE id = 1 FOR UPDATE NOWAIT";
+    assert_eq!(other.query(lock).unwrap().rows.len(), 1);
+    let same = "SET lock_timeout = 50; INSERT INTO jobs VALUES (2000) ON CONFLICT DO NOTHING";
+    assert_eq!(other.query(same).unwrap_err().code(), Some("55P03"));
+}

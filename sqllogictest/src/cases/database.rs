@@ -2,6 +2,7 @@
 
 use sqllogictest::{ColumnType, DB, DBOutput};
 
+use crate::mode::Mode;
 use crate::server::Engine;
 use crate::wire::{Address, Client, Column, Outcome, WireError};
 
@@ -37,18 +38,16 @@ impl Letter {
 pub(super) struct Session {
     client: Client,
     engine: Engine,
+    mode: Mode,
 }
 
 impl Session {
     /// Connects to the server.
-    pub(super) fn open(
-        address: &Address,
-        engine: Engine,
-        settings: &[(&str, &str)],
-    ) -> Result<Self, WireError> {
+    pub(super) fn open(address: &Address, engine: Engine, mode: Mode) -> Result<Self, WireError> {
         Ok(Self {
-            client: Client::connect_with(address, settings)?,
+            client: Client::connect_with(address, mode.settings())?,
             engine,
+            mode,
         })
     }
 
@@ -59,7 +58,7 @@ impl Session {
         if self.client.is_dead() {
             return Err(WireError::Closed);
         }
-        self.client.query(sql)
+        self.mode.query(&mut self.client, sql)
     }
 }
 

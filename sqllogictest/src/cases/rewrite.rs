@@ -86,7 +86,7 @@ fn rewritten(
         return Ok(record.to_string());
     }
     if !sessions.contains_key(connection) {
-        let session = Session::open(&target.address(), target.engine(), target.settings())?;
+        let session = Session::open(&target.address(), target.engine(), target.mode)?;
         sessions.insert(connection.clone(), session);
     }
     let Some(session) = sessions.get_mut(connection) else {

@@ -50,25 +50,26 @@ fn run_file(path: &Path, target: &mut Target, result: &mut FileResult) {
         }
     };
     let engine = target.engine();
-    let (address, settings) = (target.address(), target.settings());
+    let (address, mode) = (target.address(), target.mode);
     let mut runner = Runner::new(|| {
-        let opened = Session::open(&address, engine, settings);
+        let opened = Session::open(&address, engine, mode);
         async { opened }
     });
-    runner.add_label(engine.label());
+    let labels = [engine.label(), mode.label()];
+    labels.iter().for_each(|label| runner.add_label(label));
     runner.with_validator(rows_match_exactly);
     runner.with_column_validator(strict_column_validator);
     for record in records {
         if matches!(record, Record::Halt { .. }) {
             break;
         }
-        let Some((line, sql)) = counted_line_and_sql(&record, engine.label()) else {
+        let Some((line, sql)) = counted_line_and_sql(&record, &labels) else {
             // Comments, directives and records for another engine are not tallied.
             let _ = runner.run(record);
             continue;
         };
-        if target.forces_datafusion() && sql.starts_with("EXPLAIN (COSTS") {
-            // The plan names its engine.
+        if mode.changes_plans() && sql.starts_with("EXPLAIN (") && sql.contains("COSTS") {
+            // The plan names its engine, and the settings.
             continue;
         }
         result.counted += 1;
@@ -94,8 +95,11 @@ fn run_file(path: &Path, target: &mut Target, result: &mut FileResult) {
 }
 
 /// The line number and SQL of a record that counts in the tally: a statement or query that `skipif` and
-/// `onlyif` admit for the engine named `label`.
-fn counted_line_and_sql<T: ColumnType>(record: &Record<T>, label: &str) -> Option<(u32, String)> {
+/// `onlyif` admit for the `labels` of the engine and the mode.
+fn counted_line_and_sql<T: ColumnType>(
+    record: &Record<T>,
+    labels: &[&str],
+) -> Option<(u32, String)> {
     let (loc, conditions, sql) = match record {
         Record::Statement {
             loc,
@@ -112,8 +116,8 @@ fn counted_line_and_sql<T: ColumnType>(record: &Record<T>, label: &str) -> Optio
         _ => return None,
     };
     let skipped = conditions.iter().any(|condition| match condition {
-        sqllogictest::Condition::OnlyIf { label: wanted } => wanted != label,
-        sqllogictest::Condition::SkipIf { label: unwanted } => unwanted == label,
+        sqllogictest::Condition::OnlyIf { label: wanted } => !labels.contains(&wanted.as_str()),
+        sqllogictest::Condition::SkipIf { label: unwanted } => labels.contains(&unwanted.as_str()),
     });
     (!skipped).then(|| (loc.line(), sql.clone()))
 }

@@ -5,6 +5,7 @@ use super::session::{Answer, Calls, Request, Session};
 use super::statement::{Encodings, Statement};
 use super::table::{NAMES, Table};
 use super::types::{TYPES, Type, literal, quoted};
+use crate::mode::Mode;
 use crate::server::{Engine, Server, ServerControlError};
 use crate::wire::{Address, WireError};
 
@@ -50,6 +51,7 @@ impl Answers {
 pub(super) struct Pair {
     postgres: Session,
     pontoon: Session,
+    mode: Mode,
     /// The Pontoon server; `None` if the caller named one that is already running.
     server: Option<Server>,
     /// The PostgreSQL server, which stops when it is dropped.
@@ -62,7 +64,7 @@ pub(super) struct Pair {
 
 impl Pair {
     /// Starts PostgreSQL, and Pontoon unless `pontoon` gives its address.
-    pub(super) fn start(pontoon: Option<Address>) -> Result<Self, ComparisonFailure> {
+    pub(super) fn start(pontoon: Option<Address>, mode: Mode) -> Result<Self, ComparisonFailure> {
         let reference = Server::start(Engine::Postgres)?;
         let (server, address) = match pontoon {
             Some(address) => (None, address),
@@ -76,7 +78,8 @@ impl Pair {
         Ok(Self {
             encodings: encodings(&mut postgres)?,
             postgres,
-            pontoon: open(address, &PONTOON_SETTINGS)?,
+            pontoon: open(address, &[&PONTOON_SETTINGS, mode.settings()].concat())?,
+            mode,
             server,
             _reference: reference,
             restarts: 0,
@@ -148,9 +151,19 @@ impl Pair {
         is_ordered: bool,
     ) -> Result<Answers, ComparisonFailure> {
         self.postgres.send(request)?;
-        let sent = self.pontoon.send(request);
+        let fetched = match self.mode {
+            Mode::Cursor => self.pontoon.read_after_deleting(request, &NAMES),
+            _ => Ok(None),
+        };
+        let found = fetched.and_then(|fetched| match fetched {
+            Some(answer) => Ok(vec![answer]),
+            None => self
+                .pontoon
+                .send(request)
+                .and_then(|()| self.pontoon.receive()),
+        });
         let expected = self.postgres.receive();
-        let found = match sent.and_then(|()| self.pontoon.receive()) {
+        let found = match found {
             Ok(found) => found,
             Err(error) => {
                 let verdict = compare(&Answer::default(), Err(&error), is_ordered);

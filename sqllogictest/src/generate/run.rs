@@ -10,6 +10,7 @@ use super::random::Random;
 use super::shrink::{Case, Shrinker};
 use super::statement::Statement;
 use super::table::{NAMES, Table};
+use crate::mode::Mode;
 use crate::wire::Address;
 
 /// A round runs this many statements over one set of random tables.
@@ -36,6 +37,8 @@ pub struct GenerateOptions {
     pub left_out: Vec<String>,
     /// Where Pontoon runs; `None` starts one.
     pub pontoon: Option<Address>,
+    /// The path that Pontoon takes.
+    pub mode: Mode,
 }
 
 /// The results of a run.
@@ -62,7 +65,7 @@ pub struct Findings {
 pub fn generate(options: &GenerateOptions) -> Result<Findings, ComparisonFailure> {
     let started = Instant::now();
     let mut run = Run {
-        pair: Pair::start(options.pontoon.clone())?,
+        pair: Pair::start(options.pontoon.clone(), options.mode)?,
         findings: Findings::default(),
         counts_by_kind: HashMap::new(),
         zone: ZONES[0],

@@ -148,6 +148,38 @@ impl Session {
         }
     }
 
+    /// Answers a query from a cursor, whose transaction first empties the `tables` and is then rolled back. `None`
+    /// for a request that cannot be declared as one.
+    pub(super) fn read_after_deleting(
+        &mut self,
+        request: &Request,
+        tables: &[&str],
+    ) -> Result<Option<Answer>, WireError> {
+        if request.calls.is_some() || self.status != b'I' {
+            return Ok(None);
+        }
+        self.run("BEGIN")?;
+        let mut answer = None;
+        if self
+            .run(&format!("DECLARE c CURSOR FOR {}", request.sql))
+            .is_ok()
+        {
+            for table in tables {
+                self.run(&format!("DELETE FROM {table}"))?;
+            }
+            self.send(&Request {
+                sql: "FETCH ALL c".to_owned(),
+                calls: None,
+            })?;
+            answer = self.receive()?.pop().map(|fetched| Answer {
+                tag: fetched.tag.replace("FETCH", "SELECT"),
+                status: b'I',
+                ..fetched
+            });
+        }
+        self.run("ROLLBACK").map(|()| answer)
+    }
+
     /// Ends a transaction that a script left open.
     pub(super) fn reset(&mut self) -> Result<(), WireError> {
         match self.client.is_dead() || self.status == b'I' {

@@ -52,15 +52,15 @@ fn the_settings_page_is_current() {
     let mut client = Client::connect(&node.address()).unwrap();
     let sql = "SELECT name, current_setting(name), \
         CASE WHEN context IN ('user', 'superuser') THEN 'yes' ELSE 'no' END, \
-        CASE WHEN name LIKE 'pontoon.%' THEN short_desc END \
+        CASE WHEN name LIKE 'pontoon.%' THEN short_desc ELSE extra_desc END \
         FROM pg_settings WHERE name NOT IN ('application_name', 'listen_addresses', 'max_connections', 'port', 'ssl') \
         ORDER BY name NOT LIKE 'pontoon.%', lower(name)";
     let rows = client.query(sql).unwrap().rows.into_iter();
     let rows = rows.map(|row| row.into_iter().map(Option::unwrap_or_default).collect());
     let introduction = "The settings of a new session, besides `application_name` and \
         [those of the node](../using/catalogs.md#settings-of-the-node). Those without a description are \
-        [PostgreSQL's](https://www.postgresql.org/docs/15/runtime-config.html), and \
-        [many have no effect](../using/sql-support.md#partly-supported-features).";
+        [PostgreSQL's](https://www.postgresql.org/docs/15/runtime-config.html). \
+        Setting one that has no effect raises a notice, and an unknown `pontoon.*` a warning.";
     assert_page(
         "Settings",
         introduction,

@@ -135,6 +135,11 @@ fn compare_script(script: &str) {
 }
 
 #[test]
+fn paths() {
+    compare_script(include_str!("paths.sql"));
+}
+
+#[test]
 fn triggers() {
     compare_script(include_str!("triggers.sql"));
 }

@@ -1,0 +1,149 @@
+//! A statement means the same through cursors, portals and the extended protocol as it does by itself.
+
+#![cfg(test)]
+
+use std::thread;
+
+use pontoon_sqllogictest::mode::{read_portal, start_portal};
+use pontoon_sqllogictest::server::{Engine, Server};
+use pontoon_sqllogictest::wire::{Client, ServerError, message};
+
+fn start<const N: usize>(setup: &str) -> (Server, [Client; N]) {
+    let server = Server::start(Engine::Pontoon).unwrap();
+    server.session().unwrap().query_all(setup).unwrap();
+    let clients = [(); N].map(|()| server.session().unwrap());
+    (server, clients)
+}
+
+fn value(client: &mut Client, sql: &str) -> String {
+    client.scalar(sql).unwrap().unwrap_or_default()
+}
+
+fn code(client: &mut Client, sql: &str) -> String {
+    let error = client.query_all(sql).expect_err(sql);
+    error.code().unwrap().to_owned()
+}
+
+/// The codes and messages of the notices that a statement raises.
+fn notices(client: &mut Client, sql: &str) -> Vec<String> {
+    let query = message(b'Q', format!("{sql}\0").as_bytes());
+    client.send(&query).unwrap();
+    let frames = std::iter::repeat_with(|| client.next_frame().unwrap());
+    let frames = frames.take_while(|frame| frame.kind != b'Z');
+    let notices = frames.filter(|frame| matches!(frame.kind, b'N' | b'E'));
+    let notices = notices.map(|frame| ServerError::parse(&frame.body));
+    Vec::from_iter(notices.map(|notice| format!("{} {}", notice.code, notice.message)))
+}
+
+#[test]
+fn a_portal_shows_nothing_of_a_transfer_between_its_fetches() {
+    let (_server, [mut reader, mut writer]) = start(
+        "CREATE TABLE a (id int, cents int) PARTITION BY RANGE (id);
+         CREATE TABLE a1 PARTITION OF a FOR VALUES FROM (1) TO (8001);
+         CREATE TABLE a2 PARTITION OF a DEFAULT;
+         INSERT INTO a SELECT generate_series(1, 16000), 1; ANALYZE a;
+         CREATE TABLE rate AS SELECT 1 AS n;
+         CREATE FUNCTION rate() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT n FROM rate); END'",
+    );
+    let query = "SELECT cents * CASE WHEN id % 1000 = 0 THEN rate() ELSE 1 END FROM a";
+    let begin = "SET pontoon.workers = 1; COMMIT; BEGIN ISOLATION LEVEL READ COMMITTED";
+    reader.query_all(begin).unwrap();
+    let mut rows = start_portal(&mut reader, query, 1).unwrap();
+    let transfer =
+        "UPDATE a SET cents = cents + CASE id WHEN 1 THEN -1 ELSE 1 END WHERE id IN (1, 15999);
+        UPDATE rate SET n = 2";
+    writer.query_all(transfer).unwrap();
+    assert_eq!(value(&mut reader, "SELECT n FROM rate"), "2");
+    rows.extend(read_portal(&mut reader).unwrap());
+    assert_eq!(rows.len(), 16_000);
+    assert!(rows.iter().all(|row| row[0].as_deref() == Some("1")));
+}
+
+#[test]
+fn a_procedure_commits_through_the_extended_protocol() {
+    let (_server, [mut client]) = start(
+        "CREATE TABLE t (n int);
+         CREATE PROCEDURE p(n int) LANGUAGE plpgsql AS 'BEGIN INSERT INTO t VALUES (n); COMMIT; PERFORM 1 / n; END'",
+    );
+    client.extended("CALL p($1)", &[Some("1")]).unwrap();
+    let failed = client.extended("CALL p($1)", &[Some("0")]).unwrap_err();
+    assert_eq!(failed.code(), Some("22012"));
+    assert_eq!(value(&mut client, "SELECT count(*) FROM t"), "2");
+    client.query("BEGIN").unwrap();
+    let refused = client.extended("CALL p($1)", &[Some("1")]).unwrap_err();
+    assert_eq!(refused.code(), Some("2D000"));
+}
+
+#[test]
+fn an_execute_before_sync_is_retried_until_it_succeeds() {
+    let (_server, clients) = start::<4>("CREATE TABLE t AS SELECT 0 AS n");
+    let insert = "INSERT INTO t SELECT max(n) + $1 FROM t RETURNING n";
+    let drawn = thread::scope(|scope| {
+        let threads = clients.map(|mut client| {
+            let mut draw = move || client.extended(insert, &[Some("1")]).unwrap().rows;
+            scope.spawn(move || Vec::from_iter((0..25).flat_map(|_| draw())))
+        });
+        threads.map(|thread| thread.join().unwrap()).concat()
+    });
+    assert_eq!(std::collections::BTreeSet::from_iter(drawn).len(), 100);
+}
+
+#[test]
+fn do_update_sees_no_hidden_row() {
+    let (_server, [mut client]) = start(
+        "CREATE ROLE u; CREATE TABLE t (id int PRIMARY KEY, who text, secret text);
+         INSERT INTO t VALUES (1, 'other', 'hidden'), (2, 'u', '2');
+         CREATE VIEW v AS SELECT * FROM t WHERE who = 'u'; GRANT ALL ON t, v TO u;
+         ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON t USING (who = 'u')",
+    );
+    client.query("SET ROLE u").unwrap();
+    for (target, refusal) in [("t", "42501"), ("v", "55000")] {
+        let upsert = |id| {
+            format!(
+                "INSERT INTO {target} AS old VALUES ({id}, 'u', '') ON CONFLICT (id)
+                 DO UPDATE SET who = 'u' WHERE old.secret::int = 2 RETURNING secret"
+            )
+        };
+        assert_eq!(code(&mut client, &upsert(1)), refusal);
+        assert_eq!(value(&mut client, &upsert(2)), "2");
+    }
+}
+
+#[test]
+fn a_repeatable_read_loses_no_partition_in_silence() {
+    let (_server, [mut reader, mut other]) = start(
+        "CREATE TABLE sale (year int) PARTITION BY LIST (year);
+         CREATE TABLE old PARTITION OF sale FOR VALUES IN (2020);
+         CREATE TABLE new PARTITION OF sale DEFAULT; INSERT INTO sale VALUES (2020), (2025)",
+    );
+    reader
+        .query("BEGIN ISOLATION LEVEL REPEATABLE READ")
+        .unwrap();
+    let first = "SELECT min(year) FROM sale";
+    assert_eq!(value(&mut reader, first), "2020");
+    other
+        .query("ALTER TABLE sale DETACH PARTITION old")
+        .unwrap();
+    assert_eq!(value(&mut reader, first), "2020");
+    reader.query("INSERT INTO sale VALUES (2026)").unwrap();
+    assert_eq!(code(&mut reader, first), "40001");
+}
+
+#[test]
+fn a_setting_without_effect_says_so() {
+    let (_server, [mut client]) = start("CREATE ROLE u");
+    let ignored = ["00000 parameter \"work_mem\" has no effect in Pontoon"];
+    for sql in [
+        "SET work_mem = '1GB'",
+        "SELECT set_config('WORK_MEM', '1GB', true)",
+        "ALTER ROLE u SET work_mem = '1GB'",
+        "ALTER DATABASE postgres SET work_mem = '1GB'",
+        "ALTER SYSTEM SET work_mem = '1GB'",
+    ] {
+        assert_eq!(notices(&mut client, sql), ignored, "{sql}");
+    }
+    let unknown = ["42704 unrecognized configuration parameter \"pontoon.worker\" has no effect"];
+    assert_eq!(notices(&mut client, "SET pontoon.worker = 2"), unknown);
+    let silent = "SET work_mem = '4MB'; RESET work_mem; SET enable_seqscan = off; SET app.key = 1";
+    assert_eq!(notices(&mut client, silent), [""; 0]);
+}
