@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use pontoon_base::error::SqlError;
+use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::interrupt::Interrupts;
 use pontoon_bind::rights::policy::PolicyScope;
 use pontoon_bind::routines::user_function::FunctionCalls;
@@ -137,7 +137,7 @@ impl Runner {
         as_of: Option<&sqlparser::ast::Expr>,
         params: &[Oid],
     ) -> Result<BoundExecutable, SqlError> {
-        let needs_calls = Cell::new(false);
+        let (needs_calls, has_reader) = (Cell::new(false), Cell::new(false));
         let bind = |excludes_readers| {
             self.bind_with(catalog, params, |binder| {
                 binder.set_variables(self.variables.clone());
@@ -149,6 +149,7 @@ impl Runner {
                 }
                 let bound = binder.statement(statement)?;
                 needs_calls.set(binder.has_inlined_under_changing_role());
+                has_reader.set(binder.has_inlined_reader());
                 if let Some(when) = as_of {
                     // Bound only to infer its parameter types.
                     binder.standalone(when, None, AS_OF_CLAUSE)?;
@@ -157,7 +158,17 @@ impl Runner {
             })
         };
         let bound = bind(false);
-        if needs_calls.get() { bind(true) } else { bound }
+        // A function needs the privileges for its tables only when a row calls it.
+        let is_denied = |bound: &BoundExecutable| {
+            let checked = bound
+                .statement
+                .check_runnable(catalog, &*self.eval(catalog));
+            checked.is_err_and(|error| error.state == SqlState::INSUFFICIENT_PRIVILEGE)
+        };
+        match needs_calls.get() || (has_reader.get() && bound.as_ref().is_ok_and(is_denied)) {
+            true => bind(true),
+            false => bound,
+        }
     }
 
     fn bind_with(

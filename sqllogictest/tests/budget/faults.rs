@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use pontoon_sqllogictest::server::{NodeHost, PontoonNode, report_skip};
@@ -80,16 +81,21 @@ fn a_node_in_512_mib_finishes_large_work_and_is_never_killed() {
         let peak = node.resident_kib_max().unwrap() / 1024;
         println!("{:.0?}, peak so far {peak} MiB: {sql}", began.elapsed());
     }
+    let refused = AtomicUsize::new(0);
     in_sessions(&node, 200, |client, number| {
         let first = number * 5_000;
         let sort =
             format!("SELECT pad FROM t WHERE id > {first} AND id <= {first} + 5000 ORDER BY pad");
         match client.query(&sort) {
             Ok(sorted) => assert!(sorted.rows.len() == 5_000 && sorted.rows.is_sorted()),
-            Err(error) => assert_eq!(error.code(), Some("53200"), "{error}"),
+            Err(error) => {
+                assert_eq!(error.code(), Some("53200"), "{error}");
+                refused.fetch_add(1, Ordering::Relaxed);
+            }
         }
     });
-    println!("peak {} MiB", node.resident_kib_max().unwrap() / 1024);
+    let peak = node.resident_kib_max().unwrap() / 1024;
+    println!("peak {peak} MiB, {refused:?} of 200 sorts refused");
     // A start replays the journal and the Raft log within the same limit.
     node.kill9().unwrap();
     node.start_again().unwrap();

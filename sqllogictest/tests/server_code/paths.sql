@@ -185,3 +185,14 @@ CREATE TABLE by_uuid (id uuid PRIMARY KEY); INSERT INTO by_uuid SELECT md5(g::te
 CREATE TABLE by_int (id int PRIMARY KEY); INSERT INTO by_int VALUES (-2147483648), (0), (2147483647)
 SELECT count(*) FROM by_uuid WHERE ctid BETWEEN '(0,0)' AND '(1000,0)' OR ctid BETWEEN '(1000,0)' AND '(4294967295,0)'
 SELECT count(*), count(*) FILTER (WHERE ctid >= '(4294967295,0)') FROM by_int WHERE '(4294967295,0)' > ctid
+-- A function needs the privileges for its tables only when a row calls it.
+CREATE TABLE closed AS SELECT 1 AS n; CREATE TABLE open AS SELECT 1 AS n; GRANT SELECT ON open TO revoked
+CREATE FUNCTION peek() RETURNS int STABLE LANGUAGE sql AS 'SELECT n FROM closed'
+SET ROLE revoked
+SELECT peek() FROM open WHERE n = 2
+SELECT peek() FROM open WHERE n = 1
+RESET ROLE
+-- IN compares dates with timestamps, and NOT IN negates `=`, whatever `<>` means.
+SELECT date '2020-01-02' IN (SELECT timestamp '2020-01-02'), timestamp '2020-01-02 01:00' IN (SELECT date '2020-01-02'), date '2020-01-02' < ALL (SELECT timestamptz '2020-01-03')
+CREATE FUNCTION always(varchar, varchar) RETURNS bool RETURN true; CREATE OPERATOR <> (FUNCTION = always, LEFTARG = varchar, RIGHTARG = varchar)
+SELECT 'a'::varchar NOT IN (SELECT 'a'::varchar)

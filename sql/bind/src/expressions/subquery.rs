@@ -18,6 +18,9 @@ use crate::scope::names::Level;
 use crate::syntax::position::strip_parens;
 use crate::tree::{Expr, Rel, Subquery, SubqueryKind};
 
+/// The wider type first.
+const TIMESTAMPS: [Oid; 2] = [Oid::TIMESTAMPTZ, Oid::TIMESTAMP];
+
 fn operator_of(op: &BinaryOperator) -> Result<NamedOperator<'_>, SqlError> {
     NamedOperator::of(op).ok_or_else(|| SqlError::unsupported(format!("operator {op}")))
 }
@@ -179,7 +182,17 @@ impl Binder<'_> {
                 ))
                 .at(at));
             }
-            let op = self.operator(name, l.ty().oid, column.ty.oid, at)?;
+            let mut op = self.operator(name, l.ty().oid, column.ty.oid, at)?;
+            // The comparisons of dates with timestamps have no native form, so both sides take the wider type.
+            let operands = [op.left, op.right];
+            if let Some(wider) = TIMESTAMPS.into_iter().find(|ty| operands.contains(ty))
+                && op.comparison.is_none()
+                && operands
+                    .iter()
+                    .all(|ty| *ty == Oid::DATE || TIMESTAMPS.contains(ty))
+            {
+                op = self.operator(name, wider, wider, at)?;
+            }
             if op.function.result != Oid::BOOL {
                 return Err(SqlError::new(
                     SqlState::DATATYPE_MISMATCH,
@@ -239,8 +252,10 @@ impl Binder<'_> {
         let left = self.left_side(e, level)?;
         if negated {
             // For rows, NOT IN is bound as NOT (= ANY): two rows differ as soon as one pair of fields does.
-            // A definition is printed in that form too.
-            if left.len() > 1 || !self.folds() {
+            // A definition is printed in that form too, and a user's `<>` need not negate `=`.
+            let mut defined = self.cx.catalog.non_routines.values();
+            let has_own_equality = defined.any(|operator| matches!(&*operator.name, "=" | "<>"));
+            if left.len() > 1 || !self.folds() || has_own_equality {
                 let any = self.compare_subquery(left, "=", q, false, at, level)?;
                 return Ok(Expr::Not(Box::new(any)));
             }

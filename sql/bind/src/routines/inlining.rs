@@ -104,6 +104,11 @@ impl Binder<'_> {
         self.inlining.excludes_volatile_readers = true;
     }
 
+    /// Whether an inlined body reads a table.
+    pub fn has_inlined_reader(&self) -> bool {
+        self.inlining.has_inlined_reader
+    }
+
     /// Whether the statement may change the role before an inlined body reads a table with the old role's rights
     /// and policies. It must then be bound again, after [`Self::exclude_inlined_readers`].
     pub fn has_inlined_under_changing_role(&self) -> bool {
