@@ -118,13 +118,13 @@ impl PathEvaluator<'_> {
             Source::Root => self.root.clone(),
             Source::Current => scope.current.clone(),
             Source::Last => Item::Number(Numeric::from_i64(scope.array_length as i64 - 1)),
-            Source::Variable(name) => match self.variables {
-                Some(variables) => variables.member(name).cloned().ok_or_else(|| {
+            Source::Variable(name) => {
+                let value = self.variables.and_then(|variables| variables.member(name));
+                value.cloned().ok_or_else(|| {
                     let message = format!("could not find jsonpath variable \"{name}\"");
                     SqlError::new(SqlState::UNDEFINED_OBJECT, message)
-                })?,
-                None => Item::Null,
-            },
+                })?
+            }
             Source::Sign(sign, operand) => {
                 return self.sign(*sign, operand, &expr.steps, scope, sink);
             }
