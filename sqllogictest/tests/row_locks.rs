@@ -234,3 +234,28 @@ fn do_nothing_locks_no_row_that_it_finds() {
     let same = "SET lock_timeout = 50; INSERT INTO jobs VALUES (2000) ON CONFLICT DO NOTHING";
     assert_eq!(other.query(same).unwrap_err().code(), Some("55P03"));
 }
+
+#[test]
+fn do_nothing_waits_for_the_removal_of_the_row_that_it_finds() {
+    let server = with_jobs();
+    let [mut remover, mut other] = [(); 2].map(|()| server.session().unwrap());
+    let table =
+        "CREATE TABLE tags (id int PRIMARY KEY, tag text UNIQUE); INSERT INTO tags VALUES (1, 'a')";
+    remover.query(table).unwrap();
+    for (removal, row) in [
+        ("DELETE FROM tags", "1, 'b'"),
+        ("DELETE FROM tags", "2, 'b'"),
+        ("UPDATE tags SET tag = 'c'", "3, 'b'"),
+    ] {
+        remover.query(&format!("{BEGIN}; {removal}")).unwrap();
+        let insert = format!("INSERT INTO tags VALUES ({row}) ON CONFLICT DO NOTHING");
+        let hasty = other.query(&format!("SET LOCAL lock_timeout = 50; {insert}"));
+        assert_eq!(hasty.unwrap_err().code(), Some("55P03"), "{removal}");
+        thread::scope(|scope| {
+            let inserted = scope.spawn(|| other.query(&insert).unwrap().affected());
+            thread::sleep(std::time::Duration::from_millis(100));
+            remover.query("COMMIT").unwrap();
+            assert_eq!(inserted.join().unwrap(), 1, "{removal}");
+        });
+    }
+}

@@ -109,6 +109,8 @@ kinds! {
     SettingChanged = "setting_changed", Info;
     /// An ordinary role has changed its password or a setting, which must not displace the events of administrators.
     ChangedByUser = "changed_by_user", Info;
+    /// An ordinary role has used its admin option.
+    GrantedByUser = "granted_by_user", Info;
 
     /// A node's queue was full, so some events are only in that node's log.
     EventsDropped = "events_dropped", Warning;

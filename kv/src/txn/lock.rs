@@ -185,6 +185,27 @@ impl Txn {
         self.refresh_if_newer(read, held).await
     }
 
+    /// Waits for the transactions that may remove these keys, and refreshes as [`Self::lock`] does. It keeps no lock.
+    pub async fn await_removals(&self, keys: &[Key], wait: LockWait) -> Result<(), Error> {
+        // Longer runs would get compressed locks, which stay.
+        for keys in keys.chunks(RUN_MIN - 1) {
+            let (local, remote) = {
+                let state = self.inner.state.lock();
+                (state.locks.len(), state.remote_locks.count())
+            };
+            self.lock(keys, LockStrength::KeyShare, wait).await?;
+            let released = {
+                let state = &mut *self.inner.state.lock();
+                let released = state.locks.split_off(local.min(state.locks.len()));
+                state.remote_locks.roll_back_to(remote, &state.locks);
+                released
+            };
+            self.inner.release(&released);
+            self.release_undone_locks().await;
+        }
+        Ok(())
+    }
+
     /// Locks keys without a refresh. Returns the transaction's read timestamp and the locked rows.
     pub(super) async fn acquire(
         &self,

@@ -45,6 +45,7 @@ pub(crate) fn limit(limits: memory_limit::MemoryLimits) {
 /// Must run before the process starts any other thread.
 pub(crate) fn prepare() {
     native::set_options();
+    pontoon_sql::threads::set_heap_collector(|| native::collect(false));
     let purger = thread::Builder::new().name("pontoon-purge".to_owned());
     let _ = purger.spawn(|| {
         let mut purged_at = Instant::now();

@@ -132,14 +132,19 @@ pub(crate) fn peek(input: &[u8]) -> Option<u8> {
     }
 }
 
-/// Whether `input` begins with a Sync, or has only Close and Flush before one.
+/// Whether `input` begins with a Sync, or has only Close and Flush before one, and none of them can fail.
 pub(crate) fn is_sync_next(mut input: &[u8]) -> bool {
     while let Ok(Some(n)) = frame_bytes(input)
         && let Some((frame, rest)) = input.split_at_checked(n)
     {
-        match frame.first() {
-            Some(b'C' | b'H') => input = rest,
-            kind => return kind == Some(&b'S'),
+        match frame {
+            [b'H', _, _, _, _] => input = rest,
+            [b'C', _, _, _, _, b'S' | b'P', name @ .., 0]
+                if name.is_ascii() && !name.contains(&0) =>
+            {
+                input = rest;
+            }
+            _ => return matches!(frame, [b'S', _, _, _, _]),
         }
     }
     false
@@ -581,6 +586,14 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_frame_that_will_fail_hides_the_next_sync() {
+        assert!(is_sync_next(b"C\0\0\0\x07Px\0H\0\0\0\x04S\0\0\0\x04"));
+        assert!(!is_sync_next(b"C\0\0\0\x07Xx\0S\0\0\0\x04"));
+        assert!(!is_sync_next(b"H\0\0\0\x05xS\0\0\0\x04"));
+        assert!(!is_sync_next(b"S\0\0\0\x05x"));
     }
 
     #[test]

@@ -12,12 +12,14 @@
 //! statements: it drives the timers, sockets and `tokio::spawn` tasks that statements create, so they
 //! progress under any load. DataFusion's tasks are moved to the pool, so query execution stays there.
 
+use std::cell::Cell;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Wake, Waker};
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, EnterGuard, Handle};
@@ -31,6 +33,29 @@ pub const STACK_BYTES: usize = 32 << 20;
 /// `nice` increment: a pool thread gets a third of the CPU time of a competing normal thread.
 #[cfg(target_os = "linux")]
 const NICE: i32 = 5;
+/// Memory that a thread has allocated stays with it after other threads have freed it, until it collects its heap or
+/// ends. Tasks wander over all idle threads, so a thread does the one or the other this often.
+const COLLECT_EVERY: Duration = Duration::from_millis(50);
+
+static COLLECT_HEAP: OnceLock<fn()> = OnceLock::new();
+
+thread_local! {
+    static COLLECTED_AT: Cell<Instant> = Cell::new(Instant::now());
+}
+
+/// Sets the function by which a thread returns its free memory to the allocator. Only the first call counts.
+pub fn set_heap_collector(collect: fn()) {
+    COLLECT_HEAP.get_or_init(|| collect);
+}
+
+fn collect_heap_if_due() {
+    if let Some(collect) = COLLECT_HEAP.get()
+        && COLLECTED_AT.get().elapsed() >= COLLECT_EVERY
+    {
+        collect();
+        COLLECTED_AT.set(Instant::now());
+    }
+}
 
 /// The thread pool for long statements.
 pub struct LongThreads {
@@ -51,6 +76,7 @@ impl LongThreads {
             .thread_name("pontoon-long")
             .thread_stack_size(STACK_BYTES)
             .max_blocking_threads(RUNNING_TASKS_MAX)
+            .thread_keep_alive(COLLECT_EVERY)
             .on_thread_start(lower_priority)
             .build()?;
         let handle = runtime.handle().clone();
@@ -105,7 +131,10 @@ impl Wake for Task {
         if self.stage.swap(WOKEN, Ordering::AcqRel) == IDLE {
             let runtime = self.runtime.clone();
             // A no-op during shutdown.
-            drop(runtime.spawn_blocking(move || self.run()));
+            drop(runtime.spawn_blocking(move || {
+                self.run();
+                collect_heap_if_due();
+            }));
         }
     }
 }

@@ -74,7 +74,8 @@ pub use prepared::Executable;
 pub use spill::SpillFiles;
 pub use vector::cache::ColumnCache;
 pub use write::{
-    backfill_index, delete_storage, has_row_out_of_bounds, insert_in_batches, insert_rows,
+    backfill_index, delete_storage, has_row_out_of_bounds, insert_in_batches, insert_rewritten,
+    insert_rows,
 };
 
 /// Runs a statement. Its writes are buffered in the transaction when this returns; the rows of a

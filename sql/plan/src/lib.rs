@@ -33,4 +33,4 @@ mod rules;
 pub use environment::Environment;
 pub use finish::{GuardedPlan, plan, plan_subquery};
 pub use rules::call_order::are_calls_ordered;
-pub use rules::guards::put_guards_first;
+pub use rules::guards::{all_hold, put_guards_first};

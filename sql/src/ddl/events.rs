@@ -41,8 +41,9 @@ pub(super) async fn record_changes(
             message += &format!(", in a session of \"{}\"", old.roles.name_of(session));
         }
         let administers = |role: &RoleDesc| role.is_superuser || role.creates_roles;
-        let kind = match grants || old.roles.get(current).is_none_or(administers) {
+        let kind = match old.roles.get(current).is_none_or(administers) {
             true => kind,
+            false if grants => EventKind::GrantedByUser,
             false => EventKind::ChangedByUser,
         };
         let role = old.roles.name_of(current);

@@ -196,3 +196,14 @@ RESET ROLE
 SELECT date '2020-01-02' IN (SELECT timestamp '2020-01-02'), timestamp '2020-01-02 01:00' IN (SELECT date '2020-01-02'), date '2020-01-02' < ALL (SELECT timestamptz '2020-01-03')
 CREATE FUNCTION always(varchar, varchar) RETURNS bool RETURN true; CREATE OPERATOR <> (FUNCTION = always, LEFTARG = varchar, RIGHTARG = varchar)
 SELECT 'a'::varchar NOT IN (SELECT 'a'::varchar)
+-- A later condition excludes the row on which an earlier one fails.
+CREATE TABLE mixed (id int PRIMARY KEY, t text, k text, d int); INSERT INTO mixed VALUES (1, '1', 'num', 0), (2, 'x', 'str', 1), (3, '7', 'num', 2)
+SELECT id FROM (SELECT * FROM mixed WHERE t::int > 0) s WHERE left(k, 1) = 'n' ORDER BY 1
+SELECT a.id FROM mixed a JOIN mixed b ON a.id = b.id AND 100 / a.d * 2 > 0 WHERE a.d::bool ORDER BY 1
+SELECT id FROM mixed WHERE t::int > 0 AND left(k, 1) = 's'
+-- A rewrite runs checks as the current role.
+CREATE TABLE owned AS SELECT 1 AS v; ALTER TABLE owned OWNER TO revoked
+CREATE FUNCTION limited(int) RETURNS bool LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT count(*) FROM closed) > 0; END'
+ALTER TABLE owned ADD CHECK (limited(v))
+ALTER TABLE owned ALTER v TYPE bigint USING v + 1, ADD r float DEFAULT random() CHECK (limited(1))
+ALTER TABLE owned ADD q float DEFAULT random() CHECK (limited(1))

@@ -9,7 +9,8 @@ use pontoon_bind::tree::{Column, Expr, Returning};
 use pontoon_catalog::table::key;
 use pontoon_kv::{Key, PrefetchLock, PrefetchRow, Value};
 use pontoon_plan::access::{Keys, resolve};
-use pontoon_plan::eval::{NoRow, eval, holds};
+use pontoon_plan::all_hold;
+use pontoon_plan::eval::{NoRow, eval};
 use pontoon_plan::result::{Outcome, RowBatch, RowSource, RowsTag};
 use pontoon_types::Datum;
 
@@ -246,14 +247,7 @@ impl PointRead {
                 row.push(layout.datum(&view, *position)?);
             }
             let env = Env::new(&self.slots, &row, None);
-            let mut passes = true;
-            for condition in &self.filter {
-                passes = holds(condition, &env, cx.eval.as_ref(), &cx.params)?;
-                if !passes {
-                    break;
-                }
-            }
-            if passes {
+            if all_hold(&self.filter, &env, cx.eval.as_ref(), &cx.params)? {
                 take(&row, &env)?;
             }
         }

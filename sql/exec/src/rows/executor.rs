@@ -11,6 +11,7 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::{memory_limit, scheduling};
 use pontoon_bind::tree::{Expr, SubqueryId};
 use pontoon_catalog::table::Layout;
+use pontoon_plan::all_hold;
 use pontoon_plan::eval::{Row, eval};
 use pontoon_plan::node::{Op, Plan};
 use pontoon_types::registry::{Function, FunctionBody, SetBody};
@@ -185,12 +186,7 @@ impl Executor {
 
     /// Whether all conditions are true.
     pub(super) fn all_true(&self, conditions: &[Expr], env: &Env<'_>) -> Result<bool, SqlError> {
-        for condition in conditions {
-            if !matches!(self.eval(condition, env)?, Datum::Bool(true)) {
-                return Ok(false);
-            }
-        }
-        Ok(true)
+        all_hold(conditions, env, self.cx.eval.as_ref(), &self.cx.params)
     }
 
     /// [`Self::all_true`] for conditions that may have subqueries. These are tested last, since they cost most.
@@ -199,18 +195,18 @@ impl Executor {
         conditions: &[Expr],
         env: &Env<'_>,
     ) -> Result<bool, SqlError> {
-        for has_subquery in [false, true] {
-            for condition in conditions {
-                if condition.has_subquery() == has_subquery {
-                    let results = Subqueries::of(has_subquery.then_some(condition))
-                        .run(self, env)
-                        .await?;
-                    if !matches!(
-                        self.eval(condition, &env.with(&results))?,
-                        Datum::Bool(true)
-                    ) {
-                        return Ok(false);
-                    }
+        let plain = conditions.iter().filter(|own| !own.has_subquery());
+        if !all_hold(plain, env, self.cx.eval.as_ref(), &self.cx.params)? {
+            return Ok(false);
+        }
+        for condition in conditions {
+            if condition.has_subquery() {
+                let results = Subqueries::of(Some(condition)).run(self, env).await?;
+                if !matches!(
+                    self.eval(condition, &env.with(&results))?,
+                    Datum::Bool(true)
+                ) {
+                    return Ok(false);
                 }
             }
         }

@@ -18,6 +18,7 @@ use pontoon_base::stack::with_stack;
 use pontoon_bind::analysis::walk::is_volatile;
 use pontoon_bind::routines::user_function::as_user_call;
 use pontoon_bind::tree::{CastKind, ColId, Column, Expr, Subquery, SubqueryId, SubqueryKind};
+use pontoon_plan::all_hold;
 use pontoon_plan::cost::comparison_of;
 use pontoon_plan::eval::{NoRow, Row, SubqueryRows, eval};
 use pontoon_types::arrow::{arrow_type, build_array, datum_at};
@@ -126,12 +127,45 @@ impl Evaluator {
         batch: &Columns,
         wanted: Option<BooleanArray>,
     ) -> Result<BooleanArray, SqlError> {
-        let value = self.connective(conditions, false, batch, wanted)?;
+        let value = match self.connective(conditions, false, batch, wanted.clone()) {
+            Err(error)
+                if error.is_data_error()
+                    && conditions.len() > 1
+                    && !conditions.iter().any(is_volatile) =>
+            {
+                return self.mask_by_rows(conditions, batch, wanted.as_ref());
+            }
+            value => value?,
+        };
         Ok(mask_of(booleans(&self.to_array(
             value,
             Oid::BOOL,
             batch.rows,
         )?)?))
+    }
+
+    /// [`Self::mask`] without the errors of rows that a later condition excludes.
+    fn mask_by_rows(
+        &self,
+        conditions: &[Expr],
+        batch: &Columns,
+        wanted: Option<&BooleanArray>,
+    ) -> Result<BooleanArray, SqlError> {
+        let (cx, params) = (self.cx.eval.as_ref(), &self.cx.params);
+        let mut truths = BooleanBufferBuilder::new(batch.rows);
+        for row in 0..batch.rows {
+            if row % CHECK_ROWS == 0 {
+                cx.check_cancelled()?;
+            }
+            let values = BatchRow {
+                evaluator: self,
+                batch,
+                row,
+            };
+            let is_wanted = wanted.is_none_or(|wanted| wanted.value(row));
+            truths.append(is_wanted && all_hold(conditions, &values, cx, params)?);
+        }
+        Ok(truths.finish().into())
     }
 
     /// The columns that `expr` uses, at these rows.

@@ -107,6 +107,18 @@ pub(crate) async fn lock_as(
     }
 }
 
+/// Waits for the transactions that may remove these rows, without keeping a lock. Fails as [`lock`] does.
+pub(super) async fn await_removals(cx: &ExecContext, keys: &[Key]) -> Result<(), SqlError> {
+    let before = cx.txn.read_timestamp();
+    cx.txn
+        .await_removals(keys, lock_wait(cx.eval.as_ref()))
+        .await?;
+    match cx.txn.read_timestamp() == before {
+        true => Ok(()),
+        false => Err(rerun()),
+    }
+}
+
 /// The lock wait policy, from `lock_timeout`.
 pub fn lock_wait(eval: &dyn EvalContext) -> LockWait {
     LockWait::Wait(Some(eval.lock_timeout_ms()).filter(|ms| *ms > 0))

@@ -1,6 +1,6 @@
 //! INSERT and ON CONFLICT.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, OnceLock};
 
 use futures::FutureExt;
@@ -15,7 +15,7 @@ use pontoon_plan::eval::eval;
 use pontoon_types::Datum;
 
 use super::batches::{BatchedWrite, Batching};
-use super::change::{RowChange, apply, lock};
+use super::change::{RowChange, apply, await_removals, lock};
 use super::constraint::{check_change, check_row};
 use super::entries::indexed_row;
 use super::partition::{all_or_nothing, is_within_bounds};
@@ -289,7 +289,7 @@ impl<'a> Arbiter<'a> {
             .zip(found)
             .filter_map(|(k, v)| Some((k, v?)))
             .collect();
-        Ok(Self {
+        let arbiter = Self {
             insert,
             conflict,
             cx,
@@ -297,7 +297,16 @@ impl<'a> Arbiter<'a> {
             exclusions,
             stored,
             executor: OnceLock::new(),
-        })
+        };
+        if conflict.update.is_none() && !arbiter.stored.is_empty() {
+            let mut found = BTreeSet::new();
+            for row in rows {
+                steps.steps(arbiter.indexes.len())?;
+                found.extend(arbiter.conflict_of(row)?);
+            }
+            Box::pin(await_removals(cx, &Vec::from_iter(found))).await?;
+        }
+        Ok(arbiter)
     }
 
     /// The keys of a row in the arbiters.

@@ -46,7 +46,9 @@ pub use insert::{insert, insert_all};
 pub(crate) use partition::descend;
 pub use partition::has_row_out_of_bounds;
 pub use returning::{Returned, outcome};
-pub use storage::{backfill_index, delete_storage, insert_in_batches, insert_rows, null_row};
+pub use storage::{
+    backfill_index, delete_storage, insert_in_batches, insert_rewritten, insert_rows, null_row,
+};
 pub use update::{delete, update};
 
 pub(crate) use change::lock_as;

@@ -51,7 +51,7 @@ pub fn insert_rows<'a>(
 ) -> BoxFuture<'a, Result<(), SqlError>> {
     Box::pin(async move {
         if !table.is_partitioned() {
-            return insert_unrouted(table, rows, cx).await;
+            return insert_unrouted(table, rows, [cx, cx]).await;
         }
         let positions: Vec<usize> = table.live_columns().map(|(p, _)| p).collect();
         let rows = rows.iter().flat_map(|row| &row.new);
@@ -68,7 +68,7 @@ pub fn insert_rows<'a>(
                 };
                 let own = partition.positions_like(table, &positions);
                 let rows = rows.into_iter().map(|row| insert_of(partition, &own, row));
-                insert_unrouted(partition, &mut rows.collect::<Vec<_>>(), cx).await?;
+                insert_unrouted(partition, &mut rows.collect::<Vec<_>>(), [cx, cx]).await?;
             }
             Ok(())
         };
@@ -76,11 +76,11 @@ pub fn insert_rows<'a>(
     })
 }
 
-/// [`insert_rows`] for a table without partitions.
+/// [`insert_rows`] for a table without partitions. The expressions of indexes run in the second context.
 async fn insert_unrouted(
     table: &Arc<TableDesc>,
     rows: &mut [RowChange],
-    cx: &ExecContext,
+    [cx, of_indexes]: [&ExecContext; 2],
 ) -> Result<(), SqlError> {
     let checks = cx.node_resources.checks(table, cx)?;
     let mut ids = RowIds::take(table, rows.len(), &cx.txn).await?;
@@ -88,7 +88,34 @@ async fn insert_unrouted(
         ids.assign(row)?;
         check_row(table, &checks, row, cx)?;
     }
-    apply(table, rows, cx).await
+    apply(table, rows, of_indexes).await
+}
+
+/// The inserts of rows that have one value for each column that is neither dropped nor hidden.
+fn batches_of(table: &TableDesc, rows: Vec<Vec<Datum>>) -> impl Iterator<Item = Vec<RowChange>> {
+    let positions: Vec<usize> = table.live_columns().map(|(p, _)| p).collect();
+    let mut rows = rows.into_iter();
+    std::iter::from_fn(move || {
+        (rows.len() > 0).then(|| {
+            let count = next_batch_length(rows.as_slice(), BATCH_ROWS.min(rows_per_batch(table)));
+            let batch = rows.by_ref().take(count);
+            batch.map(|row| insert_of(table, &positions, row)).collect()
+        })
+    })
+}
+
+/// [`insert_in_batches`] for the rewrite of a table without partitions: as in PostgreSQL, checks run as the current
+/// role, and the expressions of indexes as the owner.
+pub async fn insert_rewritten(
+    table: &Arc<TableDesc>,
+    rows: Vec<Vec<Datum>>,
+    cx: &ExecContext,
+) -> Result<(), SqlError> {
+    let as_owner = cx.acting_as(table.owner);
+    for mut batch in batches_of(table, rows) {
+        Box::pin(insert_unrouted(table, &mut batch, [cx, &as_owner])).await?;
+    }
+    Ok(())
 }
 
 /// Inserts any number of rows that have one value for each column that is neither dropped nor hidden, and
@@ -98,15 +125,9 @@ pub async fn insert_in_batches(
     rows: Vec<Vec<Datum>>,
     cx: &ExecContext,
 ) -> Result<u64, SqlError> {
-    let positions: Vec<usize> = table.live_columns().map(|(p, _)| p).collect();
-    let (inserted, mut rows) = (rows.len() as u64, rows.into_iter());
-    while rows.len() > 0 {
-        let count = next_batch_length(rows.as_slice(), BATCH_ROWS.min(rows_per_batch(table)));
-        let batch = rows
-            .by_ref()
-            .take(count)
-            .map(|row| insert_of(table, &positions, row));
-        insert_rows(table, &mut batch.collect::<Vec<_>>(), cx).await?;
+    let inserted = rows.len() as u64;
+    for mut batch in batches_of(table, rows) {
+        insert_rows(table, &mut batch, cx).await?;
     }
     Ok(inserted)
 }

@@ -1,14 +1,20 @@
 //! Keeps an expression from being computed for rows that a condition, its *guard*, excludes.
 //!
 //! PostgreSQL promises no order of conditions, but tests those of inner queries and cheap ones first. Programs rely
-//! on that. Here only conditions that cannot fail move ahead, so no move causes an error.
+//! on that. Here only conditions that cannot fail move ahead, so no move causes an error, and [`all_hold`] drops the
+//! error of a row that a later condition excludes.
 
 use std::collections::BTreeSet;
 
+use pontoon_base::error::SqlError;
 use pontoon_base::stack::with_stack;
+use pontoon_bind::analysis::walk::is_volatile;
+use pontoon_bind::routines::user_function::as_user_call;
 use pontoon_bind::tree::{CastKind, ColId, Expr, SortKey};
-use pontoon_types::registry::Function;
+use pontoon_types::Datum;
+use pontoon_types::registry::{EvalContext, Function, Volatility};
 
+use crate::eval::{Row, holds};
 use crate::node::{Op, Plan};
 use crate::prune;
 
@@ -63,11 +69,57 @@ pub(crate) fn cannot_fail(expr: &Expr) -> bool {
     holds
 }
 
-/// Moves the conditions that cannot fail before the others.
-pub fn put_guards_first(conditions: &mut [Expr]) {
-    if conditions.len() > 1 {
-        conditions.sort_by_cached_key(|condition| !cannot_fail(condition));
+/// Whether an expression has no effect and shows its row to no code of a user.
+fn is_builtin(expr: &Expr) -> bool {
+    fn checks_domain(kind: &CastKind) -> bool {
+        matches!(kind, CastKind::Domain(_))
+            || matches!(kind, CastKind::Array(element) if checks_domain(element))
     }
+    let mut holds = match expr {
+        Expr::Call { function, args, .. } => {
+            function.volatility != Volatility::Volatile && as_user_call(function, args).is_none()
+        }
+        Expr::Cast { kind, .. } => !checks_domain(kind),
+        Expr::Subquery(_) => false,
+        _ => true,
+    };
+    with_stack(|| expr.for_each_child(&mut |child| holds = holds && is_builtin(child)));
+    holds
+}
+
+/// Moves the conditions that cannot fail before those that run a user's code. Built-in ones keep their order, in
+/// which users put the cheap ones first.
+pub fn put_guards_first(conditions: &mut [Expr]) {
+    if conditions.len() > 1
+        && let Some(first) = conditions.iter().position(|own| !is_builtin(own))
+        && let Some(rest) = conditions.get_mut(first..)
+    {
+        rest.sort_by_cached_key(|condition| !cannot_fail(condition));
+    }
+}
+
+/// Whether all conditions are true on `row`. The error of one is void if a later built-in one is not true.
+pub fn all_hold<'e>(
+    conditions: impl IntoIterator<Item = &'e Expr>,
+    row: &dyn Row,
+    cx: &dyn EvalContext,
+    params: &[Datum],
+) -> Result<bool, SqlError> {
+    let mut conditions = conditions.into_iter();
+    while let Some(condition) = conditions.next() {
+        match holds(condition, row, cx, params) {
+            Ok(true) => {}
+            Ok(false) => return Ok(false),
+            Err(error) => {
+                let excludes =
+                    |own| is_builtin(own) && matches!(holds(own, row, cx, params), Ok(false));
+                let is_void =
+                    error.is_data_error() && !is_volatile(condition) && conditions.any(excludes);
+                return if is_void { Ok(false) } else { Err(error) };
+            }
+        }
+    }
+    Ok(true)
 }
 
 /// Orders the conditions of one operator.

@@ -179,10 +179,7 @@ impl Ddl {
         let changed = Vec::from_iter(sources.keys().copied());
         let new = for_copied_rows(&*self.change.put_table(new)?, &changed);
         let after = self.change.snapshot_so_far();
-        let context = self
-            .runner
-            .context(&after, Arc::from([]))
-            .acting_as(new.owner);
+        let context = self.runner.context(&after, Arc::from([]));
         let completion = RowCompletion::new(&new, sources, &context)?;
         while let Some(batch) = source.next().await? {
             let mut rows = rows_of(batch, &columns);
@@ -194,7 +191,7 @@ impl Ddl {
                     .flatten()
                     .for_each(|value| *value = convert(value));
             }
-            let inserted = exec::insert_in_batches(&new, rows, &context).await;
+            let inserted = exec::insert_rewritten(&new, rows, &context).await;
             inserted.map_err(|error| as_stored_row(&new, error))?;
         }
         for index in new.indexes.iter().filter(|own| is_checked_by_backfill(own)) {
@@ -213,10 +210,7 @@ impl Ddl {
         self.change.drop_storage(new.storage)?;
         let new = self.change.put_table(with_storage(new, storage))?;
         let after = self.change.snapshot_so_far();
-        let context = self
-            .runner
-            .context(&after, Arc::from([]))
-            .acting_as(new.owner);
+        let context = self.runner.context(&after, Arc::from([]));
         // The old table has enforced the constraints on the other columns.
         let is_changed = |index: &IndexDesc| sources.keys().any(|at| index.depends_on(*at));
         for index in &new.indexes {

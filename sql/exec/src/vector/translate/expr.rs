@@ -4,6 +4,7 @@
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
+use std::sync::Arc;
 
 use arrow::datatypes::DataType;
 use datafusion::common::Result as DfResult;
@@ -209,7 +210,12 @@ impl ScalarUDFImpl for BoundFunction {
         // Check here, because a join without matches keeps evaluating its condition and emits no batch.
         let values = interrupt::check()
             .and_then(|()| self.evaluator.cx.eval.check_cancelled())
-            .and_then(|()| self.evaluator.array(&self.expr, &columns));
+            .and_then(|()| match (&self.form, &self.expr) {
+                (Form::Mask, Expr::And(conditions)) if rows > 0 => {
+                    Ok(Arc::new(self.evaluator.mask(conditions, &columns, None)?) as _)
+                }
+                _ => self.evaluator.array(&self.expr, &columns),
+            });
         values
             .and_then(|values| self.form.apply(values, self.expr.ty().oid))
             .map(ColumnarValue::Array)

@@ -95,7 +95,7 @@ impl<'a> TableCopy<'a> {
         rows: Vec<Vec<Datum>>,
         cx: &ExecContext,
     ) -> Result<(), SqlError> {
-        let cx = &cx.acting_as(table.owner);
+        let as_owner = cx.acting_as(table.owner);
         let inserting = async {
             let checks = cx.node_resources.checks(&self.staged, cx)?;
             for row in &rows {
@@ -103,7 +103,7 @@ impl<'a> TableCopy<'a> {
             }
             let changes = Vec::from_iter(rows.into_iter().map(RowChange::insert));
             for batch in changes.chunks(rows_per_batch(table)) {
-                Box::pin(apply(table, batch, cx)).await?;
+                Box::pin(apply(table, batch, &as_owner)).await?;
             }
             Ok(())
         };
