@@ -335,7 +335,8 @@ async fn variables() {
     .await;
     c.check(
         "BEGIN; SET work_mem = '1GB'; ROLLBACK; SHOW work_mem",
-        "BEGIN\nSET\nROLLBACK\n4MB\nSHOW",
+        "BEGIN\nSET\nROLLBACK\n4MB\nSHOW\n\
+         Notice: 00000 parameter \"work_mem\" has no effect in Pontoon",
     )
     .await;
     c.check(
