@@ -205,5 +205,5 @@ SELECT id FROM mixed WHERE t::int > 0 AND left(k, 1) = 's'
 CREATE TABLE owned AS SELECT 1 AS v; ALTER TABLE owned OWNER TO revoked
 CREATE FUNCTION limited(int) RETURNS bool LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT count(*) FROM closed) > 0; END'
 ALTER TABLE owned ADD CHECK (limited(v))
-ALTER TABLE owned ALTER v TYPE bigint USING v + 1, ADD r float DEFAULT random() CHECK (limited(1))
+ALTER TABLE owned ALTER v TYPE int USING v + 1, ADD r float DEFAULT random() CHECK (limited(1))
 ALTER TABLE owned ADD q float DEFAULT random() CHECK (limited(1))
