@@ -195,6 +195,9 @@ async fn run_each(
         }
         let executable = Executable::of_step(with_stack(|| state.with_constants(&step.statement)));
         let returned = crate::run_to_end(&executable, &cx).await?;
+        if let Some(shared) = cx.triggers.as_ref().and(cx.changes_to_check.as_ref()) {
+            shared.seal();
+        }
         // The actions of MERGE are checked last to first: a row that one makes reference a deleted row must
         // fail its foreign key check before ON DELETE CASCADE can delete it.
         match is_merge_action {

@@ -207,3 +207,7 @@ CREATE FUNCTION limited(int) RETURNS bool LANGUAGE plpgsql AS 'BEGIN RETURN (SEL
 ALTER TABLE owned ADD CHECK (limited(v))
 ALTER TABLE owned ALTER v TYPE int USING v + 1, ADD r float DEFAULT random() CHECK (limited(1))
 ALTER TABLE owned ADD q float DEFAULT random() CHECK (limited(1))
+-- The checks of one write precede the cascades of the next, also if a third table has a trigger.
+CREATE TABLE tree (id int PRIMARY KEY, parent int REFERENCES tree ON DELETE CASCADE); INSERT INTO tree VALUES (1)
+CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN new; END'; CREATE TRIGGER pass BEFORE INSERT ON open FOR EACH ROW EXECUTE FUNCTION pass()
+WITH o AS (INSERT INTO open VALUES (2)), d AS (DELETE FROM tree) INSERT INTO tree VALUES (2, 1)

@@ -303,7 +303,7 @@ impl Events {
     }
 
     /// Makes the events so far precede all later ones.
-    fn seal(&self) {
+    pub(crate) fn seal(&self) {
         let lists = std::mem::take(&mut *self.lists.lock());
         if !lists.is_empty() {
             self.ordered.lock().extend(
