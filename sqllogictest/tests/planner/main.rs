@@ -91,6 +91,11 @@ impl Nodes {
                 PontoonNode::start_with(&folder.path().join(n.to_string()), &flags).unwrap()
             }),
         );
+        // `spread` asks any of them for their number.
+        for node in &all {
+            let known = "SELECT count(*) FROM pontoon_internal.nodes";
+            wait_for(&mut connect(node), known, &count.to_string());
+        }
         Self {
             all,
             _folder: folder,
