@@ -1,4 +1,4 @@
-//! A statement means the same through cursors, portals and the extended protocol as it does by itself.
+//! Tests that cursors, portals and the extended protocol return the results of the simple protocol.
 
 #![cfg(test)]
 

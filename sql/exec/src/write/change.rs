@@ -100,11 +100,7 @@ pub(crate) async fn lock_as(
     cx.txn
         .lock(keys, strength, lock_wait(cx.eval.as_ref()))
         .await?;
-    if cx.txn.read_timestamp() == before {
-        Ok(())
-    } else {
-        Err(rerun())
-    }
+    rerun_if_refreshed(cx, before)
 }
 
 /// Waits for the transactions that may remove these rows, without keeping a lock. Fails as [`lock`] does.
@@ -113,6 +109,10 @@ pub(super) async fn await_removals(cx: &ExecContext, keys: &[Key]) -> Result<(),
     cx.txn
         .await_removals(keys, lock_wait(cx.eval.as_ref()))
         .await?;
+    rerun_if_refreshed(cx, before)
+}
+
+fn rerun_if_refreshed(cx: &ExecContext, before: pontoon_kv::Timestamp) -> Result<(), SqlError> {
     match cx.txn.read_timestamp() == before {
         true => Ok(()),
         false => Err(rerun()),
