@@ -182,10 +182,21 @@ pub enum LogOpenError {
         /// The kind of corruption.
         reason: String,
     },
-    /// A whole segment is gone.
+    /// A segment before the last is in no file.
+    #[error(
+        "raft log is damaged: no file holds segment {sequence}, so {} is missing, emptied or an older copy",
+        suspects.iter().map(|path| path.to_string_lossy()).collect::<Vec<_>>().join(" or ")
+    )]
+    LostSegment {
+        /// Its sequence number.
+        sequence: u64,
+        /// The files that may have held it.
+        suspects: Vec<PathBuf>,
+    },
+    /// The manifest or the file of the last segment is gone.
     #[error("raft log is damaged: {} is missing", path.display())]
     Missing {
-        /// The segment file that should be there.
+        /// The file that should be there.
         path: PathBuf,
     },
     /// The directory was written by another version of the program.

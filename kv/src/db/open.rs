@@ -334,9 +334,12 @@ fn open_log(
         Box::new(move |error| events.fatal(error.clone())),
     );
     let log = log.map_err(|error| match (error.to_string(), error) {
-        (message, LogOpenError::Damaged { .. } | LogOpenError::Missing { .. }) => {
-            Error::Damaged { message }
-        }
+        (
+            message,
+            LogOpenError::Damaged { .. }
+            | LogOpenError::LostSegment { .. }
+            | LogOpenError::Missing { .. },
+        ) => Error::Damaged { message },
         (message, _) => Error::Storage { message },
     })?;
     guard.log.get_or_init(|| Arc::downgrade(&log));

@@ -436,6 +436,21 @@ fn damage_in_the_middle_is_refused_with_its_file() {
 }
 
 #[test]
+fn a_lost_segment_is_refused_with_its_file() {
+    let (disk, _) = finished_log(5);
+    let name = "segment-000001";
+    let (emptied, removed) = (disk.duplicate(1), disk.duplicate(1));
+    emptied.overwrite(name, Vec::new());
+    removed.remove(name);
+    for copy in [emptied, removed] {
+        let error = open(&copy).err().expect("must be refused");
+        let text = error.to_string();
+        assert!(matches!(error, LogOpenError::LostSegment { .. }), "{text}");
+        assert!(text.contains(name), "{text}");
+    }
+}
+
+#[test]
 fn a_last_frame_that_is_zeroed_or_a_last_segment_that_is_an_older_copy_is_refused() {
     let disk = SimDisk::new(1);
     let (log, logs) = open(&disk).unwrap();

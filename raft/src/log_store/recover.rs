@@ -23,6 +23,9 @@ use super::record::{self, GroupMeta, Record};
 use crate::error::LogOpenError;
 use crate::ids::GroupId;
 
+/// The most files that the error for a lost segment names.
+const SUSPECTS_MAX: usize = 8;
+
 /// The name of a segment file.
 pub(super) fn segment_file_name(slot: u64) -> String {
     format!("segment-{slot:06}")
@@ -316,10 +319,7 @@ impl Recovery<'_> {
                 });
             };
             if sequence != manifest.highest {
-                let missing = format!("segment number {sequence}");
-                return Err(LogOpenError::Missing {
-                    path: self.disk.path(&missing),
-                });
+                return Err(self.lost_segment(sequence, &sequences));
             }
             if slot.length < manifest.slot_length {
                 return Err(self.damaged(&name, SEGMENT_HEAD_BYTES, "the file has been truncated"));
@@ -327,6 +327,25 @@ impl Recovery<'_> {
             // The power failed between the manifest and the first write to the segment.
         }
         Ok(sequences)
+    }
+
+    /// The error for a segment that no file holds. Only its own header records its slot, so the suspects are the
+    /// slots that hold no needed segment, with or without a file.
+    fn lost_segment(&self, sequence: u64, sequences: &BTreeMap<u64, u64>) -> LogOpenError {
+        let used = BTreeSet::from_iter(sequences.values());
+        let last_slot = self.slots.keys().next_back().copied().unwrap_or_default();
+        let unused = (0..=last_slot).rev().filter(|slot| !used.contains(slot));
+        let mut slots = Vec::from_iter(unused.take(SUSPECTS_MAX));
+        if slots.is_empty() {
+            slots.push(last_slot + 1);
+        }
+        let suspects = slots
+            .iter()
+            .map(|slot| self.disk.path(&segment_file_name(*slot)));
+        LogOpenError::LostSegment {
+            sequence,
+            suspects: suspects.collect(),
+        }
     }
 
     /// Reads a file, reusing `buffer`: allocating fresh memory costs more than the read.
