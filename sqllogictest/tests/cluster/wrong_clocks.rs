@@ -109,7 +109,10 @@ fn a_coordinator_with_a_wrong_clock_misleads_no_restore() {
     cluster.nodes[0].start_again().unwrap();
     assert!(hand_over(&cluster, "1", "n1"));
     insert(&cluster.nodes[0], 3);
-    assert!(clock_command(&cluster.nodes[2], "status").contains("n1 is 30 days ahead"));
+    // A node copies the coordinator's comparison at intervals, and the last copy may be from while n1 was down.
+    for node in &cluster.nodes {
+        wait_for("n1 is 30 days ahead", || clock_command(node, "status"));
+    }
 
     clocks[0].set_ahead(0);
     let node = &cluster.nodes[1];
