@@ -118,7 +118,7 @@ const POLICIES: [(&str, &str); 5] = [
 ];
 
 /// The same for the definitions of views.
-const VIEWS: [(&str, &str); 8] = [
+const VIEWS: [(&str, &str); 10] = [
     (
         "WITH (security_barrier) AS SELECT id FROM doc WHERE EXISTS (TABLE members)",
         DENIED,
@@ -139,6 +139,8 @@ const VIEWS: [(&str, &str); 8] = [
         "WITH (security_barrier) AS WITH d AS (TABLE doc) SELECT a.id FROM d a, d b",
         DENIED,
     ),
+    ("AS SELECT id FROM doc JOIN (SELECT id AS \"user\" FROM doc) other ON id = \"user\"", "1"),
+    ("AS SELECT id FROM doc, members, pg_has_role('ann', 'MEMBER')", DENIED),
 ];
 
 #[test]

@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use pontoon_catalog::desc::{IndexDesc, TableDesc};
+use pontoon_types::defined::user_function::UserCallee;
 use pontoon_types::io::serialize;
 use pontoon_types::order::elements::ElementSetCache;
 use pontoon_types::registry::{Comparison, Function};
@@ -21,9 +22,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::definitions::index::BoundIndex;
 use crate::queries::table_tree::TableTree;
-use crate::writes::triggers::RowTests;
 
 pub use crate::expressions::collation::Derivation;
+pub use crate::routines::callee::Callee;
+pub use crate::writes::write::RowTests;
 
 /// Id of a column within one statement.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -71,7 +73,7 @@ pub enum CastKind {
     Collate(Derivation),
 }
 
-/// A scalar expression. All variants but `Subquery` can be serialized for other nodes of the cluster.
+/// A scalar expression. All variants but `Subquery` and `UserCall` can be serialized for other nodes of the cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Expr {
     /// A constant.
@@ -210,6 +212,16 @@ pub enum Expr {
     /// A subquery as a value.
     #[serde(skip)]
     Subquery(Box<Subquery>),
+    /// A call of a user-defined function or operator, which the session runs.
+    #[serde(skip)]
+    UserCall {
+        /// The function.
+        callee: Arc<UserCallee>,
+        /// One argument for each input parameter.
+        args: Vec<Expr>,
+        /// The result type, without its domain.
+        ty: PgType,
+    },
 }
 
 /// A subquery within an expression.
@@ -268,8 +280,7 @@ pub struct SortKey {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AggCall {
     /// The aggregate.
-    #[serde(with = "serialize::function")]
-    pub function: &'static Function,
+    pub function: Callee,
     /// Arguments (none: `count(*)`).
     pub args: Vec<Expr>,
     /// DISTINCT.
@@ -312,7 +323,7 @@ pub enum FrameUnit {
 #[derive(Clone, Debug)]
 pub struct WindowCall {
     /// A window function or an aggregate.
-    pub function: &'static Function,
+    pub function: Callee,
     /// Arguments.
     pub args: Vec<Expr>,
     /// FILTER (aggregates only).
@@ -397,7 +408,7 @@ pub enum Rel {
     /// A set-returning function in FROM (arguments may be correlated: LATERAL).
     FunctionScan {
         /// The function.
-        function: &'static Function,
+        function: Callee,
         /// Its arguments.
         args: Vec<Expr>,
         /// Columns of the result.
@@ -417,7 +428,7 @@ pub enum Rel {
         /// Input.
         input: Box<Rel>,
         /// Function, arguments, column.
-        sets: Vec<(&'static Function, Vec<Expr>, Column)>,
+        sets: Vec<(Callee, Vec<Expr>, Column)>,
     },
     /// Rows for which the predicate is true.
     Filter {
@@ -593,7 +604,7 @@ pub struct BoundInsert {
     /// The target table.
     pub table: Arc<TableDesc>,
     /// Produces one column for each live column of the table, in the order of
-    /// [`TableDesc::columns`], defaults filled in and cast to the column's type.
+    /// [`TableDesc::columns`], defaults filled in and cast to the column's type. A generated column is NULL.
     pub source: Rel,
     /// The columns of `source`, each with its position in the descriptor.
     pub columns: Vec<(usize, Column)>,
@@ -605,8 +616,8 @@ pub struct BoundInsert {
     pub on_conflict: Option<OnConflict>,
     /// RETURNING, over `columns` (the row as inserted, or as updated by ON CONFLICT).
     pub returning: Option<Returning>,
-    /// Set if triggers may change its rows. `source` then neither tests them nor computes generated columns.
-    pub tests: Option<Box<RowTests>>,
+    /// The tests of its new rows.
+    pub tests: RowTests,
 }
 
 /// ON CONFLICT.
@@ -625,12 +636,10 @@ pub struct ConflictUpdate {
     pub existing: Vec<(usize, Column)>,
     /// Position and new value, over `existing` and the insert's `columns` (EXCLUDED).
     pub set: Vec<(usize, Expr)>,
-    /// Position and value of the generated columns, over `existing` with `set` applied.
-    pub generated: Vec<(usize, Expr)>,
     /// WHERE.
     pub filter: Option<Expr>,
-    /// Fails if the updated row violates a policy. Over `existing` with `set` and `generated` applied.
-    pub test: Option<Expr>,
+    /// The tests of the updated row.
+    pub tests: RowTests,
 }
 
 /// UPDATE.
@@ -652,8 +661,8 @@ pub struct BoundUpdate {
     pub returning: Option<Returning>,
     /// Columns that stand for the new row in RETURNING, by position.
     pub returning_row: Vec<(usize, Column)>,
-    /// Set if triggers may change its rows. `source` then neither tests them nor computes generated columns.
-    pub tests: Option<Box<RowTests>>,
+    /// The tests of its new rows.
+    pub tests: RowTests,
 }
 
 /// DELETE.
@@ -698,6 +707,7 @@ impl Expr {
             | Self::Param(_, ty)
             | Self::Column(_, ty)
             | Self::Call { ty, .. }
+            | Self::UserCall { ty, .. }
             | Self::Cast { ty, .. }
             | Self::Case { ty, .. }
             | Self::Coalesce(_, ty)

@@ -107,6 +107,13 @@ pub struct ColumnDesc {
 }
 
 impl ColumnDesc {
+    /// Whether its default is the next value of the sequence that it owns, as for `serial` and an identity.
+    pub fn takes_own_sequence(&self) -> bool {
+        let is_serial = |sql: &String| sql.starts_with("nextval(");
+        self.sequence.is_some()
+            && (self.identity.is_some() || self.default.as_ref().is_some_and(is_serial))
+    }
+
     /// Whether it is neither dropped nor the hidden row id.
     pub fn is_live(&self) -> bool {
         !self.dropped && self.attnum != 0

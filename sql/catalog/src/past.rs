@@ -33,7 +33,7 @@ const DYNAMIC_READS: [&str; 7] = [
 pub const ROLE_CATALOGS: [&str; 4] = ["pg_roles", "pg_user", "pg_group", "pg_auth_members"];
 
 /// The keywords and identifiers of SQL or PL/pgSQL.
-pub fn words_of(text: &str) -> impl Iterator<Item = String> {
+fn words_of(text: &str) -> impl Iterator<Item = String> {
     lex_beginning(text)
         .into_iter()
         .filter_map(|lexed| match lexed.token.token {

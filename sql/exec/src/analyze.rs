@@ -47,13 +47,6 @@ struct TableSample<'a> {
     rows: f64,
 }
 
-/// Whether an expression calls a function of a user, which must not run with the rights of the sampler.
-fn calls_user_code(expr: &Expr) -> bool {
-    let mut found = matches!(expr, Expr::Call { function, args, .. } if pontoon_bind::routines::user_function::as_user_call(function, args).is_some());
-    expr.for_each_child(&mut |child| found = found || calls_user_code(child));
-    found
-}
-
 impl TableSample<'_> {
     fn values_of(&self, expr: &Expr) -> Option<Vec<Datum>> {
         let value = |row: &Value| {
@@ -65,8 +58,8 @@ impl TableSample<'_> {
             )
             .ok()
         };
-        (!calls_user_code(expr) && !calls_user_function(expr))
-            .then(|| self.values.iter().map(value).collect())?
+        // A user's function must not run with the rights of the sampler.
+        (!calls_user_function(expr)).then(|| self.values.iter().map(value).collect())?
     }
 
     /// `None` if an expression of the index cannot be computed here.

@@ -1,5 +1,6 @@
 //! The per-statement execution context and the resources of a node.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
@@ -32,6 +33,7 @@ use crate::stages::TaskRegistry;
 use crate::vector::batch_size::context_with;
 use crate::vector::cache::ColumnCache;
 use crate::vector::optimizer::{self, Optimizer};
+use crate::write::BoundRules;
 use crate::write::table_lock::{ContendedTables, TransactionLocks};
 
 /// The context of one execution of a statement. Cheap to clone.
@@ -170,6 +172,20 @@ impl ExecContext {
         }
     }
 
+    /// This context, or a copy whose subqueries among `exprs` see none of the statement's later writes.
+    pub(crate) fn for_subqueries<'e>(
+        &self,
+        exprs: impl IntoIterator<Item = &'e Expr>,
+    ) -> Cow<'_, Self> {
+        match self.reader.is_none() && exprs.into_iter().any(Expr::has_subquery) {
+            true => Cow::Owned(Self {
+                reader: Some(self.txn.with_current_writes()),
+                ..self.clone()
+            }),
+            false => Cow::Borrowed(self),
+        }
+    }
+
     /// A table with its partitions or inheriting tables.
     pub(crate) fn tree(&self, root: &Arc<TableDesc>) -> Result<Arc<TableTree>, SqlError> {
         TableTree::of(&self.for_stored_expressions(), root)
@@ -202,29 +218,16 @@ impl ExecContext {
     }
 }
 
-/// A CHECK constraint bound to the table's columns, with their positions as column ids.
-#[derive(Debug)]
-pub struct BoundCheck {
-    /// Its name.
-    pub name: String,
-    /// The condition.
-    pub condition: Expr,
-    /// For the constraints of a domain, the position of its column.
-    pub column: Option<usize>,
-    /// The user-defined functions and operators of the condition, which the writing role must be able to execute.
-    pub(crate) functions: Vec<Oid>,
-}
-
 /// Cached state derived from one version of a table.
 #[derive(Clone)]
 struct TableCache {
     version: u32,
     columns: Arc<[ColumnDesc]>,
     layout: Arc<Layout>,
-    /// The constraints that `checks` is bound from.
+    /// The constraints that `rules` is bound from.
     constraints: Arc<[CheckDesc]>,
-    checks: Option<Arc<[BoundCheck]>>,
-    /// The user-defined types that `checks` is bound with.
+    rules: Option<Arc<BoundRules>>,
+    /// The user-defined types that `rules` is bound with.
     types: Arc<[Arc<TypeDesc>]>,
 }
 
@@ -420,7 +423,7 @@ impl NodeResources {
             columns: table.columns.clone().into(),
             layout,
             constraints: table.checks.clone().into(),
-            checks: None,
+            rules: None,
             types: Arc::default(),
         };
         let mut tables = self.tables.lock();
@@ -432,15 +435,12 @@ impl NodeResources {
         Ok(table_cache)
     }
 
-    /// The CHECK constraints of a table, bound once for each version of it.
-    pub fn checks(
+    /// The generated columns and constraints of a table, bound once for each version of it.
+    pub(crate) fn rules(
         &self,
         table: &Arc<TableDesc>,
         cx: &ExecContext,
-    ) -> Result<Arc<[BoundCheck]>, SqlError> {
-        if table.checks.is_empty() && table.columns.iter().all(|column| column.domain.is_none()) {
-            return Ok(Arc::new([]));
-        }
+    ) -> Result<Arc<BoundRules>, SqlError> {
         let table_cache = self.table_cache(table, cx.eval.as_ref())?;
         let is_current = |ty: &Arc<TypeDesc>| {
             cx.catalog
@@ -448,23 +448,23 @@ impl NodeResources {
                 .get(&ty.oid)
                 .is_some_and(|now| Arc::ptr_eq(now, ty) || now == ty)
         };
-        if let Some(checks) = table_cache.checks
+        if let Some(rules) = table_cache.rules
             && table_cache.types.iter().all(is_current)
         {
-            return Ok(checks);
+            return Ok(rules);
         }
-        let checks: Arc<[BoundCheck]> = crate::write::bind_checks(table, cx)?.into();
+        let rules = Arc::new(BoundRules::bind(table, cx)?);
         let used = cx.catalog.with_used_types(table.used_types());
         if let Some(entry) = self.tables.lock().get_mut(&table.storage)
             && entry.is_of(table)
         {
-            entry.checks = Some(Arc::clone(&checks));
+            entry.rules = Some(Arc::clone(&rules));
             entry.types = used
                 .iter()
                 .filter_map(|oid| cx.catalog.types.get(oid).cloned())
                 .collect();
         }
-        Ok(checks)
+        Ok(rules)
     }
 }
 

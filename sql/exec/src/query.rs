@@ -8,25 +8,21 @@ use futures::future::BoxFuture;
 use pontoon_base::admission::{self, Admission};
 use pontoon_base::error::SqlError;
 use pontoon_base::scheduling;
-use pontoon_base::stack::with_stack;
 use pontoon_bind::tree::{BoundQuery, Column, Expr};
 use pontoon_plan::node::{Access, Op, Plan};
 use pontoon_plan::prune::children;
 use pontoon_plan::result::{Outcome, RowBatch, RowSource, RowsTag};
 use pontoon_types::Datum;
+use pontoon_types::registry::Meaning;
 
 use crate::context::ExecContext;
 use crate::prepared::Executable;
-use crate::rows::{Executor, Slots, is_long_series, limits_volatile_calls, works_by_row};
+use crate::rows::{Executor, Slots};
 use crate::vector;
 use crate::write::Returned;
 
 /// Rows of one batch to the client.
 const BATCH_ROWS: usize = 1_024;
-
-/// The row engine handles fewer rows of at most this size faster than DataFusion plans them.
-const PLANNED_ROWS_MIN: f64 = 6_000.0;
-const NARROW_ROW_BYTES: f64 = 500.0;
 
 /// Rows that were computed before the client reads them.
 pub struct Materialised {
@@ -50,69 +46,6 @@ impl RowSource for Materialised {
     }
 }
 
-/// Whether DataFusion would run an operator: it gets its rows from a scan or a long series in batches, or from other plan fragments.
-pub fn is_worth_vectorizing(plan: &Plan) -> bool {
-    match &plan.op {
-        Op::Scan(scan) => scan.is_batched,
-        Op::ExchangeInput(_) => true,
-        Op::Function { .. } => is_long_series(plan),
-        Op::CteRef { is_batched, .. } => *is_batched,
-        // Only the row engine takes locks, has enclosing rows, and uses the order of its input.
-        Op::Lock { .. } | Op::Lookup { .. } | Op::Presorted { .. } => false,
-        Op::Append { merge, .. } if !merge.is_empty() => false,
-        // DataFusion would do the work for a whole batch.
-        Op::Limit {
-            input,
-            is_short: true,
-            ..
-        } if works_by_row(input) => false,
-        _ if plan.is_interleaved || limits_volatile_calls(plan) => false,
-        Op::Join {
-            lateral: true,
-            left,
-            ..
-        } => is_worth_vectorizing(left),
-        _ => children(plan).into_iter().any(is_worth_vectorizing),
-    }
-}
-
-/// Whether a whole query or subquery runs on DataFusion, which takes about a millisecond to plan it.
-pub(crate) fn runs_on_datafusion(plan: &Plan, cx: &ExecContext) -> bool {
-    is_worth_vectorizing(plan)
-        && (cx.forces_datafusion
-            || cx.node_resources.has_peers()
-            || handled_rows(plan, cx) >= PLANNED_ROWS_MIN)
-}
-
-/// The rows that all operators of a plan handle. A scan counts with its whole input, and with more if that is wide.
-fn handled_rows(plan: &Plan, cx: &ExecContext) -> f64 {
-    let own = match &plan.op {
-        Op::Scan(scan) if scan.is_batched => {
-            let table = cx.estimate(scan.table.storage);
-            let rows = if matches!(scan.access, Access::Full) {
-                table.rows()
-            } else {
-                plan.rows
-            };
-            table.statistics.as_ref().map_or(f64::INFINITY, |known| {
-                rows * (known.row_bytes / NARROW_ROW_BYTES).max(1.0)
-            })
-        }
-        Op::Join {
-            left,
-            right,
-            keys,
-            lateral: false,
-            ..
-        } if keys.is_empty() => left.rows * right.rows,
-        _ => plan.rows,
-    };
-    own + children(plan)
-        .into_iter()
-        .map(|input| with_stack(|| handled_rows(input, cx)))
-        .sum::<f64>()
-}
-
 /// Whether a plan only scans, so that the row engine stops when it has enough rows.
 pub fn is_scan(plan: &Plan) -> bool {
     match &plan.op {
@@ -130,7 +63,7 @@ const LONG_PLAN_COST_MIN: f64 = 1_500.0;
 /// Whether a plan calls a function that returns a set, which cannot yield however many rows it makes.
 fn has_set_function(plan: &Plan) -> bool {
     // An array among the parameters is short, or the statement has moved already.
-    matches!(&plan.op, Op::Function { function, args, .. } if function.name != "unnest" || !matches!(args.as_slice(), [Expr::Param(..)]))
+    matches!(&plan.op, Op::Function { function, args, .. } if function.meaning() != Meaning::Unnest || !matches!(args.as_slice(), [Expr::Param(..)]))
         || matches!(plan.op, Op::ProjectSet { .. })
         || children(plan).into_iter().any(has_set_function)
 }
@@ -145,7 +78,7 @@ pub async fn run(
     let tag = RowsTag::Counted("SELECT");
     let columns = Arc::clone(&query.output);
     // A lock may force a statement retry, so no row is sent before all are locked.
-    if runs_on_datafusion(&plan, &cx) && !query.takes_locks {
+    if plan.starts_datafusion() && !query.takes_locks {
         let reader = Some(cx.snapshot());
         let executor = Executor::new(ExecContext { reader, ..cx });
         let source = vector::stream(&executor, &plan, &wanted).await?;
@@ -182,7 +115,7 @@ pub async fn collect(
     wanted: &[Column],
     cx: &ExecContext,
 ) -> Result<Vec<Vec<Datum>>, SqlError> {
-    if !runs_on_datafusion(&plan, cx) {
+    if !plan.starts_datafusion() {
         return collect_by_rows(&plan, wanted, cx).await;
     }
     collect_by_batches(&Executor::new(cx.clone()), &plan, wanted, None).await

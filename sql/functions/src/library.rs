@@ -137,7 +137,6 @@ fn scalars() -> Vec<Scalar> {
 fn sets() -> Vec<SetReturning> {
     [
         server::access::SET_FUNCTIONS,
-        server::clause::SET_FUNCTIONS,
         server::notify::SET_FUNCTIONS,
         server::sequence::SET_FUNCTIONS,
         series::SET_FUNCTIONS,

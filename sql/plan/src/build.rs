@@ -157,7 +157,7 @@ impl Planner<'_> {
                 ..
             } => (
                 Op::Function {
-                    function,
+                    function: function.clone(),
                     args: args.clone(),
                     ordinality: ordinality.is_some(),
                 },
@@ -216,7 +216,9 @@ impl Planner<'_> {
                     .collect();
                 let (rows, sets) = (
                     input.rows * SET_ROWS,
-                    sets.iter().map(|(f, args, _)| (*f, args.clone())).collect(),
+                    sets.iter()
+                        .map(|(function, args, _)| (function.clone(), args.clone()))
+                        .collect(),
                 );
                 Plan::new(Op::ProjectSet { input, sets }, columns, rows)
             }

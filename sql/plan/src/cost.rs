@@ -1,12 +1,12 @@
 //! The cost model: estimated microseconds of processor time and of waiting for other nodes, with warm caches.
 
 use pontoon_base::stack::with_stack;
-use pontoon_bind::routines::user_function::as_user_call;
 use pontoon_bind::tree::{CastKind, Column, Expr};
 use pontoon_catalog::statistics::TableEstimate;
-use pontoon_types::registry::Comparison;
+use pontoon_types::Oid;
+use pontoon_types::registry::{Comparison, Meaning};
 
-use crate::node::{Cost, HashedLookup, JoinType, Op, Plan};
+use crate::node::{Cost, Engine, HashedLookup, JoinType, Op, Plan};
 
 /// Opens the scan of a span.
 pub(crate) const SEEK: f64 = 8.0;
@@ -22,8 +22,11 @@ pub(crate) const NEXT_ENTRY: f64 = 0.35;
 pub(crate) const CACHED_ROW: f64 = 0.025;
 /// Reads a row from a file of that cache.
 pub(crate) const FILED_ROW: f64 = 0.06;
-/// Starts DataFusion.
+/// Starts a scan that reads columns in batches, on either engine.
 pub(crate) const BATCH_SETUP: f64 = 150.0;
+/// DataFusion takes about a millisecond to plan a query, in which the row engine handles this many narrow rows.
+pub(crate) const VECTOR_SETUP_ROWS: f64 = 6_000.0;
+pub(crate) const NARROW_ROW_BYTES: f64 = 500.0;
 /// A request to another node, and each row in its answer.
 pub(crate) const ROUND_TRIP: f64 = 150.0;
 pub(crate) const SENT_ROW: f64 = 1.0;
@@ -69,20 +72,12 @@ pub fn comparison_of(call: &Expr) -> Option<Comparison> {
     else {
         return None;
     };
-    let between = |first, second| function.name.strip_prefix(first)?.strip_suffix(second);
-    comparison.or_else(|| {
-        Some(
-            match between("date_", "_timestamp").or_else(|| between("timestamp_", "_date"))? {
-                "eq" => Comparison::Eq,
-                "ne" => Comparison::Ne,
-                "lt" => Comparison::Lt,
-                "le" => Comparison::Le,
-                "gt" => Comparison::Gt,
-                "ge" => Comparison::Ge,
-                _ => return None,
-            },
-        )
-    })
+    match (function.meaning(), function.args) {
+        (Meaning::Comparison(meant), [Oid::DATE, Oid::TIMESTAMP] | [Oid::TIMESTAMP, Oid::DATE]) => {
+            Some(meant)
+        }
+        _ => *comparison,
+    }
 }
 
 /// Evaluates expressions for one row.
@@ -93,11 +88,8 @@ pub(crate) fn of_exprs<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> f64 {
             // It runs once.
             Expr::Subquery(query) if crate::free::of_subquery(query).is_empty() => 0.1,
             Expr::Subquery(_) => 10.0,
-            Expr::Call { function, args, .. }
-                if function.is_long || as_user_call(function, args).is_some() =>
-            {
-                3.0
-            }
+            Expr::UserCall { .. } => 3.0,
+            Expr::Call { function, .. } if function.is_long => 3.0,
             Expr::Call { .. } if comparison_of(expr).is_some() => 0.004,
             Expr::And(_)
             | Expr::Or(_)
@@ -189,6 +181,7 @@ impl Plan {
             id: 0,
             subplans: Vec::new(),
             is_interleaved: false,
+            engine: Engine::Rows,
         }
     }
 

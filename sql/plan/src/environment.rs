@@ -1,7 +1,6 @@
 //! [`Environment`]: what a plan depends on beside its statement.
 
 use pontoon_base::stack::with_stack;
-use pontoon_bind::routines::user_function::as_user_call;
 use pontoon_bind::tree::{CastKind, Expr};
 use pontoon_catalog::statistics::TableEstimate;
 use pontoon_types::Datum;
@@ -36,13 +35,13 @@ pub(crate) fn is_known_early(expr: &Expr, allows_stable: bool) -> bool {
         Expr::Const(..) | Expr::Param(..) => return true,
         Expr::Column(..)
         | Expr::Subquery(_)
+        | Expr::UserCall { .. }
         | Expr::Cast {
             kind: CastKind::Domain(_),
             ..
         } => return false,
-        Expr::Call { function, args, .. } => {
+        Expr::Call { function, .. } => {
             !function.is_long
-                && as_user_call(function, args).is_none()
                 && match function.volatility {
                     Volatility::Immutable => true,
                     Volatility::Stable => allows_stable,

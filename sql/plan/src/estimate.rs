@@ -6,10 +6,10 @@ use std::sync::Arc;
 use pontoon_base::stack::with_stack;
 use pontoon_bind::analysis::comparable::strip_binary_casts;
 use pontoon_bind::analysis::same::same;
-use pontoon_bind::tree::{Column, Expr};
+use pontoon_bind::tree::{Callee, Column, Expr};
 use pontoon_catalog::statistics::{ColumnStatistics, SampledValue, TableEstimate};
 use pontoon_types::Datum;
-use pontoon_types::registry::{Comparison, Function};
+use pontoon_types::registry::{Comparison, Meaning};
 
 use crate::access::{Constraint, IsOwn, KeyColumn, Operands, Restriction};
 use crate::environment::{Environment, is_known_early};
@@ -270,7 +270,7 @@ impl Planner<'_> {
         let mut others = Vec::from_iter(conditions.iter().map(Some));
         // A pattern that starts with a wildcard restricts no key, but still matches few rows.
         let is_search = |own: &Expr| match own {
-            Expr::Call { function, args, .. } if function.name == "textlike" => {
+            Expr::Call { function, args, .. } if function.meaning() == Meaning::Like => {
                 matches!(args.last().and_then(|pattern| self.env.value(pattern)), Some(Datum::Text(text)) if text.len() > 2 && text.starts_with(['%', '_']))
             }
             _ => false,
@@ -322,8 +322,8 @@ impl Planner<'_> {
                 function,
                 comparison: None,
                 ..
-            } if function.name.ends_with("nlike") || function.name.ends_with("regexne") => 0.9,
-            Expr::Call { function, args, .. } if function.name == "textlike" => match args
+            } if function.meaning() == Meaning::NegatedMatch => 0.9,
+            Expr::Call { function, args, .. } if function.meaning() == Meaning::Like => match args
                 .as_slice()
             {
                 [text, Expr::Const(Datum::Text(pattern), _)] => {
@@ -359,7 +359,7 @@ impl Planner<'_> {
     }
 
     /// The rows of a function in FROM.
-    pub(crate) fn function_rows(&mut self, function: &Function, args: &[Expr]) -> f64 {
+    pub(crate) fn function_rows(&mut self, function: &Callee, args: &[Expr]) -> f64 {
         let number = |expr: &Expr| match self.env.value(expr)? {
             Datum::Timestamp(micros) | Datum::Timestamptz(micros) => Some(micros as f64),
             Datum::Interval(interval) => Some(interval.total_micros() as f64),
@@ -368,11 +368,11 @@ impl Planner<'_> {
         let series = |from, to, step: &[Expr]| {
             Some((number(to)? - number(from)?) / step.first().map_or(Some(1.0), number)? + 1.0)
         };
-        let rows = match (function.name, args) {
-            ("generate_series", [from, to, step @ ..]) => {
+        let rows = match (function.meaning(), args) {
+            (Meaning::Series, [from, to, step @ ..]) => {
                 series(from, to, step).filter(|rows| rows.is_finite())
             }
-            ("unnest", [array]) => self.count(array).or(Some(LIST_ITEMS)),
+            (Meaning::Unnest, [array]) => self.count(array).or(Some(LIST_ITEMS)),
             _ => None,
         };
         rows.unwrap_or(FUNCTION_ROWS).max(1.0)

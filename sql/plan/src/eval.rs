@@ -276,6 +276,13 @@ impl Interpreter<'_> {
                     call(function, &values, self.cx)
                 }
             },
+            Expr::UserCall { callee, args, .. } => {
+                let values = args.iter().map(|arg| self.eval(arg));
+                callee.value(
+                    &values.collect::<Result<SmallVec<[Datum; 4]>, _>>()?,
+                    self.cx,
+                )
+            }
             Expr::Cast {
                 arg,
                 kind,

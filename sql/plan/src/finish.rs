@@ -11,6 +11,7 @@ use pontoon_bind::tree::{Column, Rel, Subquery, SubqueryKind};
 use pontoon_catalog::table::entry::EntryDecoder;
 
 use crate::build::with_columns;
+use crate::engine::choose_engines;
 use crate::environment::Environment;
 use crate::guard::Guard;
 use crate::node::{Access, Op, Plan, SubPlan};
@@ -44,6 +45,7 @@ pub fn plan(rel: &Rel, wanted: &[Column], env: Environment<'_>) -> Result<Guarde
         let mut planner = Planner::new(env, rel, wanted);
         let mut plan = planner.build(rel, Vec::new(), None);
         planner.finish(&mut plan, wanted);
+        choose_engines(&mut plan, &env);
         GuardedPlan {
             plan: Arc::new(plan),
             guards: planner.guards,
@@ -72,9 +74,11 @@ impl Planner<'_> {
             planner.build(&query.rel, Vec::new(), rows)
         });
         self.finish(&mut plan, wanted);
+        let mut plan = with_columns(plan, wanted.to_vec());
+        choose_engines(&mut plan, &self.env);
         let subplan = Arc::new(SubPlan {
             id: query.id,
-            plan: Arc::new(with_columns(plan, wanted.to_vec())),
+            plan: Arc::new(plan),
             free,
             ctes: free::ctes_of(&query.rel).into_iter().collect(),
             is_volatile: is_volatile_rel(&query.rel),

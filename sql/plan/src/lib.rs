@@ -8,6 +8,7 @@
 //! * [`node`]: the operators. [`cost`]: their prices. `estimate`: their rows.
 //! * `planner`: the state of one planning. `environment`: its inputs. `guard`: its assumptions.
 //! * `build`: the descent. `order`: sorts and limits. `finish`: the passes over a chosen plan.
+//! * [`engine`]: the engine of each operator. [`demand`]: the operators that take one row at a time.
 //! * [`access`]: the ways to read a table. `join`: the order and methods of joins. `rules`: rewrites.
 //! * [`free`]: outer references. `disjunction`: factors ORs. [`prune`]: removes unused columns.
 //! * [`eval`] evaluates an expression on one row. [`result`] has the types that the server and a session exchange.
@@ -15,7 +16,9 @@
 pub mod access;
 pub mod build;
 pub mod cost;
+pub mod demand;
 mod disjunction;
+pub mod engine;
 mod environment;
 mod estimate;
 pub mod eval;

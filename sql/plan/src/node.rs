@@ -4,14 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
 use pontoon_bind::tree::{
-    AggCall, ColId, Column, Expr, RowLock, SetOp, SortKey, SubqueryId, WindowCall,
+    AggCall, Callee, ColId, Column, Expr, RowLock, SetOp, SortKey, SubqueryId, WindowCall,
 };
 use pontoon_catalog::desc::{IndexDesc, TableDesc};
 use pontoon_catalog::listing::KeyKind;
 use pontoon_catalog::table::entry::EntryDecoder;
 use pontoon_catalog::virtual_tables::VirtualTable;
 use pontoon_kv::Span;
-use pontoon_types::registry::Function;
 use pontoon_types::terms::{QueryFn, TermQuery};
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +31,19 @@ pub struct Plan {
     pub subplans: Vec<Arc<SubPlan>>,
     /// Its calls alternate with those of its inputs, so the row engine runs it on one row at a time.
     pub is_interleaved: bool,
+    /// The engine that runs it.
+    pub engine: Engine,
+}
+
+/// The engine of an operator, which [`crate::engine`] chooses.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Engine {
+    /// The row engine.
+    Rows,
+    /// That of its consumer: DataFusion is faster for it, but not by enough to repay its own start.
+    OfConsumer,
+    /// DataFusion, also below an operator of the row engine.
+    Vector,
 }
 
 /// Estimated microseconds.
@@ -69,6 +81,7 @@ impl Clone for Plan {
             id: self.id,
             subplans: self.subplans.clone(),
             is_interleaved: self.is_interleaved,
+            engine: self.engine,
         }
     }
 }
@@ -122,7 +135,7 @@ pub enum Op {
     /// A set-returning function.
     Function {
         /// The function.
-        function: &'static Function,
+        function: Callee,
         /// Arguments.
         args: Vec<Expr>,
         /// WITH ORDINALITY: appends a row number column.
@@ -140,7 +153,7 @@ pub enum Op {
         /// Input.
         input: Box<Plan>,
         /// Function and arguments.
-        sets: Vec<(&'static Function, Vec<Expr>)>,
+        sets: Vec<(Callee, Vec<Expr>)>,
     },
     /// Keeps the rows that satisfy all conditions.
     Filter {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use pontoon_base::error::SqlError;
 use pontoon_bind::tree::Expr;
 use pontoon_catalog::desc::TableDesc;
+use pontoon_exec::write::generate;
 use pontoon_exec::write::{ByPosition, null_row};
 use pontoon_plan::eval;
 use pontoon_types::registry::EvalContext;
@@ -249,12 +250,7 @@ impl RowConverter {
                 *place = value;
             }
         }
-        for (position, expr) in &self.generated {
-            let value = eval::eval(expr, &ByPosition(&row), eval, &[])?;
-            if let Some(place) = row.get_mut(*position) {
-                *place = value;
-            }
-        }
+        generate(&self.generated, &mut row, eval)?;
         if let Some(filter) = &self.filter
             && !eval::holds(filter, &ByPosition(&row), eval, &[])?
         {

@@ -29,6 +29,7 @@ use pontoon_types::context::eval::{Clock, EvalContext, SettingSource};
 use pontoon_types::context::services::Services;
 use pontoon_types::datetime::{DateStyle, IntervalStyle, Zone};
 use pontoon_types::defined::user_function::TriggerCall;
+use pontoon_types::defined::user_function::UserCallee;
 use pontoon_types::encoding::Encoding;
 use pontoon_types::{Datum, Oid, UserTypes};
 use rand::SeedableRng;
@@ -281,7 +282,12 @@ pub(crate) fn now_micros() -> i64 {
 
 /// Runs user-defined functions, whose statements need a session.
 pub(crate) trait FunctionRunner: Send + Sync {
-    fn call(&self, cx: &StatementContext, args: &[Datum]) -> Result<Vec<Datum>, SqlError>;
+    fn call(
+        &self,
+        cx: &StatementContext,
+        callee: &UserCallee,
+        args: &[Datum],
+    ) -> Result<Vec<Datum>, SqlError>;
 
     fn call_trigger(
         &self,

@@ -91,7 +91,7 @@ impl Dependencies {
                 Protected::Relation(oid, privilege, _) => locks.extend(
                     lock_mode(catalog, statement, *oid, *privilege).map(|mode| (*oid, mode)),
                 ),
-                Protected::Name { .. } => {}
+                Protected::Name { .. } | Protected::Caller | Protected::Rescan => {}
             }
         }
         locks.sort_by_key(|(_, mode)| std::cmp::Reverse(*mode));

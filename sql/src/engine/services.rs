@@ -32,7 +32,7 @@ use pontoon_types::context::statistics::{
     StatementConflicts, StatementFilter, StatementStatistics,
 };
 use pontoon_types::context::stored::{DroppedTable, StoredObject};
-use pontoon_types::defined::user_function::TriggerCall;
+use pontoon_types::defined::user_function::{TriggerCall, UserCallee};
 use pontoon_types::{Datum, Oid, PgType};
 use rand::RngCore;
 
@@ -385,8 +385,8 @@ impl ClusterAccess for StatementContext {
 }
 
 impl UserCode for StatementContext {
-    fn call_function(&self, args: &[Datum]) -> Result<Vec<Datum>, SqlError> {
-        self.with_functions(|functions| functions.call(self, args))
+    fn call_function(&self, callee: &UserCallee, args: &[Datum]) -> Result<Vec<Datum>, SqlError> {
+        self.with_functions(|functions| functions.call(self, callee, args))
     }
 
     fn call_trigger(&self, call: &TriggerCall<'_>) -> Result<Datum, SqlError> {

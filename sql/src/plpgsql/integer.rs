@@ -4,6 +4,7 @@
 //! division by zero it gives none, and the interpreter evaluates the `Expr` instead.
 
 use pontoon_bind::tree::{CastKind, Expr};
+use pontoon_types::registry::{Arithmetic, Comparison, Function, Meaning};
 use pontoon_types::{Datum, Oid};
 
 use super::assign::Variable;
@@ -14,22 +15,19 @@ const DEPTH_MAX: usize = 16;
 type Operation = fn(i64, i64) -> Option<i64>;
 
 /// The operation of a built-in function such as `int48pl`.
-fn operation(name: &str) -> Option<Operation> {
-    let suffix = name
-        .strip_prefix("int")?
-        .trim_start_matches(['2', '4', '8']);
-    Some(match suffix {
-        "pl" => i64::checked_add,
-        "mi" => i64::checked_sub,
-        "mul" => i64::checked_mul,
-        "div" => i64::checked_div,
-        "mod" => i64::checked_rem,
-        "eq" => |a, b| Some((a == b).into()),
-        "ne" => |a, b| Some((a != b).into()),
-        "lt" => |a, b| Some((a < b).into()),
-        "le" => |a, b| Some((a <= b).into()),
-        "gt" => |a, b| Some((a > b).into()),
-        "ge" => |a, b| Some((a >= b).into()),
+fn operation(function: &Function) -> Option<Operation> {
+    Some(match function.meaning() {
+        Meaning::Arithmetic(Arithmetic::Add) => i64::checked_add,
+        Meaning::Arithmetic(Arithmetic::Subtract) => i64::checked_sub,
+        Meaning::Arithmetic(Arithmetic::Multiply) => i64::checked_mul,
+        Meaning::Arithmetic(Arithmetic::Divide) => i64::checked_div,
+        Meaning::Arithmetic(Arithmetic::Remainder) => i64::checked_rem,
+        Meaning::Comparison(Comparison::Eq) => |a, b| Some((a == b).into()),
+        Meaning::Comparison(Comparison::Ne) => |a, b| Some((a != b).into()),
+        Meaning::Comparison(Comparison::Lt) => |a, b| Some((a < b).into()),
+        Meaning::Comparison(Comparison::Le) => |a, b| Some((a <= b).into()),
+        Meaning::Comparison(Comparison::Gt) => |a, b| Some((a > b).into()),
+        Meaning::Comparison(Comparison::Ge) => |a, b| Some((a >= b).into()),
         _ => return None,
     })
 }
@@ -107,16 +105,14 @@ impl Node {
         Some(match expr {
             Expr::Const(value, _) => Self::Constant(word_of(value)?),
             Expr::Column(slot, _) => Self::Slot(slot.0 as usize),
-            Expr::Call { function, args, .. } => Self::Binary(
-                operation(function.name)?,
-                all(args)?.try_into().ok()?,
-                width,
-            ),
+            Expr::Call { function, args, .. } => {
+                Self::Binary(operation(function)?, all(args)?.try_into().ok()?, width)
+            }
             Expr::Cast {
                 arg,
                 kind: CastKind::Function(function),
                 ..
-            } if matches!(function.name, "int2" | "int4" | "int8") => {
+            } if function.meaning() == Meaning::IntegerCast => {
                 Self::Cast(Box::new(Self::of(arg, depth)?), width)
             }
             Expr::And(operands) => Self::Decided(all(operands)?, 0),

@@ -4,6 +4,7 @@
 use pontoon_base::error::SqlError;
 use pontoon_base::keywords::quoted;
 use pontoon_base::privileges::AclClass;
+use pontoon_catalog::stored_sql::syntax::has_syntax;
 use pontoon_catalog::types::domain::TypeDependencies;
 use pontoon_types::context::catalog::{CatalogFunction, FunctionPart};
 use pontoon_types::defined::catalog_text::string_literal;
@@ -76,8 +77,8 @@ impl Printer<'_> {
 
     /// The keys and triggers without which a bound body may not bind. The catalog records only their relations.
     fn parts_used_by_body(&self, own: &FunctionDesc) -> Vec<Oid> {
-        let text = own.body.to_ascii_lowercase();
-        let may_need_keys = text.contains("group") || text.contains("conflict");
+        let may_need_keys =
+            has_syntax(&own.body, "group by") || has_syntax(&own.body, "on conflict");
         let relations = own.bound_body.iter().flat_map(|body| body.uses.keys());
         let mut parts = Vec::new();
         for relation in relations.filter_map(|oid| self.catalog.tables.get(oid)) {

@@ -21,7 +21,7 @@ use pontoon_exec::write::TriggerState;
 use pontoon_exec::{self as exec, ExecContext, Executable};
 use pontoon_kv::Txn;
 use pontoon_plan::result::{Outcome, RowSource};
-use pontoon_types::defined::user_function::{CallSignature, Language, TriggerCall};
+use pontoon_types::defined::user_function::{CalleeKind, Language, TriggerCall, UserCallee};
 use pontoon_types::{Datum, FunctionDesc, Oid};
 use tokio::sync::{Semaphore, TryAcquireError};
 
@@ -212,21 +212,20 @@ impl Caller {
 
     fn routine(
         &self,
-        &CallSignature {
-            function,
-            collation,
-            ..
-        }: &CallSignature,
-        name: &Datum,
+        callee: &UserCallee,
         cx: &StatementContext,
     ) -> Result<Arc<Routine>, SqlError> {
-        match (cx.catalog.functions.get(&function), name.as_str()) {
+        let collation = callee.signature.collation;
+        match (
+            cx.catalog.functions.get(&callee.signature.function),
+            &callee.kind,
+        ) {
             (Some(function), _) => {
                 self.nesting
                     .routines
                     .of(function, None, collation, cx.values.plpgsql)
             }
-            (None, Some(body)) if function == Oid::INVALID => {
+            (None, CalleeKind::Block(body)) => {
                 Routine::parse(FunctionDesc::code_block(body).into(), cx.values.plpgsql)
                     .map(Arc::new)
             }
@@ -306,25 +305,27 @@ fn check_backslashes(function: &FunctionDesc, cx: &StatementContext) -> Result<(
 }
 
 impl FunctionRunner for Caller {
-    fn call(&self, cx: &StatementContext, args: &[Datum]) -> Result<Vec<Datum>, SqlError> {
-        let malformed = || SqlError::internal("a malformed call of a function");
-        let ([name, signature], arguments) = args.split_first_chunk().ok_or_else(malformed)?;
-        let signature =
-            CallSignature::from_datum(signature, arguments.len()).ok_or_else(malformed)?;
+    fn call(
+        &self,
+        cx: &StatementContext,
+        callee: &UserCallee,
+        arguments: &[Datum],
+    ) -> Result<Vec<Datum>, SqlError> {
+        let signature = &callee.signature;
         let function = cx.catalog.functions.get(&signature.function);
         if let Some(operator) = function.and_then(|own| own.as_operator()) {
             return operator
-                .apply(&signature, arguments, cx)
+                .apply(signature, arguments, cx)
                 .map(|value| vec![value]);
         }
-        let routine = self.routine(&signature, name, cx)?;
+        let routine = self.routine(callee, cx)?;
         check_backslashes(&routine.function, cx)?;
 
         if routine.function.is_strict && arguments.iter().any(Datum::is_null) {
             return Ok(Vec::new());
         }
         self.run(&routine.function, cx, |host| {
-            routine.call(&signature, arguments, host)
+            routine.call(signature, arguments, host)
         })
     }
 

@@ -58,6 +58,7 @@ pub mod numeric;
 pub mod oid;
 pub mod order;
 pub mod other;
+mod properties;
 pub mod range;
 pub mod record;
 pub mod regclass;

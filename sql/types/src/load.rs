@@ -8,8 +8,9 @@ use pontoon_base::error::SqlError;
 use crate::geometry::is_geometric;
 use crate::oid::Oid;
 use crate::other::has_spelling;
+use crate::properties::{Properties, is_long};
 use crate::registry::{
-    Cast, CastContext, CastMethod, Comparison, Effect, Function, FunctionBody, Operator, TypeInfo,
+    Cast, CastContext, CastMethod, Comparison, Function, FunctionBody, Operator, TypeInfo,
     Volatility,
 };
 
@@ -79,9 +80,9 @@ pub static SUPPORT_FUNCTIONS: LazyLock<Vec<Function>> = LazyLock::new(|| {
             defaults: 0,
             result: number(result),
             strict: strict == "t",
-            volatility: volatility_of(volatility),
+            volatility: Volatility::of_letter(letter(volatility)),
             is_long: false,
-            effect: Effect::None,
+            properties: Properties::NONE,
             body: FunctionBody::Scalar {
                 eval: |_, _| Err(SqlError::internal("a support function is called")),
                 vector: None,
@@ -232,14 +233,6 @@ pub fn number(text: &str) -> Oid {
     Oid(text.parse().unwrap_or(0))
 }
 
-fn volatility_of(volatility: &str) -> Volatility {
-    match volatility {
-        "i" => Volatility::Immutable,
-        "s" => Volatility::Stable,
-        _ => Volatility::Volatile,
-    }
-}
-
 fn letter(text: &str) -> char {
     text.chars().next().unwrap_or(' ')
 }
@@ -349,6 +342,13 @@ fn comparison_functions() -> HashMap<Oid, Comparison> {
         .collect()
 }
 
+/// The name of the operator that each function implements.
+fn operator_symbols() -> HashMap<Oid, &'static str> {
+    rows(with_extensions!("operator.tsv"))
+        .map(|[_, name, _, _, function, _, _]| (number(function), name))
+        .collect()
+}
+
 /// The columns of pg_proc by which a [`BodyLibrary`] finds a function.
 pub struct FunctionRow {
     /// The function's OID.
@@ -377,7 +377,7 @@ pub struct BodyLibrary {
 inventory::collect!(BodyLibrary);
 
 fn load_functions() -> Vec<&'static Function> {
-    let comparisons = comparison_functions();
+    let (comparisons, symbols) = (comparison_functions(), operator_symbols());
     let mut out = Vec::new();
     for [
         oid,
@@ -425,9 +425,13 @@ fn load_functions() -> Vec<&'static Function> {
             defaults: defaults.parse().unwrap_or(0),
             result: number(result),
             strict: strict == "t",
-            volatility: volatility_of(volatility),
+            volatility: Volatility::of_letter(letter(volatility)),
             is_long: is_long(name, args),
-            effect: effect_of(name, volatility_of(volatility)),
+            properties: Properties::of(
+                &row,
+                Volatility::of_letter(letter(volatility)),
+                symbols.get(&oid).copied(),
+            ),
             body,
         }));
     }
@@ -487,40 +491,4 @@ fn load_casts(by_oid: &HashMap<Oid, &'static Function>) -> Vec<&'static Cast> {
             }))
         })
         .collect()
-}
-
-/// Whether one call may run long even on short arguments, by building large values or by searching.
-fn is_long(name: &str, args: &[Oid]) -> bool {
-    match name {
-        "array_fill" | "factorial" | "format" | "lpad" | "repeat" | "replace" | "rpad" => true,
-        "crypt" | "xmlexists" | "xpath" | "xpath_exists" => true,
-        "exp" | "ln" | "log" | "pow" | "power" | "round" | "sqrt" => args.contains(&Oid::NUMERIC),
-        _ => name.contains("regex") || name == "substring" && *args == [Oid::TEXT, Oid::TEXT],
-    }
-}
-
-/// pg_proc does not tell a volatile function that changes something from one that only observes.
-fn effect_of(name: &str, volatility: Volatility) -> Effect {
-    const CHANGING: [&str; 11] = [
-        "pontoon_call",
-        "set",
-        "pg_advisory_",
-        "pg_try_advisory_",
-        "pg_notify",
-        "pg_sleep",
-        "lo_",
-        "loread",
-        "lowrite",
-        "query_to_xml",
-        "cursor_to_xml",
-    ];
-    match (name, volatility) {
-        ("nextval" | "currval" | "lastval" | "setval", _) => Effect::UsesSequence,
-        (_, Volatility::Volatile) if CHANGING.iter().any(|start| name.starts_with(start)) => {
-            Effect::Changes
-        }
-        (_, Volatility::Volatile)
-        | ("current_setting" | "pontoon_call" | "pontoon_call_set", _) => Effect::Observes,
-        _ => Effect::None,
-    }
 }

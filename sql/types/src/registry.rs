@@ -9,9 +9,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::datum::Datum;
 use crate::oid::{Oid, PgType};
+use crate::properties::Printing;
 
 pub use crate::context::eval::EvalContext;
 pub use crate::load::{Registry, registry};
+pub use crate::properties::{Arithmetic, Failure, Meaning, Properties};
 
 /// PostgreSQL's `typcategory`.
 pub type Category = char;
@@ -46,7 +48,7 @@ pub struct TypeInfo {
 }
 
 /// When the same arguments are guaranteed to give the same result.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Volatility {
     /// Always.
     Immutable,
@@ -54,6 +56,17 @@ pub enum Volatility {
     Stable,
     /// Never.
     Volatile,
+}
+
+impl Volatility {
+    /// For a value of provolatile.
+    pub fn of_letter(letter: char) -> Self {
+        match letter {
+            'i' => Self::Immutable,
+            's' => Self::Stable,
+            _ => Self::Volatile,
+        }
+    }
 }
 
 /// How a call and the other calls of its statement can tell in which order they run.
@@ -173,44 +186,18 @@ pub struct Function {
     pub volatility: Volatility,
     /// Whether a single call on short arguments may run long, by building large values or by searching.
     pub is_long: bool,
-    /// Whether the order of its calls among others matters.
-    pub effect: Effect,
+    /// What else the binder, the planner and the executors know about it.
+    pub properties: Properties,
     /// Its body.
     pub body: FunctionBody,
 }
 
-/// Functions that print arguments of any type as text, and those sensitive to `char(n)` padding.
-const TEXT_SENSITIVE: &[&str] = &[
-    "anytextcat",
-    "bpchariclike",
-    "bpcharicnlike",
-    "bpcharicregexeq",
-    "bpcharicregexne",
-    "bpcharlike",
-    "bpcharnlike",
-    "bpcharregexeq",
-    "bpcharregexne",
-    "concat",
-    "concat_ws",
-    "format",
-    "json_agg",
-    "json_build_array",
-    "json_build_object",
-    "json_object_agg",
-    "jsonb_agg",
-    "jsonb_build_array",
-    "jsonb_build_object",
-    "jsonb_object_agg",
-    "octet_length",
-    "pontoon_json_row",
-    "quote_literal",
-    "quote_nullable",
-    "textanycat",
-    "to_json",
-    "to_jsonb",
-];
-
 impl Function {
+    /// What it is recognised as.
+    pub fn meaning(&self) -> Meaning {
+        self.properties.meaning
+    }
+
     /// Whether an argument of this type must be cast to text before the call, because the function uses its
     /// text form and the datum alone does not determine it (object names, `char(n)` padding).
     pub fn wants_text_of(&self, ty: PgType) -> bool {
@@ -227,10 +214,10 @@ impl Function {
             | Oid::REGDICTIONARY
             | Oid::REGCOLLATION
             | Oid::REGROLE => true,
-            Oid::INT2VECTOR | Oid::OIDVECTOR => !self.name.contains("json"),
+            Oid::INT2VECTOR | Oid::OIDVECTOR => self.properties.printing != Printing::AsJson,
             _ => false,
         };
-        depends_on_type && TEXT_SENSITIVE.contains(&self.name)
+        depends_on_type && self.properties.printing != Printing::None
     }
 
     /// Whether the binder passes the type of the first argument as an extra, last argument. A call like
@@ -238,7 +225,7 @@ impl Function {
     pub fn has_type_argument(&self) -> bool {
         let is_of_enum = self.args.first() == Some(&Oid::ANYENUM)
             && matches!(self.body, FunctionBody::Scalar { .. });
-        !self.strict && (is_of_enum || self.name.contains("populate_record"))
+        !self.strict && (is_of_enum || self.meaning() == Meaning::PopulateRecord)
     }
 
     /// Whether only later versions of PostgreSQL have it. Applications for 15 define such functions themselves, so a

@@ -4,25 +4,14 @@
 //! fragments, which have neither the session's settings nor a catalog, and again to remove an index entry.
 
 use pontoon_base::stack::with_stack;
-use pontoon_types::registry::{Function, Volatility, registry};
+use pontoon_types::registry::{Volatility, registry};
 use pontoon_types::{Oid, RangeType, Representation};
 
-use crate::routines::user_function::is_marked_immutable;
 use crate::tree::{CastKind, Expr};
 
-/// Whether a function that is declared immutable reads settings or the catalog.
-pub fn reads_session(function: &Function) -> bool {
-    match function.name {
-        "age" => function.args.contains(&Oid::TIMESTAMPTZ),
-        "hstore" => function.args.contains(&Oid::RECORD),
-        "quote_ident" | "acldefault" | "makeaclitem" | "pg_partition_root" => true,
-        _ => false,
-    }
-}
-
-/// Whether an expression calls a function that [`reads_session`].
+/// Whether an expression calls a function that is declared immutable, but reads settings or the catalog.
 pub(crate) fn depends_on_session(expr: &Expr) -> bool {
-    let mut any = matches!(expr, Expr::Call { function, .. } if reads_session(function));
+    let mut any = matches!(expr, Expr::Call { function, .. } if function.properties.reads_session);
     with_stack(|| expr.for_each_child(&mut |child| any |= depends_on_session(child)));
     any
 }
@@ -35,7 +24,8 @@ pub(crate) fn is_declared_immutable(expr: &Expr) -> bool {
         | Expr::IsDistinct {
             equals: function, ..
         }
-        | Expr::Extreme { less: function, .. } => is_marked_immutable(function),
+        | Expr::Extreme { less: function, .. } => function.volatility == Volatility::Immutable,
+        Expr::UserCall { callee, .. } => callee.volatility == Volatility::Immutable,
         Expr::Cast { arg, kind, ty, .. } => is_immutable_cast(kind, arg.ty().oid, ty.oid),
         _ => true,
     };

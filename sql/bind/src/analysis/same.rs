@@ -6,7 +6,6 @@
 use pontoon_types::are_identical;
 
 use crate::expressions::collation::unmarked;
-use crate::routines::user_function::is_user_call;
 use crate::tree::{CastKind, Expr, Subquery};
 
 /// Whether two expressions are structurally equal. Columns are compared by id, and COLLATE, which changes no
@@ -18,21 +17,6 @@ pub fn same(a: &Expr, b: &Expr) -> bool {
         (Expr::Param(i, t), Expr::Param(j, u)) => i == j && t == u,
         (Expr::Column(i, _), Expr::Column(j, _)) => i == j,
         (Expr::Subquery(x), Expr::Subquery(y)) => same_subquery(x, y),
-        // The first argument is the function's name at the time of binding.
-        (
-            Expr::Call {
-                function: f,
-                args: x,
-                ..
-            },
-            Expr::Call {
-                function: g,
-                args: y,
-                ..
-            },
-        ) if is_user_call(f.name) => {
-            f == g && x.len() == y.len() && x.iter().zip(y).skip(1).all(|(x, y)| same(x, y))
-        }
         _ => same_kind(a, b) && a.ty() == b.ty() && same_children(a, b),
     }
 }
@@ -42,6 +26,7 @@ pub fn same(a: &Expr, b: &Expr) -> bool {
 fn same_kind(a: &Expr, b: &Expr) -> bool {
     match (a, b) {
         (Expr::Call { function: f, .. }, Expr::Call { function: g, .. }) => f == g,
+        (Expr::UserCall { callee: f, .. }, Expr::UserCall { callee: g, .. }) => f == g,
         (
             Expr::Cast {
                 kind: k,

@@ -104,21 +104,13 @@ impl BoundStatement {
             let values = update.set.iter_mut().map(|(_, value)| value);
             values
                 .chain(&mut update.filter)
-                .chain(&mut update.test)
+                .chain(update.tests.iter_mut())
                 .for_each(|expr| subqueries(expr, visit));
         }
-        if let Self::Insert(BoundInsert {
-            tests: Some(tests), ..
-        })
-        | Self::Update(BoundUpdate {
-            tests: Some(tests), ..
-        }) = self
+        if let Self::Insert(BoundInsert { tests, .. }) | Self::Update(BoundUpdate { tests, .. }) =
+            self
         {
-            tests
-                .policies
-                .iter_mut()
-                .chain(&mut tests.check_options)
-                .for_each(|expr| subqueries(expr, visit));
+            tests.iter_mut().for_each(|expr| subqueries(expr, visit));
         }
         if let Some(source) = self.source_mut() {
             visit(source);

@@ -1,6 +1,6 @@
 //! Visitors of bound trees, and the analyses built on them: volatility, size, used columns and CTEs.
 
-use pontoon_types::registry::{Function, Volatility};
+use pontoon_types::registry::Volatility;
 
 use crate::tree::{ColId, Expr, FrameBound, Rel, SubqueryKind, WindowCall};
 
@@ -15,6 +15,7 @@ macro_rules! walkers {
             match e {
                 Expr::Const(..) | Expr::Param(..) | Expr::Column(..) => {}
                 Expr::Call { args, .. }
+                | Expr::UserCall { args, .. }
                 | Expr::And(args)
                 | Expr::Or(args)
                 | Expr::Coalesce(args, _)
@@ -293,7 +294,8 @@ pub(crate) fn used_columns(e: &mut Expr, out: &mut Vec<ColId>) {
 /// Whether an expression is volatile: repeating, skipping or moving its evaluation is observable.
 pub fn is_volatile(e: &Expr) -> bool {
     let own = match e {
-        Expr::Call { function, .. } => is_volatile_function(function),
+        Expr::Call { function, .. } => function.volatility == Volatility::Volatile,
+        Expr::UserCall { callee, .. } => callee.volatility == Volatility::Volatile,
         Expr::Subquery(query) => is_volatile_rel(&query.rel),
         _ => false,
     };
@@ -308,8 +310,10 @@ pub fn is_volatile(e: &Expr) -> bool {
 /// Whether a relation contains a volatile expression.
 pub fn is_volatile_rel(rel: &Rel) -> bool {
     let mut found = match rel {
-        Rel::FunctionScan { function, .. } => is_volatile_function(function),
-        Rel::ProjectSet { sets, .. } => sets.iter().any(|(f, _, _)| is_volatile_function(f)),
+        Rel::FunctionScan { function, .. } => function.is_volatile(),
+        Rel::ProjectSet { sets, .. } => sets.iter().any(|(function, ..)| function.is_volatile()),
+        Rel::Aggregate { calls, .. } => calls.iter().any(|(call, _)| call.function.is_volatile()),
+        Rel::Window { calls, .. } => calls.iter().any(|(call, _)| call.function.is_volatile()),
         _ => false,
     };
     pontoon_base::stack::with_stack(|| {
@@ -319,8 +323,4 @@ pub fn is_volatile_rel(rel: &Rel) -> bool {
         found = found || pontoon_base::stack::with_stack(|| is_volatile_rel(input));
     });
     found
-}
-
-fn is_volatile_function(function: &Function) -> bool {
-    function.volatility == Volatility::Volatile
 }

@@ -9,11 +9,13 @@ use pontoon_base::keywords;
 use pontoon_catalog::types::collation::stored_name;
 use pontoon_types::defined::catalog_text::{self, string_literal};
 use pontoon_types::defined::composite::attributes;
-use pontoon_types::registry::{EvalContext, Function, registry};
+use pontoon_types::defined::user_function::{CalleeKind, UserCallee};
+use pontoon_types::registry::{EvalContext, Function, Meaning, registry};
 use pontoon_types::{Datum, Oid, PgType};
 
-use super::spelling::Spelling;
+use super::spelling::{Spelling, evident_spellings};
 use crate::expressions::variadic::as_spreading_call;
+use crate::routines::user_function::stored_name_of;
 use crate::tree::{CastKind, ColId, Derivation, Expr};
 
 /// An identifier, quoted if it must be.
@@ -57,6 +59,20 @@ pub(crate) fn deparse_spelled(
         cx,
     }
     .print(e)
+}
+
+/// The text of an expression of a plan, with its implicit cast. `name` gives that of each column and subquery.
+pub fn deparse_planned(
+    e: &Expr,
+    name: &dyn Fn(&Expr) -> Option<String>,
+    cx: &dyn EvalContext,
+) -> Result<String, SqlError> {
+    Deparser {
+        special: &|e| name(e).map(Ok),
+        spellings: &evident_spellings(e),
+        cx,
+    }
+    .operand(e)
 }
 
 /// Gives the text of each column, and of any other expression that it chooses to.
@@ -131,6 +147,7 @@ impl Deparser<'_> {
             Expr::Param(i, _) => format!("${}", i + 1),
             Expr::Column(..) => return Err(SqlError::internal("a column without a name")),
             Expr::Call { function, args, .. } => self.call(function, args)?,
+            Expr::UserCall { callee, args, .. } => self.user_call(callee, args)?,
             Expr::Cast {
                 arg,
                 kind,
@@ -276,30 +293,32 @@ impl Deparser<'_> {
         ))
     }
 
+    fn user_call(&self, callee: &UserCallee, args: &[Expr]) -> Result<String, SqlError> {
+        let name = stored_name_of(callee);
+        Ok(match args {
+            _ if callee.kind != CalleeKind::Operator => {
+                format!("{name}({})", self.list(args, ", ")?)
+            }
+            [left, right] => {
+                format!("({} {name} {})", self.operand(left)?, self.operand(right)?)
+            }
+            [left, array, all] => {
+                let kind = if matches!(all, Expr::Const(Datum::Bool(true), _)) {
+                    "ALL"
+                } else {
+                    "ANY"
+                };
+                format!(
+                    "({} {name} {kind} ({}))",
+                    self.operand(left)?,
+                    self.operand(array)?
+                )
+            }
+            _ => format!("({name} {})", self.list(args, "")?),
+        })
+    }
+
     pub(crate) fn call(&self, function: &Function, args: &[Expr]) -> Result<String, SqlError> {
-        if let Some((name, args)) = crate::routines::user_function::as_user_call(function, args) {
-            return Ok(match args {
-                _ if !name.starts_with("OPERATOR(") => {
-                    format!("{name}({})", self.list(args, ", ")?)
-                }
-                [left, right] => {
-                    format!("({} {name} {})", self.operand(left)?, self.operand(right)?)
-                }
-                [left, array, all] => {
-                    let kind = if matches!(all, Expr::Const(Datum::Bool(true), _)) {
-                        "ALL"
-                    } else {
-                        "ANY"
-                    };
-                    format!(
-                        "({} {name} {kind} ({}))",
-                        self.operand(left)?,
-                        self.operand(array)?
-                    )
-                }
-                _ => format!("({name} {})", self.list(args, "")?),
-            });
-        }
         match crate::expressions::collated::as_written(function, args) {
             Some((Some(name), value)) => return Ok(format!("{name}({})", self.operand(value)?)),
             Some((None, value)) => return self.operand(value),
@@ -319,7 +338,7 @@ impl Deparser<'_> {
                 _ => format!("({name} {})", self.list(args, "")?),
             });
         }
-        if matches!(function.name, "current_user" | "session_user") {
+        if function.meaning() == Meaning::RoleKeyword {
             return Ok(function.name.to_uppercase());
         }
         let name = catalog_text::built_in_name(function.oid, identifier(function.name));

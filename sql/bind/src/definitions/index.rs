@@ -13,13 +13,13 @@ use pontoon_base::stack::with_stack;
 use pontoon_catalog::desc::{IndexColumn, IndexDesc, TableDesc};
 use pontoon_catalog::relations::index::IndexSql;
 use pontoon_types::context::fixed_settings::FixedSettings;
+use pontoon_types::registry::Volatility;
 use pontoon_types::{Oid, RangeType, Representation};
 
 use super::stored::{bind_stored_expression, table_columns};
 use crate::analysis::immutable::depends_on_session;
 use crate::analysis::walk::every_node_mut;
 use crate::context::BindContext;
-use crate::routines::user_function::is_marked_immutable;
 use crate::tree::{CastKind, ColId, Expr};
 
 /// The expressions of a partial or expression index. Their column ids are positions in `TableDesc::columns`,
@@ -151,7 +151,8 @@ pub(crate) fn is_indexable(expr: &Expr) -> bool {
         | Expr::IsDistinct {
             equals: function, ..
         }
-        | Expr::Extreme { less: function, .. } => is_marked_immutable(function),
+        | Expr::Extreme { less: function, .. } => function.volatility == Volatility::Immutable,
+        Expr::UserCall { callee, .. } => callee.volatility == Volatility::Immutable,
         Expr::Cast { arg, kind, ty, .. } => is_immutable_cast(kind, arg.ty().oid, ty.oid),
         Expr::Param(..) | Expr::Subquery(_) => false,
         Expr::Const(..)
@@ -174,7 +175,7 @@ pub(crate) fn is_indexable(expr: &Expr) -> bool {
 
 fn is_immutable_cast(kind: &CastKind, from: Oid, to: Oid) -> bool {
     match kind {
-        CastKind::Function(function) => is_marked_immutable(function),
+        CastKind::Function(function) => function.volatility == Volatility::Immutable,
         CastKind::Binary | CastKind::Typmod | CastKind::Row | CastKind::Collate(_) => true,
         // Settings affect the output of floats and `bytea`, but not their input.
         CastKind::InOut => {

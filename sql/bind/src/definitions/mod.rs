@@ -9,7 +9,7 @@
 
 pub(crate) mod current_text;
 mod defined;
-pub(crate) mod deparse;
+pub mod deparse;
 pub mod index;
 pub mod meaning;
 mod name_uses;

@@ -6,7 +6,7 @@
 use pontoon_base::error::SqlError;
 use pontoon_parse::SyntaxNode;
 use pontoon_parse::forms::{NamedOperator, is_keyword_call};
-use pontoon_types::defined::user_function::CallSignature;
+use pontoon_types::registry::{Comparison, Meaning};
 use pontoon_types::{Datum, Oid, PgType};
 use sqlparser::ast::{
     AccessExpr, Expr as Ast, Function, FunctionArg, FunctionArgExpr, FunctionArgOperator,
@@ -18,7 +18,7 @@ use crate::analysis::same::same;
 use crate::context::Binder;
 use crate::expressions::call::split_among;
 use crate::expressions::expr::row_items;
-use crate::routines::user_function::as_user_call;
+use crate::routines::user_function::stored_name_of;
 use crate::tree::Expr;
 
 /// The keywords that can have a precision.
@@ -67,7 +67,7 @@ fn spelling_of(written: &Ast, bound: &Expr) -> Option<Spelling> {
         Ast::Function(call)
             if let Expr::Call { function, .. } = bound
                 && function.variadic == Some(Oid::ANY)
-                && !function.name.starts_with("pontoon_") =>
+                && !function.properties.is_internal =>
         {
             let is_literal = |arg: &Ast| matches!(arg, Ast::Value(own) if matches!(own.value, Value::SingleQuotedString(_) | Value::Null));
             let args = split_among(call, &[]).ok()?.args.into_iter().enumerate();
@@ -99,6 +99,32 @@ fn compared(test: &Expr) -> Option<&[Expr; 2]> {
         Expr::Call { args, .. } => args.as_slice().try_into().ok(),
         _ => None,
     }
+}
+
+/// The spellings that the bound form of an expression suggests, for one whose syntax was not recorded.
+pub(crate) fn evident_spellings(e: &Expr) -> Vec<(Expr, Spelling)> {
+    let (mut pending, mut found) = (vec![e], Vec::new());
+    while let Some(e) = pending.pop() {
+        match e {
+            Expr::Case {
+                whens,
+                otherwise: Some(value),
+                ..
+            } if let [(Expr::Call { function, args, .. }, Expr::Const(Datum::Null, _))] =
+                whens.as_slice()
+                && function.meaning() == Meaning::Comparison(Comparison::Eq)
+                && args.first().is_some_and(|left| same(left, value)) =>
+            {
+                found.push((e.clone(), Spelling::NullIf));
+            }
+            Expr::Call { function, .. } if function.properties.is_internal => {
+                found.push((e.clone(), Spelling::KeywordCall));
+            }
+            _ => {}
+        }
+        e.for_each_child(&mut |child| pending.push(child));
+    }
+    found
 }
 
 /// The pairs of fields in the bound form of a row comparison, `a < c OR a = c AND b < d`.
@@ -147,14 +173,12 @@ pub(crate) fn label(name: Option<&str>) -> String {
 impl Binder<'_> {
     /// The spelling of a call that has named arguments, or whose function is user-defined.
     fn argument_spelling(&self, written: &Ast, bound: &Expr) -> Option<Spelling> {
-        let (Ast::Function(call), Expr::Call { function, args, .. }) = (written, bound) else {
+        let Ast::Function(call) = written else {
             return None;
         };
         let (values, mut labels) = (named_values(call)?, Vec::new());
-        if let (Some((_, args)), Some(Expr::Const(signature, _))) =
-            (as_user_call(function, args), args.get(1))
-        {
-            let oid = CallSignature::from_datum(signature, args.len())?.function;
+        if let Expr::UserCall { callee, args, .. } = bound {
+            let oid = callee.signature.function;
             let desc = self
                 .cx
                 .catalog
@@ -174,6 +198,9 @@ impl Binder<'_> {
                 });
             }
         } else {
+            let Expr::Call { function, .. } = bound else {
+                return None;
+            };
             values.last()?.0?;
             let parts = split_among(call, &[])
                 .ok()
@@ -223,11 +250,12 @@ impl Deparser<'_> {
                 Some(self.call(function, &args))
             }
             // Another call may write the value that this one has as a default.
-            (Spelling::Arguments(labels), Expr::Call { function, args, .. })
-                if equal.all(|(_, other)| other == spelling) =>
-            {
-                let (name, args) = as_user_call(function, args).unwrap_or((function.name, args));
-                Some(self.labeled_call(name, labels, args))
+            (Spelling::Arguments(_), _) if equal.any(|(_, other)| other != spelling) => None,
+            (Spelling::Arguments(labels), Expr::Call { function, args, .. }) => {
+                Some(self.labeled_call(function.name, labels, args))
+            }
+            (Spelling::Arguments(labels), Expr::UserCall { callee, args, .. }) => {
+                Some(self.labeled_call(&stored_name_of(callee), labels, args))
             }
             (Spelling::RowComparison(operator), _) => {
                 Some(self.row_comparison(operator, &compared_fields(e)?))

@@ -11,7 +11,6 @@ use pontoon_catalog::access::rights::Rights;
 use pontoon_catalog::access::securable::Securable;
 use pontoon_catalog::desc::{ColumnDesc, TableDesc};
 use pontoon_catalog::stored_sql::column_reference::{column_reference, field_reference};
-use pontoon_types::defined::user_function::CallSignature;
 use pontoon_types::{Datum, Oid, PgType};
 use sqlparser::ast::{Expr as Ast, Value};
 
@@ -19,7 +18,6 @@ use super::deparse::{deparse, deparse_spelled, identifier};
 use super::view_text::{TextEdits, ViewEdits};
 use crate::context::{BindContext, Binder};
 use crate::expressions::coerce::Assignee;
-use crate::routines::user_function::as_user_call;
 use crate::state::recording::Recording;
 use crate::tree::{ColId, Column, Derivation, Expr};
 
@@ -108,11 +106,8 @@ pub fn check_executable(functions: &[Oid], rights: &Rights<'_>) -> Result<(), Sq
 pub fn called_functions(e: &Expr) -> Vec<Oid> {
     let (mut pending, mut called) = (vec![e], Vec::new());
     while let Some(e) = pending.pop() {
-        if let Expr::Call { function, args, .. } = e
-            && as_user_call(function, args).is_some()
-            && let Some(Expr::Const(signature, _)) = args.get(1)
-        {
-            called.extend(CallSignature::from_datum(signature, 0).map(|call| call.function));
+        if let Expr::UserCall { callee, .. } = e {
+            called.push(callee.signature.function);
         }
         e.for_each_child(&mut |child| pending.push(child));
     }

@@ -24,6 +24,7 @@ use crate::routines::operator::OperatorUse;
 use crate::scope::names::{Clause, Level};
 use crate::scope::system_column::check_age;
 use crate::state::columns::RecordFields;
+use crate::tree::Callee;
 use crate::tree::Expr;
 
 /// The syntax of a call, split into its name, arguments and clauses.
@@ -392,7 +393,12 @@ impl Binder<'_> {
                         Some(self.result_fields(found.function, columns, &args)),
                     ),
                 };
-                self.set_call((name, position), (found.function, args), result, level)
+                self.set_call(
+                    (name, position),
+                    (Callee::BuiltIn(found.function), args),
+                    result,
+                    level,
+                )
             }
         }
     }
@@ -401,7 +407,7 @@ impl Binder<'_> {
     pub(crate) fn set_call(
         &mut self,
         (name, position): (&str, usize),
-        (function, args): (&'static Function, Vec<Expr>),
+        (function, args): (Callee, Vec<Expr>),
         (ty, fields): (PgType, Option<RecordFields>),
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {

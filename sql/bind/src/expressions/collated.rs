@@ -3,14 +3,14 @@
 //! `bytea`. Under a collation of byte order the tree stays as it is.
 
 use pontoon_base::error::SqlError;
-use pontoon_types::registry::{CastMethod, Function, Operator, registry};
+use pontoon_types::registry::{CastMethod, Function, Meaning, Operator, registry};
 use pontoon_types::{Datum, Oid, PgType, format_type};
 
 use super::coerce::element_of;
 use super::collation::{Derivation, is_collatable, marked};
 use crate::context::Binder;
 use crate::queries::query::BoundSubquery;
-use crate::tree::{CastKind, Column, Expr, Rel, SortKey};
+use crate::tree::{Callee, CastKind, Column, Expr, Rel, SortKey};
 
 const KEY: &str = "pontoon_collation_key";
 const TEXT_OF_KEY: &str = "pontoon_text_of_key";
@@ -40,7 +40,10 @@ const BYTE_ORDERED: [&str; 6] = [
     "bpchar_smaller",
 ];
 /// `min` and `max`, each with its variant for keys.
-const EXTREMES: [(&str, &str); 2] = [("min", "pontoon_min_key"), ("max", "pontoon_max_key")];
+const EXTREMES: [(Meaning, &str); 2] = [
+    (Meaning::Min, "pontoon_min_key"),
+    (Meaning::Max, "pontoon_max_key"),
+];
 
 /// How stored SQL writes a call that this module has added: the operand, within the call of a function if
 /// one is named.
@@ -218,7 +221,7 @@ impl<'a> Binder<'a> {
     /// return keys. The caller passes the result to [`Self::collated_result`].
     pub(crate) fn collate_result(
         &self,
-        function: &mut &'static Function,
+        function: &mut Callee,
         args: &mut Vec<Expr>,
         ty: &mut PgType,
     ) -> Result<CallResult, SqlError> {
@@ -226,7 +229,9 @@ impl<'a> Binder<'a> {
             ty: *ty,
             derivation: self.result_derivation(args, *ty),
         };
-        if let Some((_, variant)) = EXTREMES.iter().find(|(name, _)| *name == function.name)
+        if let Some((_, variant)) = EXTREMES
+            .iter()
+            .find(|(meaning, _)| *meaning == function.meaning())
             && let Some(locale) = self.ordering_locale(result.derivation, args.first())?
             && let Some(value) = args.pop()
         {
@@ -235,7 +240,7 @@ impl<'a> Binder<'a> {
             args.push(key);
             // The aggregates of arrays take arrays of keys too.
             if ty.oid == Oid::BYTEA {
-                *function = registry().sole_function(variant)?;
+                *function = Callee::BuiltIn(registry().sole_function(variant)?);
             }
         }
         Ok(result)

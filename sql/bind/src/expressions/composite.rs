@@ -13,7 +13,6 @@ use super::coerce::{Context, cannot_cast};
 use super::subscript::Source;
 use crate::context::Binder;
 use crate::position_of;
-use crate::routines::user_function::is_user_call;
 use crate::scope::names::{Level, NamedColumn};
 use crate::state::columns::RecordFields;
 use crate::syntax::position::strip_parens;
@@ -75,9 +74,7 @@ impl Binder<'_> {
             ),
             Expr::Column(id, _) => self.columns.fields(*id),
             Expr::Param(at, _) => self.variables()?.types.get(*at)?.fields.clone(),
-            Expr::Call { function, args, .. } if is_user_call(function.name) => {
-                self.output_fields(args)
-            }
+            Expr::UserCall { callee, .. } => self.output_fields(callee),
             Expr::Call { function, args, .. } => Some(record_columns(function.name))
                 .filter(|columns| !columns.is_empty())
                 .map(|columns| self.result_fields(function, columns, args)),

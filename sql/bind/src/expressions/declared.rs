@@ -4,12 +4,10 @@
 use std::collections::HashMap;
 
 use pontoon_types::Oid;
-use pontoon_types::defined::user_function::CallSignature;
 use sqlparser::ast::{Expr as Ast, Function, FunctionArg, FunctionArgExpr, FunctionArguments};
 
 use super::type_name::resolve_with_domain;
 use crate::context::Binder;
-use crate::routines::user_function::as_user_call;
 use crate::state::columns::common_domain;
 use crate::tree::{CastKind, ColId, Expr, SubqueryKind};
 
@@ -44,21 +42,14 @@ impl Binder<'_> {
 
     /// The declared type of a call of a user-defined function, or of one of its output parameters.
     pub(super) fn result_of_call(&self, value: &Expr) -> Option<Oid> {
-        let signature = |call: &Expr| match call {
-            Expr::Call { function, args, .. }
-                if as_user_call(function, args).is_some()
-                    && let [_, Expr::Const(signature, _), inputs @ ..] = args.as_slice() =>
-            {
-                CallSignature::from_datum(signature, inputs.len())
-            }
-            _ => None,
-        };
         match value {
             Expr::Field { record, index, .. } => match &**record {
                 Expr::Column(id, _) => self.written_domains.outputs.get(id)?.get(*index).copied(),
-                call => signature(call)?.columns.get(*index).copied(),
+                Expr::UserCall { callee, .. } => callee.signature.columns.get(*index).copied(),
+                _ => None,
             },
-            call => Some(signature(call)?.result),
+            Expr::UserCall { callee, .. } => Some(callee.signature.result),
+            _ => None,
         }
     }
 

@@ -10,7 +10,7 @@ use pontoon_base::error::SqlError;
 use pontoon_catalog::types::function::stored_schema;
 use pontoon_parse::lexer::{char_position, lex};
 use pontoon_types::defined::catalog_text;
-use pontoon_types::registry::{Function, Operator, registry};
+use pontoon_types::registry::{Function, Meaning, Operator, registry};
 use pontoon_types::{FunctionDesc, Oid, UserTypes};
 use sqlparser::tokenizer::Token;
 
@@ -58,11 +58,14 @@ impl Binder<'_> {
 
     /// The functions that a possibly qualified name can mean.
     pub(crate) fn functions_named(&self, name: &str) -> Cow<'static, [&'static Function]> {
-        // Only the binder may call these: one tells which keys a table has, and the others check no privileges.
-        if name.ends_with("pontoon_xmin") || crate::routines::user_function::is_user_call(name) {
+        let mut found = Cow::from(registry().functions_named(name));
+        // Only the binder may call it, since it tells which keys a table has.
+        if found
+            .iter()
+            .any(|function| function.meaning() == Meaning::Xmin)
+        {
             return Cow::default();
         }
-        let mut found = Cow::from(registry().functions_named(name));
         if !self.cx.catalog.extensions.is_empty() {
             let (schema, name) = split(name);
             for member in registry().extension_functions_named(name) {

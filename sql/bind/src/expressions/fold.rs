@@ -25,18 +25,18 @@ pub(crate) fn statement(bound: &mut BoundStatement) {
         BoundStatement::Insert(i) => {
             rel(&mut i.source);
             if let Some(update) = i.on_conflict.as_mut().and_then(|c| c.update.as_mut()) {
-                let values = update.set.iter_mut().chain(&mut update.generated);
-                values.for_each(|(_, e)| expr(e));
-                update
-                    .filter
-                    .iter_mut()
-                    .chain(&mut update.test)
+                let values = update.set.iter_mut().map(|(_, value)| value);
+                values
+                    .chain(&mut update.filter)
+                    .chain(update.tests.iter_mut())
                     .for_each(expr);
             }
+            i.tests.iter_mut().for_each(expr);
             returning(i.returning.as_mut());
         }
         BoundStatement::Update(u) => {
             rel(&mut u.source);
+            u.tests.iter_mut().for_each(expr);
             returning(u.returning.as_mut());
         }
         BoundStatement::Delete(d) => {
@@ -83,7 +83,7 @@ fn failed_call(e: &Expr, cx: &dyn EvalContext) -> Option<SqlError> {
                 .err()
                 .filter(SqlError::is_data_error)
         }
-        Expr::Call { args, .. } | Expr::And(args) => {
+        Expr::Call { args, .. } | Expr::UserCall { args, .. } | Expr::And(args) => {
             args.iter().find_map(|arg| failed_call(arg, cx))
         }
         Expr::Cast { arg, .. } | Expr::Not(arg) => failed_call(arg, cx),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::scheduling;
-use pontoon_types::registry::{Function, FunctionBody, Operator, Volatility, registry};
+use pontoon_types::registry::{Function, FunctionBody, Meaning, Operator, Volatility, registry};
 use pontoon_types::{Datum, Oid, PgType, RangeType, UserTypes, call, format_type};
 
 use super::call::CallParts;
@@ -13,6 +13,7 @@ use super::coerce::{
     Context, array_of, category, element_of, is_polymorphic, preferred, with_own_blanks,
 };
 use crate::context::Binder;
+use crate::rights::access::Protected;
 use crate::routines::operator::OperatorUse;
 use crate::routines::user_function::ArgumentMatch;
 use crate::state::columns::RecordFields;
@@ -441,6 +442,9 @@ impl Binder<'_> {
         position: usize,
     ) -> Result<(Vec<Expr>, PgType), SqlError> {
         self.note_member(found.function.oid, found.function.name, position);
+        if found.function.properties.identifies_caller {
+            self.note_within_view(Protected::Caller);
+        }
         let actual: Vec<Oid> = args.iter().map(|a| a.ty().oid).collect();
         let Some((targets, result)) =
             self.polymorphic(&found.declared, &actual, found.function.result)
@@ -596,7 +600,7 @@ impl Binder<'_> {
         {
             return Expr::Const(done, ty);
         }
-        if function.name == "set_config" {
+        if function.meaning() == Meaning::SetConfig {
             self.inlining.note_set_config();
         }
         if function.is_long {

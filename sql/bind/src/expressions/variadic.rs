@@ -2,7 +2,7 @@
 //! binder expands an array that is written out, and an internal function expands any other for each call.
 
 use pontoon_base::error::{SqlError, SqlState};
-use pontoon_types::registry::{Function, Volatility, registry};
+use pontoon_types::registry::{Function, Meaning, Volatility, registry};
 use pontoon_types::{Datum, Oid, PgType};
 
 use super::coerce::{Context, element_of};
@@ -44,7 +44,7 @@ pub(crate) fn as_spreading_call<'e>(
     args: &'e [Expr],
 ) -> Option<(&'static Function, &'e [Expr])> {
     match args {
-        [Expr::Const(Datum::Oid(oid), _), args @ ..] if function.name.starts_with(SPREAD) => {
+        [Expr::Const(Datum::Oid(oid), _), args @ ..] if function.meaning() == Meaning::Spread => {
             Some((registry().function(*oid)?, args))
         }
         _ => None,

@@ -2,7 +2,7 @@
 //! has an ordering or an equality.
 
 use pontoon_base::error::{SqlError, SqlState};
-use pontoon_types::registry::{Function, FunctionBody};
+use pontoon_types::registry::FunctionBody;
 use pontoon_types::{Oid, PgType};
 use sqlparser::ast::OrderByExpr;
 
@@ -12,9 +12,8 @@ use crate::context::Binder;
 use crate::expressions::call::CallParts;
 use crate::expressions::resolve::{ResolvedCall, no_function};
 use crate::position_of;
-use crate::routines::user_function::is_user_call;
 use crate::scope::names::{Clause, Level};
-use crate::tree::{AggCall, Expr, SortKey};
+use crate::tree::{AggCall, Callee, Expr, SortKey};
 
 /// Whether this is an ordered-set aggregate, which takes its last arguments from WITHIN GROUP.
 fn is_ordered_set(name: &str) -> bool {
@@ -182,9 +181,7 @@ impl Binder<'_> {
             }
             positions.extend(parts.within_group.iter().map(|k| position_of(&k.expr)));
         }
-        let (function, mut args, ty) = self.resolve_aggregate(parts, args, &positions, level)?;
-        // The name and the signature of a user-defined aggregate are not among its inputs.
-        let leading = Vec::from_iter(args.drain(..if is_user_call(function.name) { 2 } else { 0 }));
+        let (function, args, ty) = self.resolve_aggregate(parts, args, &positions, level)?;
         if ordered_set {
             let keys = parts.within_group.iter().map(|key| &key.expr);
             self.record_arguments(parts.args.iter().copied().chain(keys), &args);
@@ -225,7 +222,7 @@ impl Binder<'_> {
         self.collate_sort_keys(&mut order)?;
         let mut call = AggCall {
             function,
-            args: leading.into_iter().chain(args).collect(),
+            args,
             distinct: parts.distinct,
             order,
             filter,
@@ -321,7 +318,7 @@ impl Binder<'_> {
         mut args: Vec<Expr>,
         positions: &[usize],
         level: &Level<'_>,
-    ) -> Result<(&'static Function, Vec<Expr>, PgType), SqlError> {
+    ) -> Result<(Callee, Vec<Expr>, PgType), SqlError> {
         if let Some(found) = self.user_aggregate(parts, &mut args, level)? {
             return Ok(found);
         }
@@ -336,7 +333,7 @@ impl Binder<'_> {
             return Err(no_function(name, &types, position, self));
         }
         let (args, ty) = self.coerce_arguments(name, &found, args, positions, position)?;
-        Ok((found.function, args, ty))
+        Ok((Callee::BuiltIn(found.function), args, ty))
     }
 
     /// Binds `GROUPING(...)` and returns a reference to the column that holds its result.

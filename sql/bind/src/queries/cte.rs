@@ -15,6 +15,7 @@ use super::query::{BoundSubquery, with_exact_columns};
 use crate::analysis::walk::{every_rel_mut, is_volatile_rel};
 use crate::context::Binder;
 use crate::expressions::coerce::Context;
+use crate::rights::access::Protected;
 use crate::scope::names::{Level, NamedColumn};
 use crate::tree::{Column, Expr, OutputColumn, Rel};
 
@@ -391,6 +392,9 @@ impl Binder<'_> {
             let uses = uses_of(entry.id, &mut rel);
             if uses == 0 {
                 continue;
+            }
+            if uses > 1 || entry.recursive.is_some() {
+                self.note_within_view(Protected::Rescan);
             }
             let can_inline =
                 entry.recursive.is_none() && !entry.materialized && !is_volatile_rel(&query);

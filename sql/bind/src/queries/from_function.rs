@@ -23,7 +23,7 @@ use crate::expressions::resolve::ResolvedCall;
 use crate::position_of;
 use crate::routines::user_function::UserCall;
 use crate::scope::names::{Level, NamedColumn};
-use crate::tree::{Column, Expr, JoinKind, Rel};
+use crate::tree::{Callee, Column, Expr, JoinKind, Rel};
 
 /// The functions that return the rows of a public view of the catalog: each with the view and a column that it lacks.
 const VIEW_FUNCTIONS: [(&str, &str, &str); 3] = [
@@ -295,7 +295,7 @@ impl Binder<'_> {
             .map(|c| NamedColumn::computed(Arc::clone(&c.name), Expr::Column(c.id, c.ty)))
             .collect();
         let mut rel = Rel::FunctionScan {
-            function: found.function,
+            function: Callee::BuiltIn(found.function),
             args,
             columns,
             ordinality,

@@ -13,7 +13,7 @@ use crate::expressions::coerce::Context;
 use crate::expressions::resolve::undefined_function;
 use crate::position_of;
 use crate::scope::names::{Level, NamedColumn};
-use crate::tree::{Expr, Rel};
+use crate::tree::{Callee, Expr, Rel};
 
 /// Maximum number of entries in a column definition list, the same as of columns in a table.
 const COLUMNS_MAX: usize = 1_600;
@@ -128,7 +128,7 @@ impl Binder<'_> {
             exprs.push((Expr::Column(number.id, number.ty), result));
         }
         let input = Box::new(Rel::FunctionScan {
-            function,
+            function: Callee::BuiltIn(function),
             args,
             columns,
             ordinality,

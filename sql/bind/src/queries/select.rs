@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_parse::lexer::char_position;
-use pontoon_types::registry::Function;
 use pontoon_types::{Oid, RowNames};
 use sqlparser::ast::{
     Distinct, Expr as Ast, GroupByExpr, OrderByExpr, Select, SelectFlavor, SelectItem,
@@ -22,10 +21,10 @@ use crate::position_of;
 use crate::scope::names::{Clause, Level, NamedColumn};
 use crate::syntax::output_name;
 use crate::syntax::position::strip_parens;
-use crate::tree::{ColId, Column, Derivation, Expr, Rel, SortKey};
+use crate::tree::{Callee, ColId, Column, Derivation, Expr, Rel, SortKey};
 
 /// A set-returning function of the select list, its arguments and its column.
-type SetCall = (&'static Function, Vec<Expr>, Column);
+type SetCall = (Callee, Vec<Expr>, Column);
 
 /// An output column.
 pub(crate) struct TargetEntry {

@@ -3,7 +3,7 @@
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_parse::lexer::char_position;
 use pontoon_parse::{Exclusion, NodeId, SyntaxNode};
-use pontoon_types::registry::{Function, FunctionBody};
+use pontoon_types::registry::FunctionBody;
 use pontoon_types::{Oid, PgType};
 use sqlparser::ast::{
     NamedWindowDefinition, NamedWindowExpr, WindowFrame, WindowFrameBound, WindowFrameUnits,
@@ -16,7 +16,7 @@ use crate::expressions::coerce::{Context, category};
 use crate::expressions::resolve::ResolvedCall;
 use crate::position_of;
 use crate::scope::names::{Clause, Level};
-use crate::tree::{Expr, FrameBound, FrameUnit, SortKey, WindowCall};
+use crate::tree::{Callee, Expr, FrameBound, FrameUnit, SortKey, WindowCall};
 
 /// Unit, start and end of a window frame; `None` without a frame clause.
 type Frame = Option<(FrameUnit, FrameBound, FrameBound)>;
@@ -102,7 +102,8 @@ impl Binder<'_> {
             let filter =
                 level.within(Clause::Plain("FILTER"), || self.call_filter(parts, level))?;
             let (function, args, ty) = self.resolve_window_function(parts, args, level)?;
-            if filter.is_some() && matches!(function.body, FunctionBody::Window { .. }) {
+            let body = function.built_in().map(|built_in| &built_in.body);
+            if filter.is_some() && matches!(body, Some(FunctionBody::Window { .. })) {
                 return Err(SqlError::new(
                     SqlState::FEATURE_NOT_SUPPORTED,
                     "FILTER is not implemented for non-aggregate window functions",
@@ -148,7 +149,7 @@ impl Binder<'_> {
         parts: &CallParts<'_>,
         mut args: Vec<Expr>,
         level: &Level<'_>,
-    ) -> Result<(&'static Function, Vec<Expr>, PgType), SqlError> {
+    ) -> Result<(Callee, Vec<Expr>, PgType), SqlError> {
         if let Some(found) = self.user_aggregate(parts, &mut args, level)? {
             return Ok(found);
         }
@@ -163,7 +164,7 @@ impl Binder<'_> {
             {
                 let (args, ty) =
                     self.coerce_arguments(&parts.name, &found, args, &positions, parts.position)?;
-                Ok((found.function, args, ty))
+                Ok((Callee::BuiltIn(found.function), args, ty))
             }
             _ => Err(not_window(parts)),
         }

@@ -101,6 +101,10 @@ pub enum Protected {
     Function(Arc<FunctionDesc>),
     /// A privilege on a relation, or else on the columns with these attnums; on any column, if there are none.
     Relation(Oid, Privileges, Option<Vec<i16>>),
+    /// No privilege: a view calls a built-in function by which it may show each reader other rows.
+    Caller,
+    /// No privilege: a view reads a WITH query again, whose tables have only one requirement.
+    Rescan,
 }
 
 /// A requirement whose columns are known only when the whole statement is bound.
@@ -184,6 +188,13 @@ impl Binder<'_> {
             reads: reads.map(|(reads, _)| reads.clone()),
             is_conditional: reads.is_some_and(|(_, is_conditional)| is_conditional),
         });
+    }
+
+    /// Records a fact about a view that decides who may read its past.
+    pub(crate) fn note_within_view(&mut self, fact: Protected) {
+        if self.text.depth() > 0 {
+            self.require(None, fact, None);
+        }
     }
 
     /// Requires what the resolution of a name needs, and qualifies it in a text that is being stored. As in
@@ -319,6 +330,7 @@ pub fn check(all: &[Requirement], catalog: &CatalogSnapshot, role: Oid) -> Resul
         match on {
             Protected::Name { schema, .. } => rights.check_schema(*schema, Privileges::USAGE)?,
             Protected::Catalog(table) => rights.check_catalog(table)?,
+            Protected::Caller | Protected::Rescan => {}
             Protected::Function(seen) if !seen.is_routine() => {}
             Protected::Function(seen) => {
                 let now = rights.catalog.functions.get(&seen.oid).unwrap_or(seen);
@@ -339,7 +351,7 @@ pub fn check(all: &[Requirement], catalog: &CatalogSnapshot, role: Oid) -> Resul
 pub fn check_lookups(all: &[Requirement], rights: &Rights<'_>) -> Result<(), SqlError> {
     all.iter().try_for_each(|requirement| match requirement.on {
         Protected::Name { schema, .. } => rights.check_schema(schema, Privileges::USAGE),
-        Protected::Catalog(_) | Protected::Function(_) | Protected::Relation(..) => Ok(()),
+        _ => Ok(()),
     })
 }
 

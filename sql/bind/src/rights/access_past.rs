@@ -12,23 +12,11 @@ use pontoon_catalog::access::rights::{Rights, denied_for};
 use pontoon_catalog::access::role::READ_ALL_DATA;
 use pontoon_catalog::access::securable::Securable;
 use pontoon_catalog::desc::{CatalogSnapshot, RelationKind, TableDesc};
-use pontoon_catalog::past::{ROLE_CATALOGS, denied_history, words_of};
+use pontoon_catalog::past::{ROLE_CATALOGS, denied_history};
 use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_types::{FunctionDesc, Oid};
 
 use super::access::{Protected, Requirement, check_relation, role_within};
-
-/// The keywords and functions, apart from `has_..._privilege`, by which SQL can tell its readers apart.
-const READER_WORDS: [&str; 8] = [
-    "current_role",
-    "current_setting",
-    "current_user",
-    "getpgusername",
-    "inet_client_addr",
-    "pg_has_role",
-    "session_user",
-    "user",
-];
 
 const REDEFINED: &str =
     "It has been dropped or redefined since the time that the transaction reads.";
@@ -37,22 +25,6 @@ const DEPENDENT: &str =
 
 fn is_barrier(view: &TableDesc) -> bool {
     view.is_option_on("security_barrier")
-}
-
-/// Whether a view is declared to hide rows, or may show each reader other ones.
-fn controls_access(view: &TableDesc) -> bool {
-    let mut words = words_of(view.view.as_deref().unwrap_or_default());
-    is_barrier(view)
-        || words.any(|word| READER_WORDS.contains(&word.as_str()) || word.ends_with("_privilege"))
-}
-
-/// Whether a view may read a WITH query twice, whose tables have only one requirement.
-fn may_rescan(view: &TableDesc) -> bool {
-    let words = Vec::from_iter(words_of(view.view.as_deref().unwrap_or_default()));
-    let queries = words
-        .iter()
-        .filter(|word| matches!(word.as_str(), "select" | "table"));
-    words.iter().any(|word| word == "with") && queries.count() > 1
 }
 
 /// A statement that was bound under the snapshot `past`.
@@ -91,6 +63,7 @@ impl PastRead<'_> {
                 rights.check_schema(now.or_else(function).unwrap_or(*schema), Privileges::USAGE)
             }
             Protected::Catalog(table) => rights.check_catalog(table),
+            Protected::Caller | Protected::Rescan => Ok(()),
             Protected::Function(function) => self.check_function(function),
             Protected::Relation(oid, privilege, columns) => {
                 if let Some(now) = self.current_form(rights, *oid)? {
@@ -200,13 +173,11 @@ impl PastRead<'_> {
     /// that has changed. The scans within a view have their own requirements.
     fn scans_of(&self, requirement: &Requirement) -> Option<usize> {
         match &requirement.on {
-            Protected::Name { .. } => Some(0),
+            Protected::Name { .. } | Protected::Caller => Some(0),
+            Protected::Rescan => Some(1),
             Protected::Catalog(table) => Some(usize::from(!ROLE_CATALOGS.contains(&table.name))),
             Protected::Function(own) => self.past.scans_of_function(own.oid, self.own.catalog),
-            Protected::Relation(..) => Some(usize::from(
-                self.view_of(requirement)
-                    .is_none_or(|view| may_rescan(view)),
-            )),
+            Protected::Relation(..) => Some(usize::from(self.view_of(requirement).is_none())),
         }
     }
 
@@ -228,8 +199,8 @@ impl PastRead<'_> {
             false => self.all.iter().filter(is_within).collect(),
         };
         let is_control = |own: &&Requirement| {
-            matches!(own.on, Protected::Function(_))
-                || self.view_of(own).is_some_and(|view| controls_access(view))
+            matches!(own.on, Protected::Function(_) | Protected::Caller)
+                || self.view_of(own).is_some_and(|view| is_barrier(view))
         };
         let is_readable = |own: &&Requirement| {
             let is_filtered = matches!(&own.on, Protected::Relation(oid, ..)
@@ -242,7 +213,7 @@ impl PastRead<'_> {
             .map(|own| self.scans_of(own))
             .sum();
         let is_safe = scans.is_some_and(|scans| scans <= usize::from(is_scan))
-            || !(controls_access(view) || within.iter().any(is_control))
+            || !(is_barrier(view) || within.iter().any(is_control))
             || (is_scan && within.iter().all(is_readable));
         match is_safe {
             true => Ok(()),

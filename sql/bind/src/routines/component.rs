@@ -132,12 +132,12 @@ impl<'a> Binder<'a> {
         let inputs = Vec::from_iter(arguments.iter().map(|own| own.ty().oid));
         let mut signature = function.signature_for(&inputs, result);
         signature.collation = self.collation_of_arguments(&arguments);
-        let (function, args) = self.handed_over(UserCall {
+        let call = UserCall {
             function: Arc::clone(function),
             arguments,
             signature,
-        })?;
-        Ok(self.make_call(function, args, ty, None))
+        };
+        self.scalar_call(call, ty)
     }
 
     /// The user-defined cast between two types. It takes the place of the conversions through text and by element.

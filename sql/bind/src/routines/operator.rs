@@ -118,8 +118,7 @@ impl<'a> Binder<'a> {
     fn operator_call(&mut self, mut call: UserCall) -> Result<Expr, SqlError> {
         call.signature.collation = self.collation_of_arguments(&call.arguments);
         let ty = self.base_type(call.signature.result);
-        let (function, args) = self.handed_over(call)?;
-        Ok(self.make_call(function, args, ty, None))
+        self.scalar_call(call, ty)
     }
 
     /// Applies a user-defined operator to one or two operands.

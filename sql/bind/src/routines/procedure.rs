@@ -11,7 +11,7 @@ use super::user_function::UserCall;
 use crate::context::Binder;
 use crate::expressions::call::{CallParts, split_among};
 use crate::scope::names::{Clause, Level, Namespace};
-use crate::tree::{BoundQuery, Derivation, Expr, OutputColumn, Rel};
+use crate::tree::{BoundQuery, Callee, Derivation, Expr, OutputColumn, Rel};
 
 impl Binder<'_> {
     fn written_call(&self, parts: &CallParts<'_>, args: &[Expr]) -> String {
@@ -106,10 +106,10 @@ impl Binder<'_> {
             };
             exprs.push((value, self.new_column(name, ty)));
         }
-        let (function, args) = self.handed_over(call)?;
+        let (callee, args) = self.handed_over(call)?;
         let rel = Rel::Project {
             input: Box::new(Rel::FunctionScan {
-                function,
+                function: Callee::User(callee),
                 args,
                 columns: vec![result],
                 ordinality: None,

@@ -1,7 +1,6 @@
 //! Binds the call of a user-defined function: matches its arguments to the parameters, and builds the call.
 //!
-//! Unless its body is [inlined](super::inlining), the call is one of an internal function, which hands it to the
-//! session. Its first two arguments are the function's stored name and a [`CallSignature`].
+//! Unless its body is [inlined](super::inlining), the call has a [`UserCallee`], which the session runs.
 
 use std::sync::Arc;
 
@@ -12,9 +11,9 @@ use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_catalog::types::function::{stored_name, stored_schema};
 use pontoon_parse::lexer::char_position;
 use pontoon_types::defined::domain::base_of;
-use pontoon_types::defined::user_function::CallSignature;
-use pontoon_types::registry::{Function, Volatility, registry};
-use pontoon_types::{Datum, FunctionDesc, Oid, PgType};
+use pontoon_types::defined::user_function::{CallSignature, CalleeKind, UserCallee};
+use pontoon_types::registry::{Volatility, registry};
+use pontoon_types::{FunctionDesc, Oid, PgType};
 use sqlparser::ast::{ObjectName, TableAlias};
 
 use crate::context::Binder;
@@ -25,10 +24,7 @@ use crate::queries::from::{BoundFromItem, aliased_namespace, name_parts};
 use crate::queries::from_function::{alias_name, has_column_list};
 use crate::scope::names::{Clause, Level, NamedColumn, Namespace};
 use crate::state::columns::{RecordFields, common_domain};
-use crate::tree::{BoundQuery, Derivation, Expr, Rel};
-
-/// The start of the names of the internal functions.
-const CALL: &str = "pontoon_call";
+use crate::tree::{BoundQuery, Callee, Derivation, Expr, Rel};
 
 /// The most that the functions which a statement calls may do, apart from inlined ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -40,22 +36,15 @@ pub enum FunctionCalls {
 }
 
 /// provolatile of a function. An aggregate, an operator or a cast has that of its least stable function.
-fn volatility_of(function: &FunctionDesc, catalog: &CatalogSnapshot) -> char {
-    let of_component = |oid| match (
-        catalog.functions.get(&oid),
-        registry().function(oid).map(|own| own.volatility),
-    ) {
-        (Some(own), _) => own.volatility,
-        (_, Some(Volatility::Volatile)) => 'v',
-        (_, Some(Volatility::Stable)) => 's',
-        _ => 'i',
+fn volatility_of(function: &FunctionDesc, catalog: &CatalogSnapshot) -> Volatility {
+    let of_component = |oid| match catalog.functions.get(&oid) {
+        Some(defined) => Some(defined.declared_volatility()),
+        None => Some(registry().function(oid)?.volatility),
     };
-    // The letters sort in that order.
-    function
-        .components()
-        .into_iter()
-        .map(of_component)
-        .fold(function.volatility, char::max)
+    let components = function.components().into_iter();
+    components
+        .filter_map(of_component)
+        .fold(function.declared_volatility(), Volatility::max)
 }
 
 impl FunctionCalls {
@@ -86,38 +75,25 @@ pub(crate) struct UserCall {
     pub(super) signature: CallSignature,
 }
 
-/// Whether a built-in function of that name stands for a user-defined one.
-pub fn is_user_call(name: &str) -> bool {
-    name.starts_with(CALL)
-}
-
-/// Whether a function is IMMUTABLE, or stands for a user-defined one that is. That still needs a session, so its
-/// internal function is only stable.
-pub(crate) fn is_marked_immutable(function: &Function) -> bool {
-    function.volatility == Volatility::Immutable
-        || function.name.strip_prefix(CALL) == Some("_immutable")
-}
-
-/// The stored name and the arguments of the user-defined function that a call stands for, if it does.
-pub fn as_user_call<'e>(function: &Function, args: &'e [Expr]) -> Option<(&'e str, &'e [Expr])> {
-    match args {
-        [Expr::Const(Datum::Text(name), _), _, args @ ..] if is_user_call(function.name) => {
-            Some((name, args))
-        }
-        _ => None,
+/// The name of a user-defined function or operator in stored SQL.
+pub(crate) fn stored_name_of(callee: &UserCallee) -> String {
+    let oid = callee.signature.function;
+    match callee.kind {
+        CalleeKind::Operator => format!("OPERATOR({}.{})", stored_schema(oid), callee.name),
+        _ => stored_name(oid, &callee.name),
     }
 }
 
 pub fn calls_user_function(e: &Expr) -> bool {
-    let mut found = matches!(e, Expr::Call { function, .. } if is_user_call(function.name));
+    let mut found = matches!(e, Expr::UserCall { .. });
     pontoon_base::stack::with_stack(|| {
         e.for_each_child(&mut |child| found |= calls_user_function(child))
     });
     found
 }
 
-/// The internal aggregate that runs a user's, its arguments and its result.
-type AggregateParts = (&'static Function, Vec<Expr>, PgType);
+/// An aggregate, its arguments and its result.
+type AggregateParts = (Callee, Vec<Expr>, PgType);
 
 impl<'a> Binder<'a> {
     /// The user-defined functions that a name can mean. Stored SQL does not use the search path for them.
@@ -453,14 +429,14 @@ impl<'a> Binder<'a> {
         Ok(())
     }
 
-    /// The internal function for a call, and its arguments.
+    /// The function of a call that the session runs, and its arguments.
     pub(super) fn handed_over(
         &mut self,
         call: UserCall,
-    ) -> Result<(&'static Function, Vec<Expr>), SqlError> {
+    ) -> Result<(Arc<UserCallee>, Vec<Expr>), SqlError> {
         let UserCall {
             function,
-            mut arguments,
+            arguments,
             signature,
         } = call;
         if function.result == Oid::TRIGGER {
@@ -469,53 +445,45 @@ impl<'a> Binder<'a> {
                 "trigger functions can only be called as triggers",
             ));
         }
-        let shape = match function.as_aggregate() {
-            Some(_) => "_aggregate",
-            None if function.returns_set => "_set",
-            None => "",
-        };
-        let (volatility, calls) = match volatility_of(&function, self.cx.catalog) {
-            'v' => ("_volatile", FunctionCalls::Volatile),
-            'i' if shape.is_empty() => ("_immutable", FunctionCalls::Stable),
-            _ => ("", FunctionCalls::Stable),
-        };
-        self.uses.add_user_call(calls);
-        if let Some(aggregate) = function.as_aggregate() {
+        let volatility = volatility_of(&function, self.cx.catalog);
+        self.uses.add_user_call(match volatility {
+            Volatility::Volatile => FunctionCalls::Volatile,
+            _ => FunctionCalls::Stable,
+        });
+        let kind = if let Some(aggregate) = function.as_aggregate() {
             let parts = [aggregate.fold.step]
                 .into_iter()
                 .chain(aggregate.fold.finish);
             parts.for_each(|part| self.require_execute_for(function.owner, part));
-        }
-        let name = match (function.oid, function.as_operator()) {
-            (Oid::INVALID, _) => function.body.clone(),
-            (oid, Some(operator)) => {
-                self.require_component(operator.function);
-                format!("OPERATOR({}.{})", stored_schema(oid), function.name)
-            }
-            (oid, None) => stored_name(oid, &function.name),
+            CalleeKind::Aggregate
+        } else if let Some(operator) = function.as_operator() {
+            self.require_component(operator.function);
+            CalleeKind::Operator
+        } else if function.oid == Oid::INVALID {
+            CalleeKind::Block(function.body.clone())
+        } else if function.returns_set {
+            CalleeKind::Set
+        } else {
+            CalleeKind::Scalar
         };
-        let leading = [
-            (Datum::text(name), Oid::TEXT),
-            (signature.to_datum(), Oid::OID_ARRAY),
-        ];
-        arguments.splice(
-            ..0,
-            leading.map(|(value, ty)| Expr::Const(value, PgType::new(ty))),
-        );
-
-        Ok((
-            registry().sole_function(&format!("{CALL}{volatility}{shape}"))?,
-            arguments,
-        ))
+        let callee = UserCallee {
+            name: function.name.clone(),
+            kind,
+            volatility,
+            signature,
+        };
+        Ok((Arc::new(callee), arguments))
     }
 
-    /// The fields of the result of a function with several OUT parameters, from the arguments of the internal call.
-    pub(crate) fn output_fields(&self, args: &[Expr]) -> Option<RecordFields> {
-        let [_, Expr::Const(signature, _), inputs @ ..] = args else {
-            return None;
-        };
-        let signature = CallSignature::from_datum(signature, inputs.len())
-            .filter(|own| own.columns.len() > 1)?;
+    /// The expression for a call that returns one value.
+    pub(super) fn scalar_call(&mut self, call: UserCall, ty: PgType) -> Result<Expr, SqlError> {
+        let (callee, args) = self.handed_over(call)?;
+        Ok(Expr::UserCall { callee, args, ty })
+    }
+
+    /// The fields of the result of a function with several OUT parameters.
+    pub(crate) fn output_fields(&self, callee: &UserCallee) -> Option<RecordFields> {
+        let signature = Some(&callee.signature).filter(|own| own.columns.len() > 1)?;
         let names = self
             .cx
             .catalog
@@ -529,7 +497,7 @@ impl<'a> Binder<'a> {
         )
     }
 
-    /// The internal aggregate for a call, with its arguments and its result; `None` if no user-defined aggregate
+    /// The aggregate of a call, with its arguments and its result; `None` if no user-defined aggregate
     /// takes the bound `args`.
     pub(crate) fn user_aggregate(
         &mut self,
@@ -549,7 +517,7 @@ impl<'a> Binder<'a> {
         }
         let ty = self.base_type(call.signature.result);
         self.handed_over(call)
-            .map(|(function, args)| Some((function, args, ty)))
+            .map(|(callee, args)| Some((Callee::User(callee), args, ty)))
     }
 
     /// A call in an expression.
@@ -564,16 +532,18 @@ impl<'a> Binder<'a> {
         if let Some(value) = inlined {
             return Ok(value);
         }
-        let (own, ty) = (
-            Arc::clone(&call.function),
-            self.base_type(call.signature.result),
-        );
-        let (function, args) = self.handed_over(call)?;
-        if !own.returns_set {
-            return Ok(self.make_call(function, args, ty, None));
+        let ty = self.base_type(call.signature.result);
+        if !call.function.returns_set {
+            return self.scalar_call(call, ty);
         }
-        let fields = self.output_fields(&args);
-        self.set_call((&own.name, position), (function, args), (ty, fields), level)
+        let (callee, args) = self.handed_over(call)?;
+        let (name, fields) = (callee.name.clone(), self.output_fields(&callee));
+        self.set_call(
+            (&name, position),
+            (Callee::User(callee), args),
+            (ty, fields),
+            level,
+        )
     }
 
     /// The fields that the column definition list of `alias` gives to the result of a call.
@@ -647,13 +617,13 @@ impl<'a> Binder<'a> {
         // A call tests the constraints of the domains in its result.
         let is_plain = !ordinality && defined.is_none() && !self.returns_domain(&call.function);
         let inlinable = is_plain.then(|| (Arc::clone(&call.function), call.arguments.clone()));
-        let (function, args) = self.handed_over(call)?;
+        let (callee, args) = self.handed_over(call)?;
         // A column definition list has named the fields already.
         let (label, alias) = match defined {
             Some(_) => (alias_name(alias).unwrap_or(label), None),
             None => (label, alias),
         };
-        let fields = defined.or_else(|| self.output_fields(&args));
+        let fields = defined.or_else(|| self.output_fields(&callee));
         self.columns.declare_fields(column.id, fields);
         let ordinality = ordinality.then(|| self.new_column("ordinality", PgType::new(Oid::INT8)));
         let visible = [&column].into_iter().chain(&ordinality);
@@ -662,7 +632,7 @@ impl<'a> Binder<'a> {
                 NamedColumn::computed(Arc::clone(&own.name), Expr::Column(own.id, own.ty))
             }));
         let mut rel = Rel::FunctionScan {
-            function,
+            function: Callee::User(callee),
             args,
             columns: vec![column],
             ordinality,
@@ -679,9 +649,9 @@ impl<'a> Binder<'a> {
         ))
     }
 
-    /// DO, as the query that calls a function without an OID. Its body takes the place of the stored name.
+    /// DO, as the query that calls a function without an OID.
     pub(crate) fn code_block(&mut self, body: &str) -> Result<BoundQuery, SqlError> {
-        let (function, args) = self.handed_over(UserCall {
+        let (callee, args) = self.handed_over(UserCall {
             function: Arc::new(FunctionDesc::code_block(body)),
             arguments: Vec::new(),
             signature: CallSignature {
@@ -691,7 +661,7 @@ impl<'a> Binder<'a> {
         })?;
         let columns = vec![self.new_column("", PgType::new(Oid::VOID))];
         let rel = Rel::FunctionScan {
-            function,
+            function: Callee::User(callee),
             args,
             columns,
             ordinality: None,

@@ -8,7 +8,6 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_catalog::desc::TableDesc;
 use pontoon_parse::lexer::char_position;
 use pontoon_types::Oid;
-use pontoon_types::registry::Function;
 use sqlparser::ast::{Ident, NamedWindowDefinition};
 
 use super::suggestion::suggest_column;
@@ -17,7 +16,7 @@ use super::table_oid::{TABLEOID, TableOid};
 use crate::queries::lock::TableKey;
 use crate::queries::match_marker::MatchMarker;
 use crate::rights::access::ColumnWatch;
-use crate::tree::{AggCall, ColId, Column, Expr, WindowCall};
+use crate::tree::{AggCall, Callee, ColId, Column, Expr, WindowCall};
 
 /// A column visible in a scope.
 #[derive(Clone, Debug)]
@@ -158,7 +157,7 @@ pub(crate) struct CollectedCalls {
     pub(crate) aggregates: Vec<(AggCall, Column)>,
     pub(crate) windows: Vec<(WindowCall, Column)>,
     /// Set-returning functions, with their arguments.
-    pub(crate) set_calls: Vec<(&'static Function, Vec<Expr>, Column)>,
+    pub(crate) set_calls: Vec<(Callee, Vec<Expr>, Column)>,
     /// GROUPING(...) calls: their arguments, their column and their position in the text.
     pub(crate) groupings: Vec<(Vec<Expr>, Column, usize)>,
 }

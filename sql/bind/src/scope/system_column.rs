@@ -8,7 +8,7 @@ use std::sync::Arc;
 use pontoon_base::error::SqlError;
 use pontoon_catalog::desc::RelationKind;
 use pontoon_catalog::relations::temporary::TEMPORARY;
-use pontoon_types::registry::{Comparison, Function, registry};
+use pontoon_types::registry::{Comparison, Function, Meaning, registry};
 use pontoon_types::{Datum, Oid, PgType};
 
 use super::names::{NamedColumn, NamedTable};
@@ -48,7 +48,7 @@ pub(crate) fn check_age(function: &Function, args: &[Expr]) -> Result<(), SqlErr
             Expr::Call {
                 function: inner, ..
             },
-        ] if (function.name, inner.name) == ("age", "pontoon_xmin") => {
+        ] if (function.meaning(), inner.meaning()) == (Meaning::Age, Meaning::Xmin) => {
             Err(SqlError::unsupported("the age of a row's xmin"))
         }
         _ => Ok(()),
@@ -59,7 +59,7 @@ pub(crate) fn check_age(function: &Function, args: &[Expr]) -> Result<(), SqlErr
 pub(crate) fn widen_ctid_bound(operands: &mut [Expr]) -> Result<(), SqlError> {
     fn is_ctid(expr: &Expr) -> bool {
         match expr {
-            Expr::Call { function, .. } => function.name == "pontoon_ctid",
+            Expr::Call { function, .. } => function.meaning() == Meaning::Ctid,
             Expr::Case { otherwise, .. } => otherwise.as_deref().is_some_and(is_ctid),
             _ => false,
         }

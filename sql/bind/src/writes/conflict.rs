@@ -18,7 +18,7 @@ use crate::position_of;
 use crate::rights::policy::{GuardedTable, TestedRow, only_if};
 use crate::routines::user_function::FunctionCalls;
 use crate::scope::names::{Clause, Level, Namespace};
-use crate::tree::{Column, ConflictUpdate, Expr, OnConflict};
+use crate::tree::{Column, ConflictUpdate, Expr, OnConflict, RowTests};
 
 /// The names of the parts of a conflict target in errors, in plural and singular.
 const INDEX_KEY: (&str, &str) = ("index expressions", "index expression");
@@ -88,19 +88,17 @@ impl Binder<'_> {
         };
         let tests = self.visibility_tests(to, &existing)?;
         let filter = tests.into_iter().chain(filter).reduce(only_if);
-        let generated = self.generated_values(t, &existing)?;
-        let test = self
-            .check_options(to, &existing)?
-            .into_iter()
-            .reduce(only_if);
+        let tests = RowTests {
+            check_options: self.check_options(to, &existing)?,
+            ..RowTests::of_row(existing.clone())
+        };
         Ok(OnConflict {
             arbiters,
             update: Some(ConflictUpdate {
                 existing,
                 set,
-                generated,
                 filter,
-                test,
+                tests,
             }),
         })
     }
@@ -123,7 +121,7 @@ impl Binder<'_> {
             None => test,
         });
         let test = self.policy_test(guarded, commands, (TestedRow::New, &update.existing))?;
-        update.test = Some(update.test.take().into_iter().fold(test, only_if));
+        update.tests.policies = Some(test);
         Ok(())
     }
 

@@ -16,6 +16,7 @@ use sqlparser::ast::{Expr as Ast, Query, SetExpr};
 
 use super::view_write::ViewDefault;
 use super::view_write::{Destination, Write};
+use super::write::RowTests;
 use super::write::{column, column_position};
 use crate::context::Binder;
 use crate::expressions::coerce::Assignee;
@@ -30,7 +31,6 @@ use crate::scope::names::{Clause, Level, Namespace};
 use crate::scope::system_column::RowVersion;
 use crate::scope::table_oid::TableOid;
 use crate::tree::{BoundInsert, CastKind, Column, Expr, Rel};
-use crate::writes::triggers::{RowTests, add_check_options, add_policy_test};
 
 /// The columns that an INSERT supplies values for.
 pub(crate) struct Targets<'a> {
@@ -227,7 +227,7 @@ impl Binder<'_> {
         let tests_written_rows = on_conflict.is_some() && to.has_check_option();
         let mut insert = self.insert_rows(Arc::clone(&t), rows, tests_written_rows)?;
         let options = self.check_options(&to, &insert.columns)?;
-        add_check_options(&mut insert.source, &mut insert.tests, options);
+        insert.tests.check_options = options;
         let alias = to.alias(alias.as_ref());
         if let Some(clause) = on_conflict {
             insert.on_conflict = Some(self.on_conflict(&to, alias, &insert.columns, clause)?);
@@ -262,7 +262,7 @@ impl Binder<'_> {
         };
         let (commands, row) = (to.policy_commands(PolicyCommand::Insert), &insert.columns);
         let test = self.policy_test(&guarded, &commands, (TestedRow::New, row))?;
-        add_policy_test(&mut insert.source, &mut insert.tests, test);
+        insert.tests.policies = Some(test);
         match insert.on_conflict.as_mut().and_then(|c| c.update.as_mut()) {
             Some(update) => self.test_conflict_update(
                 update,
@@ -302,44 +302,21 @@ impl Binder<'_> {
             .collect()
     }
 
-    /// An insert of rows that have a value for each live column. It computes the generated ones.
+    /// An insert of rows that have a value for each live column.
     fn insert_rows(
         &mut self,
         table: Arc<TableDesc>,
-        mut source: Rel,
+        source: Rel,
         is_row_by_row: bool,
     ) -> Result<BoundInsert, SqlError> {
         if is_row_by_row {
             self.uses.add_user_call(FunctionCalls::Volatile);
         }
         let positions = table.live_columns().map(|(position, _)| position);
-        let mut columns: Vec<_> = positions.zip(source.output()).collect();
-        let mut generated = self
-            .generated_values(&table, &columns)?
-            .into_iter()
-            .peekable();
-        let tests =
-            (self.note_write_of(&table, TriggerEvent::Insert) || is_row_by_row).then(|| {
-                Box::new(RowTests {
-                    row: columns.clone(),
-                    ..RowTests::default()
-                })
-            });
-        if tests.is_none() && generated.peek().is_some() {
-            let mut exprs = Vec::with_capacity(columns.len());
-            for (position, column) in &mut columns {
-                let mut value = Expr::Column(column.id, column.ty);
-                if let Some((_, computed)) = generated.next_if(|(next, _)| next == position) {
-                    (value, column.id) = (computed, self.ids.column());
-                    self.columns.declare_collation(column);
-                }
-                exprs.push((value, column.clone()));
-            }
-            source = Rel::Project {
-                input: Box::new(source),
-                exprs,
-            };
-        }
+        let columns: Vec<_> = positions.zip(source.output()).collect();
+        self.note_generated(&table, &columns)?;
+        self.note_write_of(&table, TriggerEvent::Insert);
+        let tests = RowTests::of_row(columns.clone());
         Ok(BoundInsert {
             table,
             source,
@@ -473,7 +450,7 @@ impl Binder<'_> {
     }
 
     /// The value of a column: the `given` one, which comes with its position in the text, or the default. A
-    /// generated column gets NULL, for [`Self::insert_rows`] to replace.
+    /// generated column gets NULL, for the executor to replace.
     fn inserted_value(
         &mut self,
         t: &TableDesc,
@@ -535,7 +512,7 @@ fn plain_values(q: &Query) -> Option<Vec<&[Ast]>> {
 }
 
 impl BoundInsert {
-    /// A copy of what follows the rows and their tests.
+    /// A copy of what follows the rows.
     pub fn without_source(&self) -> Self {
         Self {
             table: Arc::clone(&self.table),
@@ -545,7 +522,7 @@ impl BoundInsert {
             existed: self.existed.clone(),
             on_conflict: self.on_conflict.clone(),
             returning: self.returning.clone(),
-            tests: None,
+            tests: self.tests.clone(),
         }
     }
 }

@@ -28,7 +28,6 @@ use crate::rights::policy::{GuardedTable, TestedRow};
 use crate::routines::user_function::FunctionCalls;
 use crate::scope::names::{Clause, Level, Namespace};
 use crate::tree::{BoundQuery, BoundStatement, Column, Expr, JoinKind, Rel, Returning};
-use crate::writes::triggers::add_policy_test;
 
 /// The command of [`BoundSteps`] that stand for a MERGE.
 pub const MERGE: &str = "MERGE";
@@ -358,7 +357,7 @@ impl Binder<'_> {
                 if let Some(guarded) = &scope.guarded {
                     let (commands, new) = ([command, PolicyCommand::Select], update.new_row());
                     let test = self.policy_test(guarded, &commands, (TestedRow::New, &new))?;
-                    add_policy_test(&mut update.source, &mut update.tests, test);
+                    update.tests.policies = Some(test);
                 }
                 if scope.returns {
                     let table = &update.table;
@@ -386,7 +385,7 @@ impl Binder<'_> {
                     );
                     let test =
                         self.policy_test(guarded, &commands, (TestedRow::New, &insert.columns))?;
-                    add_policy_test(&mut insert.source, &mut insert.tests, test);
+                    insert.tests.policies = Some(test);
                 }
                 insert.returning =
                     whole_row(&insert.table, &insert.columns).filter(|_| scope.returns);

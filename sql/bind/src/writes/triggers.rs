@@ -1,4 +1,4 @@
-//! Binds what triggers change about a write: the tests that follow them, a view as the target, and transition tables.
+//! Binds what triggers change about a write: a view as the target, and transition tables.
 //! Also notes the functions that a table's definitions call.
 
 use std::collections::BTreeSet;
@@ -15,41 +15,7 @@ use crate::context::Binder;
 use crate::rights::policy::barrier;
 use crate::routines::user_function::FunctionCalls;
 use crate::scope::names::NamedColumn;
-use crate::tree::{Column, Expr, Rel};
-
-/// The tests of a new row, once the BEFORE triggers have run. Each is true or raises an error.
-#[derive(Clone, Debug, Default)]
-pub struct RowTests {
-    /// The columns that stand for the row, by position.
-    pub row: Vec<(usize, Column)>,
-    /// Precedes the constraints.
-    pub policies: Option<Expr>,
-    /// The CHECK OPTIONs of views, which follow the constraints.
-    pub check_options: Vec<Expr>,
-}
-
-/// Makes a write test its new rows: after its triggers if it has `tests`, and otherwise in its `source`.
-pub(crate) fn add_policy_test(source: &mut Rel, tests: &mut Option<Box<RowTests>>, test: Expr) {
-    match tests {
-        Some(tests) => tests.policies = Some(test),
-        None => crate::rights::policy::add_test(source, test),
-    }
-}
-
-/// The same for CHECK OPTIONs.
-pub(crate) fn add_check_options(
-    source: &mut Rel,
-    tests: &mut Option<Box<RowTests>>,
-    options: Vec<Expr>,
-) {
-    if let Some(tests) = tests {
-        return tests.check_options.extend(options);
-    }
-    for predicate in options {
-        let input = Box::new(std::mem::replace(source, Rel::Unit));
-        *source = Rel::Filter { input, predicate };
-    }
-}
+use crate::tree::{Callee, Column, Expr, Rel};
 
 impl Binder<'_> {
     /// Notes the functions that a write runs without naming them: triggers, and those of checks, domains and indexes.
@@ -147,7 +113,7 @@ impl Binder<'_> {
             Expr::Column(row.id, row.ty),
         )];
         let mut rel = Rel::FunctionScan {
-            function,
+            function: Callee::BuiltIn(function),
             args: vec![rows],
             columns: vec![row],
             ordinality: None,

@@ -14,6 +14,7 @@ use pontoon_types::Datum;
 use sqlparser::ast::{Expr as Ast, Ident, Query, TableWithJoins};
 
 use super::view_write::{Destination, Write};
+use super::write::RowTests;
 use super::write::{column, column_position, is_default};
 use crate::context::Binder;
 use crate::expressions::coerce::Assignee;
@@ -27,7 +28,6 @@ use crate::scope::names::{Clause, Level, Namespace};
 use crate::scope::system_column::RowVersion;
 use crate::syntax::position::strip_parens;
 use crate::tree::{BoundDelete, BoundUpdate, Column, Expr, JoinKind, Rel, Returning};
-use crate::writes::triggers::{RowTests, add_check_options, add_policy_test};
 
 /// The rows that an UPDATE, DELETE or MERGE changes.
 #[derive(Clone)]
@@ -256,11 +256,11 @@ impl Binder<'_> {
             let (commands, new) = (to.policy_commands(PolicyCommand::Update), update.new_row());
             self.hide_rows(&mut update.source, &guarded, &commands, &update.old)?;
             let test = self.policy_test(&guarded, &commands, (TestedRow::New, &new))?;
-            add_policy_test(&mut update.source, &mut update.tests, test);
+            update.tests.policies = Some(test);
         }
         if to.has_check_option() {
             let options = self.check_options(&to, &update.new_row())?;
-            add_check_options(&mut update.source, &mut update.tests, options);
+            update.tests.check_options = options;
         }
         Ok(BoundUpdate {
             returning,
@@ -298,18 +298,10 @@ impl Binder<'_> {
         level.clause.set(Clause::Plain("UPDATE"));
         let values = self.assignments((&t, &old), set, level)?;
         let mut new = Vec::with_capacity(values.len());
-        let mut source = self.with_new_values(&t, rel, values, &mut new)?;
-        // Generated columns read the results of SET, so that a volatile value is computed once.
-        let generated = self.generated_values(&t, &assigned(&old, &new))?;
-        let tests = self.note_write_of(&t, TriggerEvent::Update).then(|| {
-            Box::new(RowTests {
-                row: assigned(&old, &new),
-                ..RowTests::default()
-            })
-        });
-        if tests.is_none() && !generated.is_empty() {
-            source = self.with_new_values(&t, source, generated, &mut new)?;
-        }
+        let source = self.with_new_values(&t, rel, values, &mut new)?;
+        let tests = RowTests::of_row(assigned(&old, &new));
+        self.note_generated(&t, &tests.row)?;
+        self.note_write_of(&t, TriggerEvent::Update);
         Ok(BoundUpdate {
             table: t,
             tree,
@@ -335,8 +327,6 @@ impl Binder<'_> {
         for (position, value) in values {
             let c = column(t, position)?;
             let column = self.table_column(c);
-            // Replaces the placeholder of a generated column that was set to DEFAULT.
-            new.retain(|(other, _)| *other != position);
             new.push((position, column.clone()));
             exprs.push((value, column));
         }

@@ -17,6 +17,41 @@ use crate::scope::table_oid::TableOid;
 use crate::syntax::position::strip_parens;
 use crate::tree::{Column, Expr, OutputColumn, Returning};
 
+/// The tests of a new row, which follow its BEFORE triggers and generated columns. Each is true or raises an error.
+#[derive(Clone, Debug, Default)]
+pub struct RowTests {
+    /// The columns that stand for the row, by position.
+    pub row: Vec<(usize, Column)>,
+    /// Precedes the constraints.
+    pub policies: Option<Expr>,
+    /// The CHECK OPTIONs of views, which follow the constraints.
+    pub check_options: Vec<Expr>,
+}
+
+impl RowTests {
+    /// No tests yet, for the row in these columns.
+    pub(crate) fn of_row(row: Vec<(usize, Column)>) -> Self {
+        Self {
+            row,
+            ..Self::default()
+        }
+    }
+
+    /// All tests.
+    pub fn iter(&self) -> impl Iterator<Item = &Expr> {
+        self.policies.iter().chain(&self.check_options)
+    }
+
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Expr> {
+        self.policies.iter_mut().chain(&mut self.check_options)
+    }
+
+    /// Whether every row passes.
+    pub fn is_empty(&self) -> bool {
+        self.iter().next().is_none()
+    }
+}
+
 pub(crate) fn is_default(e: &Ast) -> bool {
     pontoon_parse::forms::is_default(strip_parens(e))
 }
@@ -126,11 +161,7 @@ impl Binder<'_> {
     pub fn default_of(&mut self, t: &TableDesc, position: usize) -> Result<Expr, SqlError> {
         let c = column(t, position)?;
         // Reference the sequence by OID, so that renames and the search path do not matter.
-        let serial = c
-            .default
-            .as_ref()
-            .is_some_and(|text| text.starts_with("nextval("));
-        if (c.identity.is_some() || serial)
+        if c.takes_own_sequence()
             && let Some(sequence) = c.sequence
         {
             let arg = Expr::Const(Datum::Oid(sequence), PgType::new(Oid::REGCLASS));
@@ -190,6 +221,15 @@ impl Binder<'_> {
             }
         }
         Ok(values)
+    }
+
+    /// Notes what the generated columns need and call. The executor computes them.
+    pub(crate) fn note_generated(
+        &mut self,
+        t: &TableDesc,
+        row: &[(usize, Column)],
+    ) -> Result<(), SqlError> {
+        self.generated_values(t, row).map(drop)
     }
 
     pub(crate) fn returning(

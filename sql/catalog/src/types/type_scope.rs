@@ -376,7 +376,12 @@ pub fn builds_value_of(sql: &str, types: &BTreeSet<Oid>) -> bool {
 /// Stored SQL as a session sees it: with the current names of its columns, types, enum labels, collations, functions
 /// and extensions' schemas, and with its constants in the session's time zone and styles.
 pub fn shown_sql(sql: &str, cx: &dyn EvalContext) -> String {
-    let sql = with_column_names(&with_case_lines(sql), |key| cx.types().attribute_name(key));
+    shown_on_one_line(&with_case_lines(sql), cx)
+}
+
+/// [`shown_sql`] that breaks no line within a CASE.
+pub fn shown_on_one_line(sql: &str, cx: &dyn EvalContext) -> String {
+    let sql = with_column_names(sql, |key| cx.types().attribute_name(key));
     let sql = &with_session_constants(&with_qualified_calls(&sql, cx.types()), cx);
     let mut shown = sql.clone();
     for member in member_references(sql).into_iter().rev() {

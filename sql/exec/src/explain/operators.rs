@@ -346,21 +346,14 @@ impl<'a> PlanPrinter<'a> {
             Op::Distinct { .. } => ShownNode::new("Unique"),
             Op::Window { calls, .. } => {
                 for (column, call) in plan.columns.iter().rev().zip(calls.iter().rev()) {
-                    self.name_as(
-                        column,
-                        format!(
-                            "({}({}) OVER (?))",
-                            call.function.name,
-                            self.names.list(&call.args)
-                        ),
-                    );
+                    let text = self.names.call(&call.function, &call.args);
+                    self.name_as(column, format!("({text} OVER (?))"));
                 }
                 ShownNode::new("WindowAgg")
             }
             Op::ProjectSet { sets, .. } => {
                 for (column, (function, args)) in plan.columns.iter().rev().zip(sets.iter().rev()) {
-                    let (name, args) = super::expression::as_written(function, args);
-                    self.name_as(column, format!("({name}({}))", self.names.list(args)));
+                    self.name_as(column, format!("({})", self.names.call(function, args)));
                 }
                 ShownNode::new("ProjectSet")
             }

@@ -8,7 +8,6 @@ use pontoon_plan::node::{Access, IndexSearch, Op, Plan, TableScan};
 use pontoon_types::terms::TermQuery;
 use serde_json::json;
 
-use super::expression::as_written;
 use super::operators::PlanPrinter;
 use super::report::ShownNode;
 
@@ -79,11 +78,9 @@ impl PlanPrinter<'_> {
             Op::Scan(scan) => return self.table_scan(plan, scan),
             Op::Virtual { table, .. } => ("Catalog Scan", RELATION, table.name.to_owned()),
             Op::Values(rows) if rows.len() > 1 => ("Values Scan", "Alias", "*VALUES*".to_owned()),
-            Op::Function { function, args, .. } => (
-                "Function Scan",
-                "Function Name",
-                as_written(function, args).0.to_owned(),
-            ),
+            Op::Function { function, .. } => {
+                ("Function Scan", "Function Name", function.name().to_owned())
+            }
             Op::CteRef { cte, .. } => {
                 let kind = if self.recursions.contains(cte) {
                     "WorkTable Scan"

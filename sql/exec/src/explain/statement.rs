@@ -17,7 +17,6 @@ use crate::context::ExecContext;
 use crate::measure::{Measured, Measurements};
 use crate::point::PointPlan;
 use crate::prepared::Executable;
-use crate::query::runs_on_datafusion;
 use crate::rows::Executor;
 use crate::vector::translate::Translator;
 
@@ -67,11 +66,9 @@ pub fn explain(
             times: vec![("Planning Time", started.elapsed())],
             ..ExplainReport::default()
         };
-        report.properties.extend(engine(
-            executable.point().filter(|_| cx.fast_path),
-            &plans,
-            &cx,
-        ));
+        report
+            .properties
+            .extend(engine(executable.point().filter(|_| cx.fast_path), &plans));
         report
             .properties
             .extend(settings.map(|text| ("Settings", text)));
@@ -137,7 +134,7 @@ async fn plan_without_running(
         measurements: Some(Arc::clone(measurements)),
         ..cx.clone()
     });
-    for plan in plans.iter().filter(|plan| runs_on_datafusion(plan, cx)) {
+    for plan in plans.iter().filter(|plan| plan.starts_datafusion()) {
         executor.record_operators(
             &Translator::new(&executor, plan, true)
                 .whole(&plan.columns)
@@ -160,15 +157,11 @@ fn plans_of(executable: &Executable, cx: &ExecContext) -> Result<Vec<Arc<Plan>>,
 }
 
 /// How the statement runs, unless the row engine runs its plan.
-fn engine(
-    point: Option<&PointPlan>,
-    plans: &[Arc<Plan>],
-    cx: &ExecContext,
-) -> Option<(&'static str, String)> {
+fn engine(point: Option<&PointPlan>, plans: &[Arc<Plan>]) -> Option<(&'static str, String)> {
     let (name, value) = match (point, plans) {
         (Some(PointPlan::Insert { .. }), _) => ("Compiled", "insert of values"),
         (Some(_), _) => ("Compiled", "access by key"),
-        (None, [plan]) if runs_on_datafusion(plan, cx) => ("Engine", "vectorized"),
+        (None, [plan]) if plan.starts_datafusion() => ("Engine", "vectorized"),
         _ => return None,
     };
     Some((name, value.to_owned()))

@@ -1,10 +1,7 @@
 //! [`ChildChange`]: applies CASCADE, SET NULL or SET DEFAULT to one child (referencing) row.
 
-use std::sync::Arc;
-
 use pontoon_base::error::SqlError;
-use pontoon_bind::definitions::stored::position_columns;
-use pontoon_bind::tree::Expr;
+use pontoon_bind::tree::{Expr, RowTests};
 use pontoon_catalog::desc::TableDesc;
 use pontoon_parse::statement::ReferentialAction;
 use pontoon_plan::eval::eval;
@@ -13,15 +10,15 @@ use pontoon_types::Datum;
 use super::children::action_of;
 use super::events::{Cause, Event};
 use super::link::Link;
-use crate::context::{BoundCheck, ExecContext};
-use crate::write::{ByPosition, RowChange, check_change};
+use crate::context::ExecContext;
+use crate::write::{ByPosition, RowChange, RowCompleter, RowRules, changes_unique_key};
 
-/// A referential action, with its expressions and the child table's CHECK constraints bound.
+/// A referential action, with its expressions and the child table's rules bound.
 pub(super) struct ChildChange {
-    /// Column positions and new values, generated columns last; empty if the child is deleted. In the n-th
+    /// Column positions and new values; empty if the child is deleted. In the n-th
     /// expression, `$1` is the n-th value of the new key of the parent (referenced row).
     set: Vec<(usize, Expr)>,
-    checks: Arc<[BoundCheck]>,
+    rules: RowRules,
     /// The expressions run as the child table's owner; `None` if that is the current role.
     as_owner: Option<ExecContext>,
     /// The action changes unique columns. All children are then written in one batch, because one may take a
@@ -55,20 +52,16 @@ impl ChildChange {
             };
             set.push((*position, value));
         }
-        // With triggers, the writer computes generated columns and checks the row.
-        if !positions.is_empty() && cx.triggers.is_none() {
-            set.extend(
-                stored.bind(|binder| binder.generated_values(table, &position_columns(table)))?,
-            );
-        }
-        let mut unique = table.indexes.iter().filter(|index| index.is_unique());
         let writes = cx.eval.writes()?;
         let as_owner = set.first().and_then(|_| writes.acting_as(table.owner));
+        let as_owner = as_owner.map(|eval| ExecContext { eval, ..cx.clone() });
         Ok(Self {
-            as_owner: as_owner.map(|eval| ExecContext { eval, ..cx.clone() }),
-            changes_unique_keys: unique
-                .any(|index| set.iter().any(|(position, _)| index.depends_on(*position))),
-            checks: cx.node_resources.checks(table, cx)?,
+            changes_unique_keys: changes_unique_key(table, positions.iter().copied()),
+            rules: match set.is_empty() {
+                true => RowRules::for_deletes(table),
+                false => RowRules::of(table, as_owner.as_ref().unwrap_or(cx))?,
+            },
+            as_owner,
             set,
         })
     }
@@ -83,7 +76,7 @@ impl ChildChange {
 
     /// The update or deletion of the child row `old`. `parent` is the parent's change, whose `related_key` is
     /// its new key.
-    pub(super) fn of(
+    pub(super) async fn of(
         &self,
         link: &Link<'_>,
         old: Vec<Datum>,
@@ -99,8 +92,12 @@ impl ChildChange {
                     *place = value;
                 }
             }
+            // With triggers, the row writer completes the row after them.
             if cx.triggers.is_none() {
-                check_change(link.child, &self.checks, (Some(&old), row), cx)?;
+                let (completer, tests) = (RowCompleter::new(None), RowTests::default());
+                completer
+                    .complete(&self.rules, Some(&old), row, &tests, cx)
+                    .await?;
             }
         }
         Ok(RowChange {

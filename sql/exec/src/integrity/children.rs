@@ -9,6 +9,7 @@ use std::sync::Arc;
 use pontoon_base::error::SqlError;
 use pontoon_base::interrupt::InterruptCounter;
 use pontoon_base::memory_limit;
+use pontoon_bind::tree::RowTests;
 use pontoon_catalog::desc::TableDesc;
 use pontoon_catalog::relations::foreign_key::ForeignKeyDesc;
 use pontoon_catalog::table::key;
@@ -270,7 +271,7 @@ async fn act_once(
             for (row, parent) in children {
                 let bytes: usize = row.iter().map(Datum::memory).sum();
                 batch_bytes += bytes;
-                memory_limit::push(&mut batch, change.of(link, row, parent)?, bytes)?;
+                memory_limit::push(&mut batch, change.of(link, row, parent).await?, bytes)?;
             }
             if (batch.len() >= BATCH_ROWS || batch_bytes >= batch_size::batch_bytes())
                 && !change.changes_unique_keys
@@ -338,10 +339,13 @@ async fn act_with_triggers(
     writer.allow_batches()?;
     let table = writer.table(link.child)?;
     for (row, parent) in children {
-        let RowChange { old, new } = change.of(link, row, parent)?;
+        let RowChange { old, new } = change.of(link, row, parent).await?;
         let old = (Arc::clone(&table), old.unwrap_or_default());
         match new {
-            Some(new) => writer.update(old, new, &reader, None).await.map(drop)?,
+            Some(new) => writer
+                .update(old, new, &reader, &RowTests::default())
+                .await
+                .map(drop)?,
             None => writer.delete(old, &reader).await.map(drop)?,
         }
     }

@@ -179,7 +179,7 @@ fn values(insert: &BoundInsert) -> Option<PointPlan> {
     }
     let rows = rows_of(&insert.source, insert)?;
     let simple = |e: &Expr| !e.has_subquery();
-    if !rows.iter().flatten().all(simple) {
+    if !rows.iter().flatten().chain(insert.tests.iter()).all(simple) {
         return None;
     }
     Some(PointPlan::Insert {
@@ -255,7 +255,7 @@ fn rows_of(rel: &Rel, insert: &BoundInsert) -> Option<Vec<Vec<Expr>>> {
 
 fn update_by_key(update: &BoundUpdate) -> Option<PointPlan> {
     let shape = shape(&update.source)?;
-    if !Arc::ptr_eq(shape.table, &update.table) && shape.table.oid != update.table.oid {
+    if shape.table.oid != update.table.oid || !update.tests.is_empty() {
         return None;
     }
     let set: Vec<(usize, Expr)> = update

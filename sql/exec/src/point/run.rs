@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use pontoon_base::error::{SqlError, SqlState};
-use pontoon_bind::tree::{Column, Expr, Returning};
+use pontoon_bind::tree::{Column, Expr, Returning, RowTests};
 use pontoon_catalog::table::key;
 use pontoon_kv::{Key, PrefetchLock, PrefetchRow, Value};
 use pontoon_plan::access::{Keys, resolve};
@@ -16,8 +16,11 @@ use pontoon_types::Datum;
 
 use super::{PointPlan, PointRead};
 use crate::context::ExecContext;
-use crate::rows::{Env, Slots};
-use crate::write::{Returned, RowChange, apply, check_change, insert_all, outcome, rows_per_batch};
+use crate::rows::Env;
+use crate::write::update::{evaluated, return_updated};
+use crate::write::{
+    Returned, RowChange, RowCompleter, RowRules, apply, insert_all, outcome, rows_per_batch,
+};
 
 /// The few rows of a point read.
 struct PointRows(Option<Vec<Vec<Datum>>>);
@@ -122,7 +125,6 @@ async fn update(
     returning_row: &[(usize, Column)],
     cx: &ExecContext,
 ) -> Result<Outcome, SqlError> {
-    let checks = cx.node_resources.checks(&read.table, cx)?;
     let (mut changes, mut decoded) = (Vec::new(), Vec::new());
     read.rows(cx, |row, env| {
         let old = read.full(row);
@@ -132,7 +134,6 @@ async fn update(
                 *place = eval(expr, env, cx.eval.as_ref(), &cx.params)?;
             }
         }
-        check_change(&read.table, &checks, (Some(&old), &new), cx)?;
         changes.push(RowChange {
             old: Some(old),
             new: Some(new),
@@ -143,33 +144,28 @@ async fn update(
         Ok(())
     })
     .await?;
+    let (rules, completer) = (RowRules::of(&read.table, cx)?, RowCompleter::new(None));
+    for RowChange { old, new } in &mut changes {
+        let new = new.as_deref_mut().unwrap_or_default();
+        completer
+            .complete(&rules, old.as_deref(), new, &RowTests::default(), cx)
+            .await?;
+    }
     apply(&read.table, &changes, cx).await?;
     let mut returned = Returned {
         rows: Vec::new(),
         count: changes.len(),
     };
-    if let Some(returning) = returning {
-        let columns: Vec<Column> = returning_row.iter().map(|(_, c)| c.clone()).collect();
-        let slots = Slots::new(&columns);
-        for (change, row) in changes.iter().zip(&decoded) {
-            let new = change.new.as_deref().unwrap_or_default();
-            let values: Vec<Datum> = returning_row
-                .iter()
-                .map(|(p, _)| new.get(*p).cloned().unwrap_or_default())
-                .collect();
-            let outer = Env::new(&read.slots, row, None);
-            let env = Env::new(&slots, &values, Some(&outer));
-            returned.rows.push(evaluated(&returning.exprs, &env, cx)?);
-        }
-    }
+    return_updated(
+        returning,
+        returning_row,
+        &changes,
+        &decoded,
+        &read.slots,
+        cx,
+        &mut returned.rows,
+    )?;
     outcome(returned, returning, "UPDATE")
-}
-
-fn evaluated(exprs: &[Expr], env: &Env<'_>, cx: &ExecContext) -> Result<Vec<Datum>, SqlError> {
-    exprs
-        .iter()
-        .map(|e| eval(e, env, cx.eval.as_ref(), &cx.params))
-        .collect()
 }
 
 impl PointPlan {

@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use pontoon_base::error::SqlError;
 use pontoon_base::memory_limit;
-use pontoon_bind::routines::user_function::as_user_call;
-use pontoon_bind::tree::{AggCall, Expr};
+use pontoon_bind::tree::{AggCall, Callee, Expr};
 use pontoon_plan::node::{Op, Plan};
 use pontoon_types::registry::{AggregateImpl, AggregateState, EvalContext, Function, FunctionBody};
 use pontoon_types::{Datum, PgType};
@@ -18,10 +17,14 @@ use super::order::append_group_key;
 use super::pipeline::Pipeline;
 use super::user_aggregate::UserAggregate;
 
+/// Whether an aggregate leaves out the rows with a NULL argument. The state of a user's decides that itself.
+pub(super) fn skips_nulls(aggregate: &Callee) -> bool {
+    let body = aggregate.built_in().map(|function| &function.body);
+    matches!(body, Some(FunctionBody::Aggregate(body)) if body.strict)
+}
+
 /// The aggregate implementation of a function.
-pub(super) fn aggregate_impl(
-    function: &'static Function,
-) -> Result<&'static AggregateImpl, SqlError> {
+fn aggregate_impl(function: &'static Function) -> Result<&'static AggregateImpl, SqlError> {
     match &function.body {
         FunctionBody::Aggregate(body) => Ok(body),
         _ => Err(SqlError::internal(format!(
@@ -255,13 +258,13 @@ impl Executor {
 
 /// The state of a call before its first row.
 pub(super) fn initial_state(
-    function: &'static Function,
+    function: &Callee,
     args: &[Expr],
     cx: &Arc<dyn EvalContext>,
 ) -> Result<Box<dyn AggregateState>, SqlError> {
-    Ok(match as_user_call(function, args) {
-        Some(_) => Box::new(UserAggregate::start(args, cx)?),
-        None => {
+    Ok(match function {
+        Callee::User(callee) => Box::new(UserAggregate::start(&callee.signature, cx)?),
+        Callee::BuiltIn(function) => {
             (aggregate_impl(function)?.start)(&Vec::<PgType>::from_iter(args.iter().map(Expr::ty)))
         }
     })
@@ -272,7 +275,7 @@ fn start(calls: &[AggCall], cx: &Arc<dyn EvalContext>) -> Result<Vec<Running>, S
         .iter()
         .map(|call| {
             Ok(Running {
-                state: initial_state(call.function, &call.args, cx)?,
+                state: initial_state(&call.function, &call.args, cx)?,
                 seen: call.distinct.then(HashSet::new),
                 unsorted: Vec::new(),
             })
@@ -287,7 +290,7 @@ fn accumulate(
 ) -> Result<(), SqlError> {
     for ((call, running), input) in calls.iter().zip(running).zip(inputs) {
         let Some((order, args)) = input else { continue };
-        if aggregate_impl(call.function)?.strict && args.iter().any(Datum::is_null) {
+        if skips_nulls(&call.function) && args.iter().any(Datum::is_null) {
             continue;
         }
         if let Some(seen) = &mut running.seen {

@@ -9,24 +9,25 @@ use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::{memory_limit, scheduling};
-use pontoon_bind::tree::{Expr, SubqueryId};
+use pontoon_bind::tree::{Callee, Expr, SubqueryId};
 use pontoon_catalog::table::Layout;
 use pontoon_plan::all_hold;
 use pontoon_plan::eval::{Row, eval};
 use pontoon_plan::node::{Op, Plan};
-use pontoon_types::registry::{Function, FunctionBody, SetBody};
+use pontoon_types::defined::user_function::CalleeKind;
+use pontoon_types::registry::{FunctionBody, SetBody};
 use pontoon_types::{Datum, Oid, RecordValue};
 
 use super::Values;
 use super::computed::Cluster;
 use super::deep::Deep;
-use super::demand::needs_pipeline;
 use super::env::{Env, Slots};
 use super::lookup::LookupState;
 use super::pipeline::Pipeline;
 use super::scan::{READ_AHEAD_RUNS, RowScan};
 use super::subquery::RunningSubquery;
 use crate::context::ExecContext;
+use pontoon_plan::demand::needs_pipeline;
 
 use crate::vector::store::BatchStore;
 use crate::vector::tasks::{TaskGroup, Workers};
@@ -562,9 +563,19 @@ impl Executor {
     /// Calls a set-returning function.
     pub(super) async fn call_set(
         &self,
-        function: &Function,
+        function: &Callee,
         args: &[Datum],
     ) -> Result<Vec<Values>, SqlError> {
+        let function = match function {
+            Callee::BuiltIn(function) => function,
+            Callee::User(callee) if callee.kind == CalleeKind::Set => {
+                let values = callee.rows(args, self.cx.eval.as_ref())?;
+                return memory_limit::collect_rows(values.into_iter().map(|value| vec![value]));
+            }
+            Callee::User(callee) => {
+                return Ok(vec![vec![callee.value(args, self.cx.eval.as_ref())?]]);
+            }
+        };
         match &function.body {
             FunctionBody::Set { .. } if function.strict && args.iter().any(Datum::is_null) => {
                 Ok(Vec::new())
@@ -588,7 +599,7 @@ impl Executor {
         &self,
         rows: Vec<Values>,
         input: &Plan,
-        sets: &[(&'static Function, Vec<Expr>)],
+        sets: &[(Callee, Vec<Expr>)],
         outer: Option<&Env<'_>>,
     ) -> Result<Vec<Values>, SqlError> {
         let slots = Slots::new(&input.columns);
@@ -648,11 +659,13 @@ pub(super) fn columns_at(row: &[Datum], positions: &[usize]) -> Values {
 }
 
 /// A row of a set-returning function as one value.
-fn one_value(function: &Function, mut row: Values) -> Datum {
+fn one_value(function: &Callee, mut row: Values) -> Datum {
     if row.len() < 2 {
         return row.pop().unwrap_or_default();
     }
-    let FunctionBody::Set { columns, .. } = &function.body else {
+    let Some(FunctionBody::Set { columns, .. }) =
+        function.built_in().map(|built_in| &built_in.body)
+    else {
         return Datum::record(row.into_iter().map(|v| (Oid::UNKNOWN, v)).collect());
     };
     let names = columns.iter().map(|(name, _)| Arc::from(*name)).collect();

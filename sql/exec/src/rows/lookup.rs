@@ -18,7 +18,6 @@ use super::executor::{Executor, columns_at};
 use super::hashed_batches::{ENTRY_BYTES, HashedBatches};
 use super::join::HashedRows;
 use super::pipeline::Pipeline;
-use crate::query::is_worth_vectorizing;
 
 /// A hash table may take one of this many parts of the query memory.
 const MEMORY_PARTS: usize = 4;
@@ -124,7 +123,7 @@ impl Executor {
     ) -> Result<Option<LookupTable>, SqlError> {
         let bytes_max = self.cx.node_resources.memory_max() / MEMORY_PARTS;
         let is_large = hashed.all.rows > HASHED_ROWS_MAX || self.cx.forces_datafusion;
-        let rows = match is_large && is_worth_vectorizing(&hashed.all) {
+        let rows = match is_large && hashed.all.is_vectorized() {
             true if hashed.all.rows > (bytes_max / ENTRY_BYTES) as f64 => None,
             true => HashedBatches::build(self, hashed, bytes_max)
                 .await?

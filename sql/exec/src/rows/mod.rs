@@ -7,7 +7,7 @@
 //!
 //! * `computed`: the rows of virtual tables. `watch`: changes of the cluster metadata, as rows.
 //! * `diff`: compares a table at two timestamps. `sets`: set operations, DISTINCT, LIMIT and recursive CTEs.
-//! * `Pipeline`: computes only the rows that are asked for. `demand`: selects the operators that need it.
+//! * `Pipeline`: computes only the rows that are asked for.
 //! * `scan`: reads a table. `lookup`, `hashed_batches`: replace many reads by a hash table. `merge`: uses sorted inputs.
 //! * `Deep`: a future that grows the stack for nested plans.
 //! * `Env`: the current row and its outer rows. `Slots`: the position of each column in a row.
@@ -17,7 +17,6 @@
 mod aggregate;
 mod computed;
 mod deep;
-mod demand;
 mod diff;
 mod env;
 mod executor;
@@ -38,7 +37,6 @@ pub(crate) mod window;
 
 pub use aggregate::Grouper;
 pub use deep::Deep;
-pub use demand::{has_volatile_call, is_long_series, limits_volatile_calls, works_by_row};
 pub use env::{Env, Slots};
 pub use executor::Executor;
 pub use order::{append_group_key, sort_rows};

@@ -16,18 +16,18 @@ use pontoon_plan::result::{RowBatch, RowSource};
 use super::Values;
 use super::aggregate::Grouper;
 use super::deep::Deep;
-use super::demand::{
-    any_streamed, calls_on_demand, defines_streamed_cte, is_always_streamed, is_reference,
-    limit_of_skip_locked, reads_on_demand, skips_locked, streamed_inputs, works_by_row,
-};
 use super::env::{Env, Slots};
 use super::executor::{Executor, Subqueries, columns_at};
 use super::join::HashedRows;
 use super::merge::{KeyedRow, MergedInputs, SortedRuns};
 use super::row_filter::{RowFilter, row_key};
 use super::scan::ScanCursor;
-use crate::query::{is_scan, runs_on_datafusion};
+use crate::query::is_scan;
 use crate::vector;
+use pontoon_plan::demand::{
+    any_streamed, calls_on_demand, defines_streamed_cte, is_always_streamed, is_reference,
+    limit_of_skip_locked, reads_on_demand, skips_locked, streamed_inputs, works_by_row,
+};
 
 /// The most rows that an operator passes on at a time.
 const STEP_ROWS_MAX: usize = 1_024;
@@ -270,7 +270,7 @@ impl<'a> Pipeline<'a> {
                 && any_streamed(plan, &|own| self.definition_of(own).is_some()));
         let is_batched = outer.is_none()
             && (executor.cx.node_resources.has_peers() || !is_scan(plan))
-            && runs_on_datafusion(plan, &executor.cx);
+            && plan.starts_datafusion();
         let is_streamed = streamed_inputs(plan).next().is_some()
             && (self.is_exact
                 || is_always_streamed(plan)

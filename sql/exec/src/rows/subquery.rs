@@ -28,11 +28,11 @@ use pontoon_types::registry::Comparison;
 
 use super::Values;
 use super::deep::Deep;
-use super::demand::works_by_row;
 use super::env::Env;
 use super::executor::Executor;
+use pontoon_plan::demand::works_by_row;
 
-use crate::query::{collect_by_batches, runs_on_datafusion};
+use crate::query::collect_by_batches;
 
 /// Cached results per subquery at which the cache is cleared.
 const CACHED_RESULTS_MAX: usize = 10_000;
@@ -160,7 +160,7 @@ impl Executor {
         };
         let is_vectorized = subplan.free.is_empty()
             && self.depth < VECTORIZED_DEPTH_MAX
-            && runs_on_datafusion(plan, &self.cx)
+            && plan.starts_datafusion()
             && !(wanted.is_some() && works_by_row(plan))
             && !subplan.is_volatile;
         if !is_vectorized {

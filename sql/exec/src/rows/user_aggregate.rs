@@ -3,15 +3,11 @@
 use std::sync::Arc;
 
 use pontoon_base::error::SqlError;
-use pontoon_bind::tree::Expr;
 use pontoon_types::defined::composition::Component;
 use pontoon_types::defined::domain::base_of;
 use pontoon_types::defined::user_function::CallSignature;
 use pontoon_types::registry::{AggregateState, EvalContext};
 use pontoon_types::{Datum, PgType, io};
-
-/// The arguments of an internal call before those of the user: a name and a [`CallSignature`].
-const LEADING: usize = 2;
 
 pub(super) struct UserAggregate {
     cx: Arc<dyn EvalContext>,
@@ -27,20 +23,16 @@ fn has_no_partial_state() -> SqlError {
 }
 
 impl UserAggregate {
-    /// The initial state for a call with these arguments. The only column of its signature is the type of the state.
-    pub(super) fn start(args: &[Expr], cx: &Arc<dyn EvalContext>) -> Result<Self, SqlError> {
-        let found = match args {
-            [_, Expr::Const(signature, _), inputs @ ..] => {
-                CallSignature::from_datum(signature, inputs.len())
-            }
-            _ => None,
+    /// The initial state for a call. The only column of its signature is the type of the state.
+    pub(super) fn start(
+        signature: &CallSignature,
+        cx: &Arc<dyn EvalContext>,
+    ) -> Result<Self, SqlError> {
+        let function = cx.types().user_function(signature.function);
+        let fold = function.and_then(|function| Some(&function.as_aggregate()?.fold));
+        let (Some(fold), Some(&state)) = (fold, signature.columns.first()) else {
+            return Err(SqlError::internal("a malformed call of an aggregate"));
         };
-        let found = found.and_then(|own| {
-            let fold = &cx.types().user_function(own.function)?.as_aggregate()?.fold;
-            Some((fold, *own.columns.first()?, own))
-        });
-        let (fold, state, signature) =
-            found.ok_or_else(|| SqlError::internal("a malformed call of an aggregate"))?;
         let inputs = Vec::from_iter([state].into_iter().chain(signature.inputs.iter().copied()));
         let nulls = if fold.finish_takes_inputs {
             signature.inputs.len()
@@ -66,8 +58,7 @@ impl UserAggregate {
 }
 
 impl AggregateState for UserAggregate {
-    fn update(&mut self, args: &[Datum]) -> Result<(), SqlError> {
-        let inputs = args.get(LEADING..).unwrap_or_default();
+    fn update(&mut self, inputs: &[Datum]) -> Result<(), SqlError> {
         if self.step.is_strict() && inputs.iter().any(Datum::is_null) {
             return Ok(());
         }

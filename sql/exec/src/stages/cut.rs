@@ -20,7 +20,6 @@ use super::leaders::{SpanRun, runs_of};
 use super::message::Exchange;
 use super::portable::make_portable;
 use crate::context::ExecContext;
-use crate::query::is_worth_vectorizing;
 use crate::vector::form::Form;
 use crate::vector::translate::{Translator, is_parallel_safe};
 
@@ -506,7 +505,7 @@ impl Cutter<'_> {
     fn colocate<'p>(&mut self, small: JoinSide<'p>, large: JoinSide<'p>) -> Option<[Draft<'p>; 2]> {
         let broadcast = (Output::Rows(Vec::new()), Exchange::Broadcast);
         let may_broadcast = |sent: &JoinSide<'_>, to: &JoinSide<'_>, bytes_max: f64| {
-            let to = to.draft.as_ref().filter(|_| is_worth_vectorizing(to.plan));
+            let to = to.draft.as_ref().filter(|_| to.plan.is_vectorized());
             sent.bytes <= bytes_max
                 && to.is_some_and(|to| !sent.is_preserved || to.nodes.len() == 1)
         };
@@ -538,7 +537,7 @@ impl Cutter<'_> {
     /// The stage that sends a side to other tasks. The gateway computes one that is tiny or has no such stage.
     fn sent<'p>(&mut self, plan: &'p Plan, draft: Option<Draft<'p>>) -> Option<Draft<'p>> {
         draft
-            .filter(|draft| !draft.returns_reads && is_worth_vectorizing(plan))
+            .filter(|draft| !draft.returns_reads && plan.is_vectorized())
             .or_else(|| {
                 let stored = Fragment {
                     id: 0,

@@ -130,7 +130,13 @@ impl Fragment {
 
     /// The plan for `spans`, which counts the rows that it reads in `read`.
     pub(super) fn plan(&self, spans: &ScanSpans, read: &Arc<AtomicUsize>) -> Plan {
-        let mut inputs = self.inputs.iter().map(|input| input.plan(spans, read));
+        let mut plan = self.operators(spans, read);
+        plan.vectorize();
+        plan
+    }
+
+    fn operators(&self, spans: &ScanSpans, read: &Arc<AtomicUsize>) -> Plan {
+        let mut inputs = self.inputs.iter().map(|input| input.operators(spans, read));
         let mut next = || {
             Box::new(
                 inputs

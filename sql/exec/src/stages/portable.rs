@@ -2,7 +2,6 @@
 //!
 //! Only those go into plan fragments. The others stay on the *gateway*, the node of the session.
 
-use pontoon_bind::analysis::immutable::reads_session;
 use pontoon_bind::analysis::walk::children_mut;
 use pontoon_bind::tree::{CastKind, Expr};
 use pontoon_plan::eval::{NoRow, eval};
@@ -42,7 +41,9 @@ fn visit(expr: &mut Expr, cx: &ExecContext, depth: usize) -> bool {
             Expr::Cast { kind, .. } => is_immutable_cast(kind),
             // A value of a row type needs the catalog.
             Expr::Row(..) => return false,
-            Expr::Param(..) | Expr::Field { .. } | Expr::Subquery(_) => false,
+            Expr::Param(..) | Expr::Field { .. } | Expr::Subquery(_) | Expr::UserCall { .. } => {
+                false
+            }
             Expr::Const(..)
             | Expr::Column(..)
             | Expr::And(_)
@@ -67,7 +68,7 @@ fn visit(expr: &mut Expr, cx: &ExecContext, depth: usize) -> bool {
 
 fn is_immutable_scalar(function: &Function) -> bool {
     function.volatility == Volatility::Immutable
-        && !reads_session(function)
+        && !function.properties.reads_session
         && matches!(function.body, FunctionBody::Scalar { .. })
 }
 

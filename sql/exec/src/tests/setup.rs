@@ -292,7 +292,7 @@ pub(crate) fn call_agg(name: &str, args: Vec<Expr>) -> AggCall {
         })
         .unwrap_or_else(|| panic!("aggregate {name}"));
     AggCall {
-        function,
+        function: pontoon_bind::tree::Callee::BuiltIn(function),
         ty: PgType::new(function.result),
         args,
         distinct: false,

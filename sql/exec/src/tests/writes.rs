@@ -18,7 +18,7 @@ pub(crate) fn insert(table: &Arc<TableDesc>, rows: Vec<Vec<Expr>>) -> BoundInser
         .map(|(p, c)| (p, ids.column(&c.name, c.ty)))
         .collect();
     BoundInsert {
-        tests: None,
+        tests: Default::default(),
         table_oid: None,
         existed: None,
         table: Arc::clone(table),
@@ -123,7 +123,7 @@ fn update(t: &Arc<TableDesc>, set: usize, value: Expr, where_a: Option<Expr>) ->
     let value = pontoon_plan::free::substitute(&value, &|id| columns.get(id.0 as usize).map(col));
     exprs.push((value.expect("value"), new.clone()));
     BoundUpdate {
-        tests: None,
+        tests: Default::default(),
         tree: None,
         table: Arc::clone(t),
         source: Rel::Project {
@@ -256,9 +256,8 @@ async fn on_conflict() {
             update: Some(ConflictUpdate {
                 existing,
                 set: vec![(2, value)],
-                generated: Vec::new(),
                 filter: None,
-                test: None,
+                tests: Default::default(),
             }),
         });
         BoundStatement::Insert(statement)

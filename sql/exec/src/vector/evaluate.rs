@@ -16,7 +16,6 @@ use pontoon_base::error::SqlError;
 use pontoon_base::memory_limit;
 use pontoon_base::stack::with_stack;
 use pontoon_bind::analysis::walk::is_volatile;
-use pontoon_bind::routines::user_function::as_user_call;
 use pontoon_bind::tree::{CastKind, ColId, Column, Expr, Subquery, SubqueryId, SubqueryKind};
 use pontoon_plan::all_hold;
 use pontoon_plan::cost::comparison_of;
@@ -326,7 +325,6 @@ impl Evaluator {
             .collect::<Result<Vec<_>, _>>()?;
         let (cx, rows) = (self.cx.eval.as_ref(), batch.rows);
         if function.volatility != Volatility::Volatile
-            && as_user_call(function, args).is_none()
             && let Some(singles) = columns
                 .iter()
                 .map(Value::single)

@@ -18,6 +18,7 @@ use pontoon_bind::tree::Column;
 use pontoon_catalog::desc::TableDesc;
 use pontoon_catalog::table::key;
 use pontoon_kv::Savepoint;
+use pontoon_plan::demand::has_volatile_call;
 use pontoon_plan::node::{Op, Plan};
 use pontoon_plan::result::{RowBatch, RowSource};
 use pontoon_types::{Datum, Oid};
@@ -26,7 +27,7 @@ use super::change::{RowChange, apply, lock, rows_per_batch};
 use super::written_rows::WrittenRows;
 use crate::context::ExecContext;
 use crate::error::{is_rerun, rerun};
-use crate::rows::{Executor, has_volatile_call};
+use crate::rows::Executor;
 use crate::vector::batch_size::{batch_bytes, next_batch_length};
 use crate::{query, vector};
 
@@ -134,14 +135,16 @@ impl<'a> BatchedWrite<'a> {
             batches.collected = query::collect(plan, wanted, cx).await?.into_iter();
             return Ok(batches);
         }
-        if !query::runs_on_datafusion(&plan, cx) {
+        if !plan.starts_datafusion() {
             let rows_max = held_rows_max(&plan, cx);
             let rows = query::first_rows(&plan, wanted, cx, rows_max).await?;
             if rows_max.is_none_or(|rows_max| (rows.len() as u64) < rows_max) {
                 batches.collected = rows.into_iter();
                 return Ok(batches);
             }
-            batch_scans(Arc::make_mut(&mut plan));
+            let larger = Arc::make_mut(&mut plan);
+            batch_scans(larger);
+            larger.vectorize();
         }
         batches.admission = admission::admit().await?;
         let reader = ExecContext {

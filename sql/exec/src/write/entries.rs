@@ -8,7 +8,7 @@ use pontoon_plan::eval::{eval, holds};
 use pontoon_types::Datum;
 use pontoon_types::context::fixed_settings::FixedSettings;
 
-use super::constraint::ByPosition;
+use super::completion::ByPosition;
 use crate::context::ExecContext;
 
 /// The key values of `row` in `index`; `None` if a partial index has no entry for the row.

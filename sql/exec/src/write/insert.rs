@@ -16,7 +16,7 @@ use pontoon_types::Datum;
 
 use super::batches::{BatchedWrite, Batching};
 use super::change::{RowChange, apply, await_removals, lock};
-use super::constraint::{check_change, check_row};
+use super::completion::{RowCompleter, RowRules, changes_unique_key};
 use super::entries::indexed_row;
 use super::partition::{all_or_nothing, is_within_bounds};
 use super::returning::Returned;
@@ -55,23 +55,17 @@ async fn in_batches(
         .as_ref()
         .and_then(|on| on.update.as_ref());
     let batching = match update {
-        Some(update) if sets_unique_key(&insert.table, update) => Batching::Single,
+        Some(update) if changes_unique_key(&insert.table, update.set.iter().map(|(at, _)| *at)) => {
+            Batching::Single
+        }
         Some(_) => Batching::Upserting,
         None => Batching::Independent,
     };
-    // The subqueries of DO UPDATE see no earlier batch.
-    let with_reader;
-    let cx = match update.is_some_and(has_subquery) && cx.reader.is_none() {
-        true => {
-            let reader = Some(cx.txn.with_current_writes());
-            with_reader = ExecContext {
-                reader,
-                ..cx.clone()
-            };
-            &with_reader
-        }
-        false => cx,
-    };
+    let of_update = update.into_iter().flat_map(|update| {
+        let values = update.set.iter().map(|(_, value)| value);
+        values.chain(&update.filter).chain(update.tests.iter())
+    });
+    let cx = &*cx.for_subqueries(insert.tests.iter().chain(of_update));
     let mut batches = BatchedWrite::start(plan, &wanted, cx, batching).await?;
     let mut returned = Returned::default();
     while let Some(sources) = batches.next(&insert.table).await? {
@@ -90,18 +84,6 @@ async fn in_batches(
     }
     batches.end()?;
     Ok(returned)
-}
-
-/// Whether one row may take a unique key that DO UPDATE frees in a later one.
-fn sets_unique_key(table: &TableDesc, update: &ConflictUpdate) -> bool {
-    let assigned = || update.set.iter().chain(&update.generated);
-    let mut unique = table.indexes.iter().filter(|index| index.is_unique());
-    unique.any(|index| assigned().any(|(position, _)| index.depends_on(*position)))
-}
-
-fn has_subquery(update: &ConflictUpdate) -> bool {
-    let values = update.set.iter().map(|(_, value)| value);
-    !Subqueries::of(values.chain(&update.filter).chain(&update.test)).is_empty()
 }
 
 /// Inserts rows whose values are in the order of `insert.columns`.
@@ -127,7 +109,7 @@ pub(super) async fn changes_of(
     cx: &ExecContext,
 ) -> Result<Vec<RowChange>, SqlError> {
     let table = &insert.table;
-    let checks = cx.node_resources.checks(table, cx)?;
+    let (rules, completer) = (RowRules::of(table, cx)?, RowCompleter::new(None));
     let mut ids = RowIds::take(table, sources.len(), &cx.txn).await?;
     let mut rows = Vec::with_capacity(sources.len());
     let mut steps = InterruptCounter::default();
@@ -140,25 +122,16 @@ pub(super) async fn changes_of(
             }
         }
         ids.assign(&mut row)?;
-        check_row(table, &checks, &row, cx)?;
+        completer
+            .finish(&rules, None, &mut row, &insert.tests, cx)
+            .await?;
         rows.push(row);
     }
     match &insert.on_conflict {
         None => Ok(rows.into_iter().map(RowChange::insert).collect()),
         Some(conflict) => {
-            let changes = Arbiter::new(insert, conflict, &rows, cx)
-                .await?
-                .decide(rows, earlier)
-                .await?;
-            for change in changes.iter().filter(|c| c.old.is_some()) {
-                if let Some(new) = &change.new {
-                    if !is_within_bounds(table, new, cx)? {
-                        return Err(moving_update());
-                    }
-                    check_change(table, &checks, (change.old.as_deref(), new), cx)?;
-                }
-            }
-            Ok(changes)
+            let arbiter = Arbiter::new(insert, conflict, &rows, cx).await?;
+            arbiter.decide(rows, earlier, &rules, &completer).await
         }
     }
 }
@@ -356,6 +329,8 @@ impl<'a> Arbiter<'a> {
         self,
         rows: Vec<Vec<Datum>>,
         earlier: &WrittenRows,
+        rules: &RowRules,
+        completer: &RowCompleter,
     ) -> Result<Vec<RowChange>, SqlError> {
         // Effects of earlier rows on arbiter keys.
         let mut written: HashMap<Key, ArbiterKeyState> = HashMap::new();
@@ -385,7 +360,13 @@ impl<'a> Arbiter<'a> {
             });
             let old = self.stored_row(&row_key.ok_or_else(second_update)?).await?;
             // A row that fails WHERE is unchanged, and may conflict again.
-            if let Some(new) = self.updated(update, &old, &row).await? {
+            if let Some(mut new) = self.updated(update, &old, &row).await? {
+                if !is_within_bounds(&rules.desc, &new, self.cx)? {
+                    return Err(moving_update());
+                }
+                completer
+                    .finish(rules, Some(&old), &mut new, &update.tests, self.cx)
+                    .await?;
                 let freed = self.keys_of(&old)?;
                 written.extend(freed.into_iter().map(|(k, _)| (k, ArbiterKeyState::Freed)));
                 let taken = self.keys_of(&new)?;
@@ -412,7 +393,7 @@ impl<'a> Arbiter<'a> {
         self.cx.layout(&self.insert.table)?.datums(&stored)
     }
 
-    /// The existing row after DO UPDATE; `None` if WHERE is not true.
+    /// The existing row with the values of DO UPDATE; `None` if WHERE is not true.
     pub(super) async fn updated(
         &self,
         update: &ConflictUpdate,
@@ -431,20 +412,6 @@ impl<'a> Arbiter<'a> {
             }
         }
         self.assign(&mut new, &update.set, env).await?;
-        if !update.generated.is_empty() {
-            let (slots, assigned) = project(&update.existing, &new);
-            self.assign(
-                &mut new,
-                &update.generated,
-                Env::new(&slots, &assigned, None),
-            )
-            .await?;
-        }
-        if let Some(test) = &update.test {
-            let (slots, updated) = project(&update.existing, &new);
-            self.values_of(&[test], Env::new(&slots, &updated, None))
-                .await?;
-        }
         Ok(Some(new))
     }
 

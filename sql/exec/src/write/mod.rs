@@ -2,6 +2,7 @@
 //! thousands ([`batches`]). Each batch locks its keys, checks constraints, and is then buffered in the
 //! transaction. A statement that must be retried leaves no writes behind.
 //!
+//! * `completion`: computes the generated columns of a new row, and tests it.
 //! * `storage`: bulk writes for COPY and schema changes. `insert_rows` writes one batch; `insert_in_batches`
 //!   splits a list of rows into several.
 //! * `ByPosition`: a row as the input of a stored expression, such as a check, which identifies each column
@@ -20,7 +21,7 @@ mod backfill;
 mod batches;
 mod change;
 mod comparison;
-mod constraint;
+mod completion;
 mod entries;
 pub(crate) mod insert;
 mod partition;
@@ -39,8 +40,8 @@ pub use backfill::backfill_rows;
 pub use change::{RowChange, apply, lock, lock_wait, rows_per_batch};
 pub(crate) use change::{duplicate_key_error, index_values_text, values_at, values_text};
 pub use comparison::index_matches_rows;
-pub(crate) use constraint::check_change;
-pub use constraint::{ByPosition, bind_checks, check_row};
+pub(crate) use completion::{BoundRules, RowCompleter, changes_unique_key};
+pub use completion::{ByPosition, RowRules, bind_checks, generate};
 pub(crate) use entries::indexed_row;
 pub use insert::{insert, insert_all};
 pub(crate) use partition::descend;

@@ -19,7 +19,7 @@ use pontoon_plan::eval::eval;
 use pontoon_types::Datum;
 
 use super::change::listed_values;
-use super::constraint::{ByPosition, failing_row};
+use super::completion::{ByPosition, failing_row};
 use crate::context::ExecContext;
 
 /// The number of a member of a tree, and the member.

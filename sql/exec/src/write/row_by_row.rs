@@ -10,7 +10,6 @@ use pontoon_base::error::SqlError;
 use pontoon_base::memory_limit;
 use pontoon_bind::analysis::walk::is_volatile_rel;
 use pontoon_bind::tree::{BoundDelete, BoundInsert, BoundStatement, BoundUpdate, Column};
-use pontoon_bind::writes::triggers::RowTests;
 use pontoon_catalog::desc::TableDesc;
 use pontoon_catalog::table::key;
 use pontoon_kv::{LockStrength, Txn};
@@ -171,7 +170,7 @@ impl RowByRow<'_> {
         )
     }
 
-    /// The insert for one of its tables. DO UPDATE leaves generated columns and policies to the writer.
+    /// The insert for one of its tables.
     fn insert_for(
         &mut self,
         table: &TableDesc,
@@ -181,13 +180,10 @@ impl RowByRow<'_> {
             Entry::Occupied(known) => return Ok(Arc::clone(known.get())),
             Entry::Vacant(place) => place,
         };
-        let mut own = match &self.writer.tree {
+        let own = match &self.writer.tree {
             Some(tree) => insert_into(tree.member(table.oid)?.1, insert, self.cx)?,
             None => insert.without_source(),
         };
-        if let Some(update) = own.on_conflict.as_mut().and_then(|own| own.update.as_mut()) {
-            (update.generated, update.test) = (Vec::new(), None);
-        }
         Ok(Arc::clone(place.insert(Arc::new(own))))
     }
 
@@ -196,7 +192,7 @@ impl RowByRow<'_> {
         insert: &BoundInsert,
         sources: Vec<Vec<Datum>>,
     ) -> Result<(), SqlError> {
-        let tests = insert.tests.as_deref();
+        let tests = &insert.tests;
         for source in sources {
             let mut row = null_row(&insert.table);
             for (value, (at, _)) in source.into_iter().zip(&insert.columns) {
@@ -213,15 +209,17 @@ impl RowByRow<'_> {
             {
                 continue;
             }
-            let is_needed_again =
-                own.returning.is_some() || tests.is_some_and(|own| !own.check_options.is_empty());
+            let is_needed_again = own.returning.is_some() || !tests.check_options.is_empty();
             let copy = if is_needed_again {
                 row.clone()
             } else {
                 Vec::new()
             };
             self.writer.write(&table, RowChange::insert(row)).await?;
-            self.writer.check_options(&table.desc, &copy, tests).await?;
+            self.writer
+                .completer
+                .check_options(&table.desc, &copy, tests, self.cx)
+                .await?;
             self.returned.count += 1;
             self.returned
                 .rows
@@ -259,15 +257,10 @@ impl RowByRow<'_> {
         let Some(new) = arbiter.updated(update, &old, row).await? else {
             return Ok(true);
         };
-        let tests = named.test.clone().map(|test| RowTests {
-            row: named.existing.clone(),
-            policies: Some(test),
-            ..RowTests::default()
-        });
         let table = self.writer.table(&own.table)?;
         if let Some((_, new)) = self
             .writer
-            .update((table, old), new, self.reader, tests.as_ref())
+            .update((table, old), new, self.reader, &named.tests)
             .await?
         {
             self.returned.count += 1;
@@ -334,23 +327,24 @@ impl RowByRow<'_> {
             if !self.is_new(&old)? {
                 continue;
             }
-            let mut new = self.writer.widened(&old.0.desc, &old.1)?;
+            let mut new = self.writer.completer.widened(&old.0.desc, &old.1)?;
             assign(update, &mut new, &self.slots, &source);
             if let Some(tree) = &update.tree {
                 new = member_of(tree, &new)?.1.row_of(&new);
             }
             let Some((table, new)) = self
                 .writer
-                .update(old, new, self.reader, update.tests.as_deref())
+                .update(old, new, self.reader, &update.tests)
                 .await?
             else {
                 continue;
             };
             self.returned.count += 1;
             if update.returning.is_some() {
-                let change = RowChange::insert(self.writer.widened(&table.desc, &new)?);
+                let change = RowChange::insert(self.writer.completer.widened(&table.desc, &new)?);
                 return_updated(
-                    update,
+                    update.returning.as_ref(),
+                    &update.returning_row,
                     &[change],
                     &[source],
                     &self.slots,

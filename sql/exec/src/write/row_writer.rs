@@ -1,5 +1,5 @@
-//! [`RowWriter`]: writes single rows in PostgreSQL's order: BEFORE triggers, generated columns, policies, constraints,
-//! the row, the queueing of AFTER triggers, CHECK OPTIONs.
+//! [`RowWriter`]: writes single rows in PostgreSQL's order: BEFORE triggers, the [`RowCompleter`], the row,
+//! the queueing of AFTER triggers, CHECK OPTIONs.
 //!
 //! Invariants:
 //! * A row is replaced only if the transaction has not written it since it was read, because the write removes the
@@ -11,29 +11,24 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use pontoon_base::error::{SqlError, SqlState};
-use pontoon_bind::definitions::stored::position_columns;
 use pontoon_bind::queries::table_tree::TableTree;
-use pontoon_bind::tree::Expr;
-use pontoon_bind::writes::triggers::RowTests;
+use pontoon_bind::tree::RowTests;
 use pontoon_catalog::desc::TableDesc;
 use pontoon_catalog::relations::trigger::TriggerDesc;
 use pontoon_catalog::table::key;
 use pontoon_catalog::types::function::functions_in;
 use pontoon_kv::Txn;
 use pontoon_parse::ddl::trigger::{TriggerEvent, TriggerTiming};
-use pontoon_plan::eval::eval;
 use pontoon_types::{Datum, Oid};
 
-use super::constraint::check_domains;
-use super::insert::{moving_update, project};
+use super::completion::{RowCompleter, RowRules, changes_unique_key};
+use super::insert::moving_update;
 use super::partition::{is_within_bounds, route};
 use super::row_id::RowIds;
 use super::triggers::{BoundTrigger, Firing, TableWrite, TriggerState, record_of};
 use super::written_rows::WrittenRows;
-use super::{ByPosition, RowChange, apply, check_change};
-use crate::context::BoundCheck;
+use super::{RowChange, apply};
 use crate::integrity::Events;
-use crate::rows::{Env, Executor, Subqueries};
 use crate::{ExecContext, is_rerun};
 
 /// The most rows that wait for their batch.
@@ -42,15 +37,8 @@ const PENDING_ROWS_MAX: usize = 1_024;
 /// PostgreSQL checks foreign keys in triggers whose names start with this, and fires triggers by name.
 const FOREIGN_KEY_TRIGGERS: &str = "RI_ConstraintTrigger";
 
-/// A table that stores written rows, or a view with INSTEAD OF triggers.
-pub(crate) struct WrittenTable {
-    pub(crate) desc: Arc<TableDesc>,
-    generated: Vec<(usize, Expr)>,
-    checks: Arc<[BoundCheck]>,
-}
-
 /// A row with its table.
-pub(crate) type PlacedRow = (Arc<WrittenTable>, Vec<Datum>);
+pub(crate) type PlacedRow = (Arc<RowRules>, Vec<Datum>);
 
 pub struct RowWriter {
     pub(super) cx: ExecContext,
@@ -62,15 +50,15 @@ pub struct RowWriter {
     writes: Vec<(TriggerEvent, Arc<TableWrite>)>,
     /// The names of the columns of SET.
     assigned: Vec<String>,
-    tables: BTreeMap<Oid, Arc<WrittenTable>>,
+    tables: BTreeMap<Oid, Arc<RowRules>>,
     pending: Vec<RowChange>,
-    pending_table: Option<Arc<WrittenTable>>,
+    pending_table: Option<Arc<RowRules>>,
     is_batched: bool,
     /// The keys of the new rows, for ON CONFLICT DO UPDATE.
     pub(super) written: Option<WrittenRows>,
     /// It only inserts, and its statement cannot run again.
     is_load: bool,
-    executor: Option<Arc<Executor>>,
+    pub(super) completer: RowCompleter,
 }
 
 fn already_modified(verb: &str) -> SqlError {
@@ -99,6 +87,7 @@ impl RowWriter {
                 ..cx.clone()
             },
             root: Arc::clone(root),
+            completer: RowCompleter::new(tree.clone()),
             tree,
             writes,
             assigned,
@@ -108,7 +97,6 @@ impl RowWriter {
             is_batched: false,
             written: None,
             is_load: false,
-            executor: None,
         })
     }
 
@@ -124,7 +112,7 @@ impl RowWriter {
     /// Inserts a row of COPY FROM; returns false if a trigger has skipped it.
     pub fn load(&mut self, row: Vec<Datum>) -> BoxFuture<'_, Result<bool, SqlError>> {
         Box::pin(async move {
-            let Some((table, row)) = self.prepare_insert(row, None).await? else {
+            let Some((table, row)) = self.prepare_insert(row, &RowTests::default()).await? else {
                 return Ok(false);
             };
             self.write(&table, RowChange::insert(row))
@@ -184,53 +172,20 @@ impl RowWriter {
             .try_for_each(|(event, _)| state.end(&self.root, *event, &self.assigned, &self.cx))
     }
 
-    pub(crate) fn table(&mut self, desc: &Arc<TableDesc>) -> Result<Arc<WrittenTable>, SqlError> {
+    pub(crate) fn table(&mut self, desc: &Arc<TableDesc>) -> Result<Arc<RowRules>, SqlError> {
         if let Some(known) = self.tables.get(&desc.oid) {
             return Ok(Arc::clone(known));
         }
-        let (cx, mut generated) = (&self.cx, Vec::new());
-        let only_deletes = matches!(self.writes.as_slice(), [(TriggerEvent::Delete, _)]);
-        if !only_deletes && desc.columns.iter().any(|own| own.generated.is_some()) {
-            generated = cx
-                .for_stored_expressions()
-                .bind(|binder| binder.generated_values(desc, &position_columns(desc)))?;
-        }
-        // The cache knows a table by its storage, and a view has none.
-        let checks = if desc.view.is_some() {
-            super::bind_checks(desc, cx)?.into()
-        } else {
-            cx.node_resources.checks(desc, cx)?
-        };
-        let table = Arc::new(WrittenTable {
-            desc: Arc::clone(desc),
-            generated,
-            checks,
+        let table = Arc::new(match self.writes.as_slice() {
+            [(TriggerEvent::Delete, _)] => RowRules::for_deletes(desc),
+            _ => RowRules::of(desc, &self.cx)?,
         });
         Ok(Arc::clone(self.tables.entry(desc.oid).or_insert(table)))
     }
 
-    /// A row of a table with the positions of the statement: those of the tree, if it has one.
-    pub(super) fn widened(&self, table: &TableDesc, row: &[Datum]) -> Result<Vec<Datum>, SqlError> {
-        let Some(tree) = &self.tree else {
-            return Ok(row.to_vec());
-        };
-        let (mut wide, oid) = (vec![Datum::Null; tree.width()], Datum::Oid(table.oid));
-        let positions = tree.member(table.oid)?.1.tree_positions.iter().copied();
-        for (value, at) in row
-            .iter()
-            .zip(positions)
-            .chain([(&oid, Some(tree.oid_position()))])
-        {
-            if let Some(place) = at.and_then(|at| wide.get_mut(at)) {
-                place.clone_from(value);
-            }
-        }
-        Ok(wide)
-    }
-
     fn triggers(
         &self,
-        table: &WrittenTable,
+        table: &RowRules,
         event: TriggerEvent,
     ) -> Result<Arc<[Arc<BoundTrigger>]>, SqlError> {
         TriggerState::of(&self.cx)?.triggers(&table.desc, event, &self.cx)
@@ -239,7 +194,7 @@ impl RowWriter {
     /// Fires the BEFORE or INSTEAD OF triggers of a row; returns false if one skips it.
     fn fire_before(
         &self,
-        table: &WrittenTable,
+        table: &RowRules,
         event: TriggerEvent,
         old: Option<&[Datum]>,
         mut new: Option<&mut [Datum]>,
@@ -252,17 +207,17 @@ impl RowWriter {
         {
             // A trigger sees only values of its columns' domains, or the NULL of a column that COPY has omitted.
             let is_given = |at: usize| {
-                table.generated.iter().all(|(own, _)| *own != at)
+                table.generated().iter().all(|(own, _)| *own != at)
                     && !(self.is_load && row.get(at).is_some_and(Datum::is_null))
             };
-            check_domains(&table.checks, (old, row), is_given, &self.cx)?;
+            table.check_domains(old, row, is_given, &self.cx)?;
         }
         for trigger in self
             .triggers(table, event)?
             .iter()
             .filter(|own| own.desc.clauses.is_for_row && !own.is_after())
         {
-            for (at, _) in &table.generated {
+            for (at, _) in table.generated() {
                 new.as_deref_mut()
                     .and_then(|row| row.get_mut(*at))
                     .map(std::mem::take);
@@ -299,68 +254,11 @@ impl RowWriter {
         Ok(true)
     }
 
-    fn generate(&self, table: &WrittenTable, row: &mut [Datum]) -> Result<(), SqlError> {
-        for (at, expr) in &table.generated {
-            let value = eval(expr, &ByPosition(row), &*self.cx.eval, &[])?;
-            if let Some(place) = row.get_mut(*at) {
-                *place = value;
-            }
-        }
-        Ok(())
-    }
-
-    async fn run_tests(
-        &mut self,
-        (tests, exprs): (&RowTests, &[Expr]),
-        table: &TableDesc,
-        row: &[Datum],
-    ) -> Result<(), SqlError> {
-        for test in exprs {
-            let (slots, values) = project(&tests.row, &self.widened(table, row)?);
-            let env = Env::new(&slots, &values, None);
-            let executor = self
-                .executor
-                .get_or_insert_with(|| Executor::new(self.cx.clone()));
-            let results = Box::pin(Subqueries::of([test]).run(executor, &env)).await?;
-            eval(test, &env.with(&results), &*self.cx.eval, &self.cx.params)?;
-        }
-        Ok(())
-    }
-
-    /// Tests the policies and the constraints of a new row.
-    async fn check(
-        &mut self,
-        table: &WrittenTable,
-        (old, row): (Option<&[Datum]>, &[Datum]),
-        tests: Option<&RowTests>,
-    ) -> Result<(), SqlError> {
-        if let Some(tests) = tests {
-            self.run_tests((tests, tests.policies.as_slice()), &table.desc, row)
-                .await?;
-        }
-        check_change(&table.desc, &table.checks, (old, row), &self.cx)
-    }
-
-    pub(super) async fn check_options(
-        &mut self,
-        table: &TableDesc,
-        row: &[Datum],
-        tests: Option<&RowTests>,
-    ) -> Result<(), SqlError> {
-        match tests {
-            Some(tests) => {
-                self.run_tests((tests, &tests.check_options), table, row)
-                    .await
-            }
-            None => Ok(()),
-        }
-    }
-
     /// Takes a row of the named table up to its write. `None` if a trigger skips it.
     pub(super) async fn prepare_insert(
         &mut self,
         row: Vec<Datum>,
-        tests: Option<&RowTests>,
+        tests: &RowTests,
     ) -> Result<Option<PlacedRow>, SqlError> {
         let (desc, mut row) = match &self.tree {
             Some(tree) => route(tree, &row, &self.cx)
@@ -371,8 +269,9 @@ impl RowWriter {
         if !self.fire_before(&table, TriggerEvent::Insert, None, Some(&mut row))? {
             return Ok(None);
         }
-        self.generate(&table, &mut row)?;
-        self.check(&table, (None, &row), tests).await?;
+        self.completer
+            .complete(&table, None, &mut row, tests, &self.cx)
+            .await?;
         Ok(Some((table, row)))
     }
 
@@ -393,11 +292,7 @@ impl RowWriter {
         }
     }
 
-    fn prepare_delete(
-        &self,
-        table: &WrittenTable,
-        old: (&Txn, &[Datum]),
-    ) -> Result<bool, SqlError> {
+    fn prepare_delete(&self, table: &RowRules, old: (&Txn, &[Datum])) -> Result<bool, SqlError> {
         if table
             .desc
             .has_row_trigger(TriggerTiming::Before, TriggerEvent::Delete)
@@ -437,13 +332,12 @@ impl RowWriter {
         (table, old): PlacedRow,
         mut new: Vec<Datum>,
         reader: &Txn,
-        tests: Option<&RowTests>,
+        tests: &RowTests,
     ) -> Result<Option<PlacedRow>, SqlError> {
         self.check_unmodified(&table.desc, (reader, &old), "updated")?;
         if !self.fire_before(&table, TriggerEvent::Update, Some(&old), Some(&mut new))? {
             return Ok(None);
         }
-        self.generate(&table, &mut new)?;
         let is_upsert = self.written.is_some();
         if (is_upsert || self.root.is_partitioned())
             && !is_within_bounds(&table.desc, &new, &self.cx)?
@@ -453,7 +347,9 @@ impl RowWriter {
                 false => Box::pin(self.move_row((table, old), &new, reader, tests)).await,
             };
         }
-        self.check(&table, (Some(&old), &new), tests).await?;
+        self.completer
+            .complete(&table, Some(&old), &mut new, tests, &self.cx)
+            .await?;
         self.check_unmodified(&table.desc, (reader, &old), "updated")?;
         self.write(
             &table,
@@ -463,7 +359,9 @@ impl RowWriter {
             },
         )
         .await?;
-        self.check_options(&table.desc, &new, tests).await?;
+        self.completer
+            .check_options(&table.desc, &new, tests, &self.cx)
+            .await?;
         Ok(Some((table, new)))
     }
 
@@ -473,7 +371,7 @@ impl RowWriter {
         (from, old): PlacedRow,
         new: &[Datum],
         reader: &Txn,
-        tests: Option<&RowTests>,
+        tests: &RowTests,
     ) -> Result<Option<PlacedRow>, SqlError> {
         if !self.prepare_delete(&from, (reader, &old))? {
             return Ok(None);
@@ -488,27 +386,29 @@ impl RowWriter {
         );
         self.store(&from, &mut deletion).await?;
         let moved = self
-            .prepare_insert(self.widened(&from.desc, new)?, tests)
+            .prepare_insert(self.completer.widened(&from.desc, new)?, tests)
             .await?;
         // Foreign keys see an update, to the values that the triggers of the new partition have left.
         if let Some(((to, row), tree)) = moved.as_ref().zip(self.tree.as_ref()) {
             let as_before = tree
                 .member(from.desc.oid)?
                 .1
-                .row_of(&self.widened(&to.desc, row)?);
+                .row_of(&self.completer.widened(&to.desc, row)?);
             Events::of(&self.cx)?.note_move(old_key, as_before);
         }
         self.queue_events(&from, &deletion).await?;
         if let Some((to, row)) = &moved {
             self.write(to, RowChange::insert(row.clone())).await?;
-            self.check_options(&to.desc, row, tests).await?;
+            self.completer
+                .check_options(&to.desc, row, tests, &self.cx)
+                .await?;
         }
         Ok(moved)
     }
 
     pub(super) async fn write(
         &mut self,
-        table: &Arc<WrittenTable>,
+        table: &Arc<RowRules>,
         change: RowChange,
     ) -> Result<(), SqlError> {
         self.cx.eval.check_cancelled()?;
@@ -542,7 +442,7 @@ impl RowWriter {
 
     fn store<'a>(
         &'a mut self,
-        table: &'a WrittenTable,
+        table: &'a RowRules,
         changes: &'a mut [RowChange],
     ) -> BoxFuture<'a, Result<(), SqlError>> {
         Box::pin(async move {
@@ -597,7 +497,7 @@ impl RowWriter {
     /// Queues the AFTER triggers and the checks of written rows, and adds the rows to the transition tables.
     fn queue_events<'a>(
         &'a self,
-        table: &'a WrittenTable,
+        table: &'a RowRules,
         changes: &'a [RowChange],
     ) -> BoxFuture<'a, Result<(), SqlError>> {
         Box::pin(async move {
@@ -612,8 +512,10 @@ impl RowWriter {
                 let write = self.write_of(event);
                 let write = write.as_ref();
                 if let Some(write) = write.filter(|own| own.captures.contains(&true)) {
-                    let [old, new] =
-                        rows.map(|row| row.map(|row| self.widened(&table.desc, row)).transpose());
+                    let [old, new] = rows.map(|row| {
+                        row.map(|row| self.completer.widened(&table.desc, row))
+                            .transpose()
+                    });
                     write.capture([old?, new?].map(|row| record_of(&self.root, row.as_deref())))?;
                 }
                 let (triggers, mut records) = (self.triggers(table, event)?, None);
@@ -647,13 +549,4 @@ impl RowWriter {
             Ok(())
         })
     }
-}
-
-/// Whether an UPDATE may change a unique key.
-fn changes_unique_key(table: &TableDesc, mut changed: impl Iterator<Item = usize>) -> bool {
-    let is_unique = |position| {
-        let mut unique = table.indexes.iter().filter(|index| index.is_unique());
-        unique.any(|index| index.depends_on(position))
-    };
-    changed.any(|position| table.storage_key.contains(&position) || is_unique(position))
 }

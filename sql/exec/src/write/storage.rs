@@ -18,7 +18,7 @@ use pontoon_types::Datum;
 use pontoon_types::context::backend::Progress;
 
 use super::change::{RowChange, apply, index_values_text, rows_per_batch, values_at};
-use super::constraint::check_row;
+use super::completion::RowRules;
 use super::entries::indexed_row;
 use super::partition::{all_or_nothing, grouped};
 use super::row_id::RowIds;
@@ -82,11 +82,11 @@ async fn insert_unrouted(
     rows: &mut [RowChange],
     [cx, of_indexes]: [&ExecContext; 2],
 ) -> Result<(), SqlError> {
-    let checks = cx.node_resources.checks(table, cx)?;
+    let rules = RowRules::of(table, cx)?;
     let mut ids = RowIds::take(table, rows.len(), &cx.txn).await?;
     for row in rows.iter_mut().flat_map(|row| &mut row.new) {
         ids.assign(row)?;
-        check_row(table, &checks, row, cx)?;
+        rules.check(None, row, cx)?;
     }
     apply(table, rows, of_indexes).await
 }

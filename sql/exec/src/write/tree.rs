@@ -5,21 +5,20 @@
 //! An update that changes a row's partition deletes it from the old one and inserts it into the new one.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use pontoon_base::error::SqlError;
 use pontoon_base::interrupt::InterruptCounter;
 use pontoon_bind::analysis::walk::every_node_mut;
-use pontoon_bind::definitions::stored::position_columns;
 use pontoon_bind::queries::table_tree::{Member, TableTree};
 use pontoon_bind::tree::{BoundDelete, BoundInsert, BoundUpdate, Expr};
 use pontoon_catalog::table::key;
-use pontoon_plan::eval::eval;
 use pontoon_types::Datum;
 
 use super::batches::{BatchedWrite, Batching, reads_once};
 use super::change::RowChange;
-use super::constraint::{ByPosition, check_change};
+use super::completion::{RowCompleter, RowRules};
 use super::insert::{changes_of, return_inserted};
 use super::partition::{Routed, grouped, route};
 use super::returning::Returned;
@@ -54,6 +53,7 @@ pub(super) fn insert_into(
         ..insert.without_source()
     };
     move_positions(&mut own.columns, partition)?;
+    move_positions(&mut own.tests.row, partition)?;
     if let Some(conflict) = &mut own.on_conflict {
         for arbiter in &mut conflict.arbiters {
             let index = cx.catalog.index_in_partition(table, arbiter.oid);
@@ -62,7 +62,7 @@ pub(super) fn insert_into(
         if let Some(update) = &mut conflict.update {
             move_positions(&mut update.existing, partition)?;
             move_positions(&mut update.set, partition)?;
-            move_positions(&mut update.generated, partition)?;
+            move_positions(&mut update.tests.row, partition)?;
         }
     }
     for expr in own
@@ -154,8 +154,12 @@ impl MemberChanges {
     ) -> Result<(), SqlError> {
         for (number, mut changes) in self.0 {
             let member = tree.members.get(number).ok_or_else(no_member)?;
-            if changes.iter().any(|change| change.new.is_some()) {
-                complete(tree, member, &mut changes, cx).await?;
+            let moved_in = changes.iter().filter(|change| change.old.is_none()).count();
+            let mut ids = RowIds::take(&member.table, moved_in, &cx.txn).await?;
+            for change in &mut changes {
+                if let (None, Some(new)) = (&change.old, &mut change.new) {
+                    ids.assign(new)?;
+                }
             }
             batches.apply(&member.table, &changes).await?;
         }
@@ -163,52 +167,16 @@ impl MemberChanges {
     }
 }
 
-/// Gives new rows their ids and the generated columns that the root lacks, and checks their constraints.
-async fn complete(
-    tree: &TableTree,
-    member: &Member,
-    changes: &mut [RowChange],
-    cx: &ExecContext,
-) -> Result<(), SqlError> {
-    let table = &member.table;
-    let mut generated = cx
-        .for_stored_expressions()
-        .bind(|binder| binder.generated_values(table, &position_columns(table)))?;
-    generated.retain(|(position, _)| {
-        let in_root = member
-            .tree_positions
-            .get(*position)
-            .and_then(|at| tree.root.columns.get((*at)?));
-        in_root.is_none_or(|column| column.generated.is_none())
-    });
-    let inserted = changes.iter().filter(|change| change.old.is_none()).count();
-    let mut ids = RowIds::take(table, inserted, &cx.txn).await?;
-    let checks = cx.node_resources.checks(table, cx)?;
-    for change in changes {
-        let Some(new) = &mut change.new else { continue };
-        if change.old.is_none() {
-            ids.assign(new)?;
-        }
-        for (position, expr) in &generated {
-            let value = eval(expr, &ByPosition(new), cx.eval.as_ref(), &[])?;
-            if let Some(place) = new.get_mut(*position) {
-                *place = value;
-            }
-        }
-        check_change(table, &checks, (change.old.as_deref(), new), cx)?;
-    }
-    Ok(())
-}
-
 /// Runs UPDATE.
 pub(super) async fn update(
     update: &BoundUpdate,
-    tree: &TableTree,
+    tree: &Arc<TableTree>,
     executable: &Executable,
     cx: &ExecContext,
 ) -> Result<Returned, SqlError> {
     let (plan, wanted) = executable.plan(cx)?;
     let mut seen = ChangedRows((!reads_once(&plan)).then(WrittenRows::default));
+    let (completer, mut rules) = (RowCompleter::new(Some(Arc::clone(tree))), BTreeMap::new());
     let (slots, mut steps) = (Slots::new(&wanted), InterruptCounter::default());
     let mut batches = BatchedWrite::start(plan, &wanted, cx, Batching::ExchangingKeys).await?;
     let mut returned = Returned::default();
@@ -227,23 +195,36 @@ pub(super) async fn update(
                 true => route(tree, &row, cx)?,
                 false => (from, member),
             };
+            let rules = match rules.entry(to) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(place) => place.insert(RowRules::of(&target.table, cx)?),
+            };
+            let (mut new, replaced) = (target.row_of(&row), (to == from).then_some(old.as_slice()));
+            completer
+                .finish(rules, replaced, &mut new, &update.tests, cx)
+                .await?;
+            if update.returning.is_some() {
+                let change = RowChange::insert(completer.widened(&target.table, &new)?);
+                return_updated(
+                    update.returning.as_ref(),
+                    &update.returning_row,
+                    &[change],
+                    &[source],
+                    &slots,
+                    cx,
+                    &mut returned.rows,
+                )?;
+            }
             if to == from {
-                changes.push(from, Some(old), Some(member.row_of(&row)));
+                changes.push(from, Some(old), Some(new));
             } else {
                 if let Some(events) = &cx.changes_to_check {
-                    events.note_move(key::row_key(&member.table, &old)?, member.row_of(&row));
+                    let as_before = member.row_of(&completer.widened(&target.table, &new)?);
+                    events.note_move(key::row_key(&member.table, &old)?, as_before);
                 }
                 changes.push(from, Some(old), None);
-                changes.push(to, None, Some(target.row_of(&row)));
+                changes.push(to, None, Some(new));
             }
-            if let Some(table_oid) = row.get_mut(tree.oid_position()) {
-                *table_oid = Datum::Oid(target.table.oid);
-            }
-            let change = RowChange {
-                old: None,
-                new: Some(row),
-            };
-            return_updated(update, &[change], &[source], &slots, cx, &mut returned.rows)?;
             returned.count += 1;
         }
         changes.apply(tree, &mut batches, cx).await?;

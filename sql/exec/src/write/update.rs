@@ -1,11 +1,9 @@
 //! UPDATE and DELETE.
 
-use std::sync::Arc;
-
 use futures::FutureExt;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::interrupt::InterruptCounter;
-use pontoon_bind::tree::{BoundDelete, BoundUpdate, Column, Expr};
+use pontoon_bind::tree::{BoundDelete, BoundUpdate, Column, Expr, Returning};
 use pontoon_catalog::desc::TableDesc;
 use pontoon_catalog::table::key;
 use pontoon_plan::eval::eval;
@@ -13,11 +11,11 @@ use pontoon_types::Datum;
 
 use super::batches::{BatchedWrite, Batching, reads_once};
 use super::change::RowChange;
-use super::constraint::check_change;
+use super::completion::{RowCompleter, RowRules};
 use super::partition::all_or_nothing;
 use super::returning::Returned;
 use super::written_rows::WrittenRows;
-use crate::context::{BoundCheck, ExecContext};
+use crate::context::ExecContext;
 use crate::prepared::Executable;
 use crate::rows::{Env, Slots};
 
@@ -89,6 +87,7 @@ pub async fn update(
     executable: &Executable,
     cx: &ExecContext,
 ) -> Result<Returned, SqlError> {
+    let cx = &*cx.for_subqueries(update.tests.iter());
     if let Some(tree) = &update.tree {
         return all_or_nothing(
             cx,
@@ -100,15 +99,17 @@ pub async fn update(
     let (plan, wanted) = executable.plan(cx)?;
     let mut seen = ChangedRows((!reads_once(&plan)).then(WrittenRows::default));
     let slots = Slots::new(&wanted);
-    let checks = cx.node_resources.checks(table, cx)?;
+    let completer = RowCompleter::new(None);
     let mut batches = BatchedWrite::start(plan, &wanted, cx, Batching::ExchangingKeys).await?;
     let mut returned = Returned::default();
     while let Some(sources) = batches.next(table).await? {
-        let (changes, source_rows) = changes_of(update, sources, &slots, &checks, &mut seen, cx)?;
+        let (changes, source_rows) =
+            changes_of(update, sources, &slots, &completer, &mut seen, cx).await?;
         batches.apply(table, &changes).await?;
         returned.count += changes.len();
         return_updated(
-            update,
+            update.returning.as_ref(),
+            &update.returning_row,
             &changes,
             &source_rows,
             &slots,
@@ -123,15 +124,15 @@ pub async fn update(
 }
 
 /// Computes the changes for a batch, and keeps the source rows for RETURNING.
-fn changes_of(
+async fn changes_of(
     update: &BoundUpdate,
     sources: Vec<Vec<Datum>>,
     slots: &Slots,
-    checks: &[BoundCheck],
+    completer: &RowCompleter,
     seen: &mut ChangedRows,
     cx: &ExecContext,
 ) -> Result<(Vec<RowChange>, Vec<Vec<Datum>>), SqlError> {
-    let table: &Arc<TableDesc> = &update.table;
+    let (table, rules) = (&update.table, RowRules::of(&update.table, cx)?);
     let (mut changes, mut source_rows) = (Vec::with_capacity(sources.len()), Vec::new());
     let mut steps = InterruptCounter::default();
     for source in sources {
@@ -142,7 +143,9 @@ fn changes_of(
         }
         let mut new = old.clone();
         assign(update, &mut new, slots, &source);
-        check_change(table, checks, (Some(&old), &new), cx)?;
+        completer
+            .finish(&rules, Some(&old), &mut new, &update.tests, cx)
+            .await?;
         changes.push(RowChange {
             old: Some(old),
             new: Some(new),
@@ -155,23 +158,23 @@ fn changes_of(
 }
 
 /// Evaluates RETURNING on the changed rows and appends the results.
-pub(super) fn return_updated(
-    update: &BoundUpdate,
+pub(crate) fn return_updated(
+    returning: Option<&Returning>,
+    returning_row: &[(usize, Column)],
     changes: &[RowChange],
     source_rows: &[Vec<Datum>],
     slots: &Slots,
     cx: &ExecContext,
     rows: &mut Vec<Vec<Datum>>,
 ) -> Result<(), SqlError> {
-    let Some(returning) = &update.returning else {
+    let Some(returning) = returning else {
         return Ok(());
     };
-    let columns = update.returning_row.iter().map(|(_, c)| c.clone());
+    let columns = returning_row.iter().map(|(_, c)| c.clone());
     let new_slots = Slots::new(&columns.collect::<Vec<_>>());
     for (change, source) in changes.iter().zip(source_rows) {
         let new = change.new.as_deref().unwrap_or_default();
-        let row: Vec<Datum> = update
-            .returning_row
+        let row: Vec<Datum> = returning_row
             .iter()
             .map(|(p, _)| new.get(*p).cloned().unwrap_or_default())
             .collect();
@@ -226,7 +229,7 @@ pub async fn delete(
 }
 
 /// The values of `exprs` for the row in `env`.
-pub(super) fn evaluated(
+pub(crate) fn evaluated(
     exprs: &[Expr],
     env: &Env<'_>,
     cx: &ExecContext,

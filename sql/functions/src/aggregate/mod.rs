@@ -21,14 +21,6 @@ pub(crate) type State = Box<dyn AggregateState>;
 
 /// The implementation of an aggregate of that name on these argument types.
 pub(crate) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
-    // The executor has the state of a user-defined aggregate, so this one is never started.
-    if name.starts_with("pontoon_call") {
-        return count::body("count", &[]).map(|own| AggregateImpl {
-            strict: false,
-            native: None,
-            ..own
-        });
-    }
     count::body(name, args)
         .or_else(|| sums::body(name, args))
         .or_else(|| extreme::body(name, args))

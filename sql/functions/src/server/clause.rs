@@ -3,8 +3,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use pontoon_base::error::{SqlError, SqlState};
-use pontoon_base::memory_limit::collect_rows;
-use pontoon_types::body::{Args, DatumResult, Scalar, SetReturning};
+use pontoon_types::body::{Args, DatumResult, Scalar};
 use pontoon_types::datum::Datum;
 use pontoon_types::errors::wrong_argument;
 use pontoon_types::record::{failing_row, fields};
@@ -114,9 +113,6 @@ pub(crate) const SCALARS: &[Scalar] = &[
             message,
         ))
     }),
-    ("pontoon_call", |cx, a| {
-        Ok(cx.user_code()?.call_function(a)?.pop().unwrap_or_default())
-    }),
     ("pontoon_sample", sample),
     ("pontoon_spread", spread),
     ("pg_trigger_depth", |cx, _| {
@@ -126,16 +122,3 @@ pub(crate) const SCALARS: &[Scalar] = &[
     ("tsvector_update_trigger_byid", outside_trigger),
     ("tsvector_update_trigger_bycolumn", outside_trigger),
 ];
-
-pub(crate) const SET_FUNCTIONS: &[SetReturning] = &[(
-    "pontoon_call_set",
-    |cx, a| {
-        collect_rows(
-            cx.user_code()?
-                .call_function(a)?
-                .into_iter()
-                .map(|value| vec![value]),
-        )
-    },
-    &[],
-)];

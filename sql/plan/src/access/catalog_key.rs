@@ -5,6 +5,7 @@ use pontoon_bind::tree::{CastKind, ColId, Column, Expr};
 use pontoon_catalog::listing::KeyKind;
 use pontoon_catalog::virtual_tables::VirtualTable;
 use pontoon_types::registry::Comparison;
+use pontoon_types::registry::Meaning;
 use pontoon_types::{Datum, Oid, PgType};
 
 use crate::node::CatalogKey;
@@ -24,18 +25,18 @@ pub fn bare_column(expr: &Expr) -> Option<ColId> {
 }
 
 /// The only name that a pattern matches, as psql and JDBC write it for the name of one table.
-fn matched_name(function: &str, pattern: &Expr) -> Option<Expr> {
+fn matched_name(function: Meaning, pattern: &Expr) -> Option<Expr> {
     let Expr::Const(Datum::Text(pattern), _) = pattern else {
         return None;
     };
     let is_word = |name: &&str| name.chars().all(|c| c.is_alphanumeric() || c == '_');
     let name = match function {
-        "nameregexeq" => pattern
+        Meaning::NameRegex => pattern
             .strip_prefix("^(")?
             .strip_suffix(")$")
             .filter(is_word)?
             .to_owned(),
-        "namelike"
+        Meaning::NameLike
             if pattern
                 .split("\\_")
                 .all(|part| part.chars().all(char::is_alphanumeric)) =>
@@ -57,7 +58,7 @@ fn equated(condition: &Expr) -> Vec<(&Expr, Expr)> {
             ..
         } if let [left, right] = args.as_slice() => match comparison {
             Some(Comparison::Eq) => vec![(left, right.clone()), (right, left.clone())],
-            _ => Vec::from_iter(matched_name(function.name, right).map(|name| (left, name))),
+            _ => Vec::from_iter(matched_name(function.meaning(), right).map(|name| (left, name))),
         },
         Expr::ArrayCompare {
             left,

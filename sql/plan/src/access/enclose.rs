@@ -4,7 +4,7 @@
 //! may too, so the comparison is still tested.
 
 use pontoon_bind::analysis::comparable::is_int;
-use pontoon_types::registry::{CastMethod, Comparison, EvalContext, Function, registry};
+use pontoon_types::registry::{CastMethod, Comparison, EvalContext, Function, Meaning, registry};
 use pontoon_types::{Datum, Oid};
 
 const DAY_MICROS: i64 = 86_400_000_000;
@@ -18,14 +18,10 @@ pub(super) fn comparison_of_moments(function: &Function) -> Option<Comparison> {
     if !matches!(function.args, [a, b] if is_moment(*a) && is_moment(*b)) {
         return None;
     }
-    Some(match function.name.split('_').nth(1)? {
-        "eq" => Comparison::Eq,
-        "lt" => Comparison::Lt,
-        "le" => Comparison::Le,
-        "gt" => Comparison::Gt,
-        "ge" => Comparison::Ge,
-        _ => return None,
-    })
+    match function.meaning() {
+        Meaning::Comparison(comparison) if comparison != Comparison::Ne => Some(comparison),
+        _ => None,
+    }
 }
 
 /// Whether a value of one type can bound a key of another.

@@ -6,7 +6,7 @@ use pontoon_bind::analysis::comparable::{is_int, share_sort_keys, strip_binary_c
 use pontoon_bind::analysis::same::same;
 use pontoon_bind::analysis::walk::{is_volatile, is_volatile_rel};
 use pontoon_bind::tree::{CastKind, ColId, Expr, Subquery, SubqueryKind};
-use pontoon_types::registry::{Comparison, Volatility, registry};
+use pontoon_types::registry::{Comparison, Meaning, Volatility, registry};
 use pontoon_types::{Datum, Oid, PgType};
 use smallvec::{SmallVec, smallvec};
 
@@ -78,6 +78,7 @@ pub(crate) fn is_fixed(expr: &Expr, is_own: &IsOwn<'_>) -> bool {
         Expr::Const(..) | Expr::Param(..) => return true,
         Expr::Column(id, _) => return !is_own(*id),
         Expr::Call { function, .. } => function.volatility != Volatility::Volatile,
+        Expr::UserCall { callee, .. } => callee.volatility != Volatility::Volatile,
         Expr::Subquery(query) => has_fixed_rows(query, is_own),
         _ => true,
     };
@@ -163,14 +164,14 @@ fn recognise<'e>(condition: &'e Expr, is_own: &IsOwn<'_>) -> Recognised<'e> {
                 compared(key, comparison.flipped(), value)
             }
             ([key, text], None)
-                if matches!(function.name, "textlike" | "starts_with")
+                if matches!(function.meaning(), Meaning::Like | Meaning::StartsWith)
                     && is_fixed(text, is_own) =>
             {
                 if matches!(text, Expr::Const(Datum::Text(text), _) if text.starts_with(['%', '_']))
                 {
                     return None;
                 }
-                let prefixes = vec![(text.clone(), function.name == "textlike")];
+                let prefixes = vec![(text.clone(), function.meaning() == Meaning::Like)];
                 Some((
                     key,
                     Constraint::Range(KeyRange {

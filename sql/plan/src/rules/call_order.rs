@@ -6,8 +6,8 @@ use std::cell::RefCell;
 
 use pontoon_base::stack::with_stack;
 use pontoon_bind::analysis::walk::any_expr;
-use pontoon_bind::tree::Expr;
-use pontoon_types::registry::{Effect, Function};
+use pontoon_bind::tree::{Callee, Expr};
+use pontoon_types::registry::Effect;
 use pontoon_types::{Datum, Oid};
 
 use crate::node::{JoinType, Op, Plan};
@@ -25,15 +25,15 @@ struct Calls {
 }
 
 impl Calls {
-    fn of(function: &Function, args: &[Expr]) -> Self {
+    fn of(effect: Effect, args: &[Expr]) -> Self {
         let sequence = || match args.first() {
             Some(Expr::Const(Datum::Oid(sequence), _)) => Some(*sequence),
             _ => None,
         };
         Self {
-            changes: function.effect == Effect::Changes,
-            observes: function.effect != Effect::None,
-            sequences: Vec::from_iter((function.effect == Effect::UsesSequence).then(sequence)),
+            changes: effect == Effect::Changes,
+            observes: effect != Effect::None,
+            sequences: Vec::from_iter((effect == Effect::UsesSequence).then(sequence)),
             are_ordered: false,
         }
     }
@@ -61,20 +61,26 @@ impl Calls {
         self.sequences.dedup();
     }
 
-    fn add_expr(&mut self, expr: &Expr) {
+    /// Adds the call that an expression makes itself.
+    fn add_root(&mut self, expr: &Expr) {
         match expr {
-            Expr::Call { function, args, .. } => self.add(&Self::of(function, args)),
-            Expr::Subquery(query) => {
-                let inner = RefCell::new(Self::default());
-                any_expr(&query.rel, &|node| {
-                    if let Expr::Call { function, args, .. } = node {
-                        inner.borrow_mut().add(&Self::of(function, args));
-                    }
-                    false
-                });
-                self.add(&inner.into_inner());
+            Expr::Call { function, args, .. } => {
+                self.add(&Self::of(function.properties.effect, args))
             }
+            Expr::UserCall { callee, args, .. } => self.add(&Self::of(callee.effect(), args)),
             _ => {}
+        }
+    }
+
+    fn add_expr(&mut self, expr: &Expr) {
+        self.add_root(expr);
+        if let Expr::Subquery(query) = expr {
+            let inner = RefCell::new(Self::default());
+            any_expr(&query.rel, &|node| {
+                inner.borrow_mut().add_root(node);
+                false
+            });
+            self.add(&inner.into_inner());
         }
         with_stack(|| expr.for_each_child(&mut |child| self.add_expr(child)));
     }
@@ -82,11 +88,12 @@ impl Calls {
     fn of_operator(plan: &Plan) -> Self {
         let mut calls = Self::default();
         prune::for_each_expr(plan, &mut |expr| calls.add_expr(expr));
-        let mut add = |function, args| calls.add(&Self::of(function, args));
+        let mut add =
+            |function: &Callee, args: &[Expr]| calls.add(&Self::of(function.effect(), args));
         match &plan.op {
             Op::Function { function, args, .. } => add(function, args),
             Op::ProjectSet { sets, .. } => sets.iter().for_each(|(set, args)| add(set, args)),
-            Op::Aggregate { calls, .. } => calls.iter().for_each(|call| add(call.function, &[])),
+            Op::Aggregate { calls, .. } => calls.iter().for_each(|call| add(&call.function, &[])),
             _ => {}
         }
         calls

@@ -2,6 +2,7 @@
 
 use pontoon_bind::analysis::walk::is_volatile;
 use pontoon_bind::tree::{AggCall, Column, Expr, Rel, SortKey};
+use pontoon_types::registry::Meaning;
 use pontoon_types::{Datum, Oid, PgType};
 
 use crate::free;
@@ -12,12 +13,12 @@ fn order_of(call: &AggCall) -> Option<SortKey> {
     let [arg] = call.args.as_slice() else {
         return None;
     };
-    let descending = call.function.name == "max";
+    let descending = call.function.meaning() == Meaning::Max;
     let is_plain = call.filter.is_none()
         && !is_volatile(arg)
         && !arg.has_subquery()
         && !arg.ty().oid.is_record();
-    (is_plain && (descending || call.function.name == "min")).then(|| SortKey {
+    (is_plain && (descending || call.function.meaning() == Meaning::Min)).then(|| SortKey {
         expr: arg.clone(),
         descending,
         nulls_first: descending,

@@ -9,46 +9,20 @@ use std::collections::BTreeSet;
 use pontoon_base::error::SqlError;
 use pontoon_base::stack::with_stack;
 use pontoon_bind::analysis::walk::is_volatile;
-use pontoon_bind::routines::user_function::as_user_call;
 use pontoon_bind::tree::{CastKind, ColId, Expr, SortKey};
 use pontoon_types::Datum;
-use pontoon_types::registry::{EvalContext, Function, Volatility};
+use pontoon_types::registry::{EvalContext, Failure, Function, Volatility};
 
 use crate::eval::{Row, holds};
 use crate::node::{Op, Plan};
 use crate::prune;
 
-/// Built-in functions that return a result for all arguments, besides comparisons.
-const TOTAL_FUNCTIONS: [&str; 12] = [
-    "btrim",
-    "cardinality",
-    "char_length",
-    "json_typeof",
-    "jsonb_contains",
-    "jsonb_exists",
-    "jsonb_object_field",
-    "jsonb_object_field_text",
-    "jsonb_typeof",
-    "lower",
-    "starts_with",
-    "upper",
-];
-/// Those that can fail only for their pattern.
-const MATCHING_FUNCTIONS: [&str; 8] = [
-    "texticlike",
-    "texticnlike",
-    "texticregexeq",
-    "texticregexne",
-    "textlike",
-    "textnlike",
-    "textregexeq",
-    "textregexne",
-];
-
 fn is_total(function: &Function, args: &[Expr]) -> bool {
-    TOTAL_FUNCTIONS.contains(&function.name)
-        || (function.name == "length" && args.len() == 1)
-        || (MATCHING_FUNCTIONS.contains(&function.name) && matches!(args, [_, Expr::Const(..)]))
+    match function.properties.failure {
+        Failure::Never => true,
+        Failure::ForPattern => matches!(args, [_, Expr::Const(..)]),
+        Failure::Possible => false,
+    }
 }
 
 /// Whether an expression has no effect, and a result for every row.
@@ -62,7 +36,9 @@ pub(crate) fn cannot_fail(expr: &Expr) -> bool {
         } => comparison.is_some() || is_total(function, args),
         Expr::ArrayCompare { comparison, .. } => comparison.is_some(),
         Expr::Cast { kind, .. } => matches!(kind, CastKind::Binary | CastKind::Collate(_)),
-        Expr::Array { .. } | Expr::Subscript { .. } | Expr::Subquery(_) => false,
+        Expr::Array { .. } | Expr::Subscript { .. } | Expr::Subquery(_) | Expr::UserCall { .. } => {
+            false
+        }
         _ => true,
     };
     with_stack(|| expr.for_each_child(&mut |child| holds = holds && cannot_fail(child)));
@@ -76,11 +52,9 @@ fn is_builtin(expr: &Expr) -> bool {
             || matches!(kind, CastKind::Array(element) if checks_domain(element))
     }
     let mut holds = match expr {
-        Expr::Call { function, args, .. } => {
-            function.volatility != Volatility::Volatile && as_user_call(function, args).is_none()
-        }
+        Expr::Call { function, .. } => function.volatility != Volatility::Volatile,
         Expr::Cast { kind, .. } => !checks_domain(kind),
-        Expr::Subquery(_) => false,
+        Expr::Subquery(_) | Expr::UserCall { .. } => false,
         _ => true,
     };
     with_stack(|| expr.for_each_child(&mut |child| holds = holds && is_builtin(child)));

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use pontoon_base::stack::with_stack;
-use pontoon_bind::routines::user_function::as_user_call;
 use pontoon_bind::tree::{CastKind, ColId, Expr, JoinKind, Rel, SubqueryKind};
 
 use crate::free;
@@ -16,7 +15,6 @@ fn is_null(expr: &Expr, padded: &BTreeSet<ColId>) -> bool {
         Expr::Call { function, args, .. } => {
             function.strict
                 && function.variadic.is_none()
-                && as_user_call(function, args).is_none()
                 && args.iter().any(|arg| is_null(arg, padded))
         }
         Expr::Cast {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
+use pontoon_bind::analysis::walk::is_volatile;
 use pontoon_bind::definitions::stored::check_calls;
 use pontoon_catalog::desc::{ColumnDesc, Relation, TableDesc};
 use pontoon_catalog::names;
@@ -16,7 +17,6 @@ use super::alter_column::cast_for_rewrite;
 use super::rewrite::ColumnSource;
 use crate::ddl::execute::Ddl;
 use crate::ddl::tables::constraint::{PRIMARY_INDEX_ID, contains_nulls};
-use crate::ddl::tables::expression::is_volatile;
 
 /// Position of the column of that name in `table.columns`; `42703` if there is none or it is dropped.
 pub(crate) fn column(table: &TableDesc, name: &Ident) -> Result<usize, SqlError> {

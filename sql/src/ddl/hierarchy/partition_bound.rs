@@ -1,9 +1,12 @@
 //! Binds PARTITION BY and FOR VALUES, and checks a new bound against those of the other partitions.
 
 use pontoon_base::error::{SqlError, SqlState};
+use pontoon_bind::analysis::walk::every_node_mut;
+use pontoon_bind::definitions::stored::StoredKind;
 use pontoon_bind::expressions::collation::is_collatable;
 use pontoon_bind::syntax::output_name::of_index_key;
 use pontoon_bind::tree::Expr;
+use pontoon_bind::tree::{CastKind, Derivation, Expr as BoundExpr};
 use pontoon_bind::{Assignee, BindContext, position_of};
 use pontoon_catalog::desc::{IndexColumn, TableDesc};
 use pontoon_catalog::relations::index::KeyExpression;
@@ -222,21 +225,35 @@ impl Ddl {
     }
 
     /// Whether a key has an ICU collation, or has none of its own and is computed from a value that may.
-    fn may_order_by_icu(&self, table: &TableDesc, key: &IndexColumn) -> bool {
+    fn may_order_by_icu(
+        &mut self,
+        table: &TableDesc,
+        element: &IndexElement,
+        key: &IndexColumn,
+    ) -> Result<bool, SqlError> {
+        let collations_at = |positions| table.columns_at(positions).map(|column| column.collation);
+        let collations = match (key.collation, &key.expression) {
+            (Some(_), _) => vec![key.collation],
+            (None, Some(KeyExpression { sql, .. })) => {
+                let (_, mut bound) =
+                    self.bind_index_sql(&element.expr, StoredKind::IndexKey, table)?;
+                let mut all = Vec::from_iter(collations_at(&sql.columns));
+                every_node_mut(&mut bound, &mut |node| {
+                    if let BoundExpr::Cast {
+                        kind: CastKind::Collate(Derivation::Explicit(collation)),
+                        ..
+                    } = node
+                    {
+                        all.push(Some(*collation));
+                    }
+                });
+                all
+            }
+            (None, None) => collations_at(std::slice::from_ref(&key.column)).collect(),
+        };
         let ty = key.ty(table).map_or(Oid::INVALID, |own| own.oid);
         let is_icu = |collation| self.catalog().ordering_locale(collation, ty).is_some();
-        let has_icu = |positions| {
-            table
-                .columns_at(positions)
-                .any(|column| is_icu(column.collation))
-        };
-        match (key.collation, &key.expression) {
-            (Some(_), _) => is_icu(key.collation),
-            (None, Some(KeyExpression { sql, .. })) => {
-                has_icu(&sql.columns) || sql.text.contains(" COLLATE ")
-            }
-            (None, None) => has_icu(std::slice::from_ref(&key.column)),
-        }
+        Ok(collations.into_iter().any(is_icu))
     }
 
     fn partition_column(
@@ -263,7 +280,10 @@ impl Ddl {
             .as_ref()
             .map(|name| self.class_named(IndexMethod::Btree, name));
         key.class = self.key_class(IndexMethod::Btree, ty, class.transpose()?)?;
-        if strategy == Strategy::Range && is_collatable(ty) && self.may_order_by_icu(table, &key) {
+        if strategy == Strategy::Range
+            && is_collatable(ty)
+            && self.may_order_by_icu(table, element, &key)?
+        {
             return Err(
                 SqlError::unsupported("range partitioning by an ICU collation")
                     .with_hint("Add COLLATE \"C\" to the partition key."),

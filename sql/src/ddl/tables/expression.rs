@@ -12,36 +12,14 @@ use pontoon_bind::tree::{Column, Expr};
 use pontoon_bind::{BindContext, StoredKind, bind_stored_expression, canonical, default_value};
 use pontoon_catalog::desc::{CatalogSnapshot, ColumnDesc, TableDesc};
 use pontoon_catalog::relations::index::IndexSql;
-use pontoon_types::registry::{EvalContext, Volatility};
+use pontoon_catalog::stored_sql::syntax::has_syntax;
+use pontoon_types::registry::EvalContext;
 use pontoon_types::{Oid, PgType};
 use sqlparser::ast;
 
 use crate::ddl::definitions::DefinitionForm;
 use crate::ddl::execute::Ddl;
 use crate::engine::node::virtual_table;
-
-/// Whether the expression calls a volatile function.
-pub(crate) fn is_volatile(expr: &Expr) -> bool {
-    calls(expr, &|v| v == Volatility::Volatile)
-}
-
-/// Whether the expression calls a function whose volatility satisfies `wanted`.
-fn calls(expr: &Expr, wanted: &dyn Fn(Volatility) -> bool) -> bool {
-    let own = match expr {
-        Expr::Call { function, .. } => wanted(function.volatility),
-        Expr::Cast {
-            kind: pontoon_bind::tree::CastKind::Function(f),
-            ..
-        } => wanted(f.volatility),
-        _ => false,
-    };
-    if own {
-        return true;
-    }
-    let mut found = false;
-    expr.for_each_child(&mut |child| found |= calls(child, wanted));
-    found
-}
 
 /// The value that a column gets when none is given, bound: its default, or the next value of its
 /// identity sequence; `None` for NULL and for generated columns.
@@ -69,12 +47,8 @@ pub(crate) fn default_text(
     catalog: &CatalogSnapshot,
     column: &ColumnDesc,
 ) -> Result<Option<String>, SqlError> {
-    let serial = column
-        .default
-        .as_ref()
-        .is_some_and(|text| text.starts_with("nextval("));
     match column.sequence {
-        Some(sequence) if serial || column.identity.is_some() => {
+        Some(sequence) if column.takes_own_sequence() => {
             match catalog.sequences.contains_key(&sequence) {
                 true => Ok(Some(serial_default(sequence))),
                 false => Err(SqlError::internal("a column without its sequence")),
@@ -132,7 +106,7 @@ impl Ddl {
         // When an earlier release renames the column `days`, it replaces both words of `days => days`.
         if self.stored_form() == DefinitionForm::Names
             && kind != StoredKind::DomainCheck
-            && text.contains(" => ")
+            && has_syntax(&text, "=>")
         {
             text = without_spellings(&cx, &bound, columns)?;
         }

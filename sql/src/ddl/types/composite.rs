@@ -12,6 +12,7 @@ use pontoon_bind::resolve_with_domain;
 use pontoon_catalog::desc::{ColumnDesc, IndexDesc, Relation, RelationKind, TableDesc};
 use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_catalog::stored_sql::column_reference::columns_in;
+use pontoon_catalog::stored_sql::syntax::has_syntax;
 use pontoon_catalog::types::domain::TypeDependencies;
 use pontoon_catalog::types::type_scope::builds_value_of;
 use pontoon_parse::ddl::user_type::{AlterAttribute, AlterType, AttributeDef};
@@ -330,7 +331,7 @@ impl Ddl {
                         && lower.contains(&format!(".{}", lost.name.to_lowercase()))
             };
             if lost.iter().any(names)
-                || is_reshaped && (lower.contains(").*") || builds_value_of(text, holders))
+                || is_reshaped && (has_syntax(text, ").*") || builds_value_of(text, holders))
             {
                 let what = format!(
                     "a change of type \"{}\" on which an expression of \"{user}\" depends",

@@ -14,6 +14,7 @@ use pontoon_bind::tree::{ColId, Column, Derivation};
 use pontoon_bind::{StoredKind, resolve_with_domain, type_named};
 use pontoon_catalog::desc::{RelationKind, TableDesc};
 use pontoon_catalog::names;
+use pontoon_catalog::stored_sql::syntax::has_syntax;
 use pontoon_catalog::types::domain::TypeDependencies;
 use pontoon_parse::ddl::domain::AlterDomain;
 use pontoon_parse::statement::{ColumnDef, Constraint, ConstraintKind, Name};
@@ -162,7 +163,7 @@ impl Ddl {
     ) -> Result<Option<String>, SqlError> {
         let (text, _) = self.bind_default(default, name, base)?;
         // An earlier release follows a renamed or dropped relation only in the defaults of columns.
-        if self.stored_form() == DefinitionForm::Names && text.contains("'::regclass") {
+        if self.stored_form() == DefinitionForm::Names && has_syntax(&text, "::regclass") {
             return Err(SqlError::unsupported(
                 "a relation in the default of a domain during an upgrade",
             )

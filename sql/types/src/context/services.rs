@@ -16,7 +16,7 @@ use crate::context::job::{JobProgress, JobRecord};
 use crate::context::statistics::{StatementConflicts, StatementFilter, StatementStatistics};
 use crate::context::stored::{DroppedTable, StoredObject};
 use crate::datum::Datum;
-use crate::defined::user_function::TriggerCall;
+use crate::defined::user_function::{TriggerCall, UserCallee};
 use crate::oid::Oid;
 
 /// The optional concerns of a context.
@@ -196,8 +196,8 @@ pub trait ClusterAccess: Send + Sync {
 
 /// Runs user-defined functions and the constraints of domains.
 pub trait UserCode: Send + Sync {
-    /// Runs a user-defined function for the arguments of an internal call. Returns its value, or one for each row.
-    fn call_function(&self, args: &[Datum]) -> Result<Vec<Datum>, SqlError>;
+    /// Runs a user-defined function. Returns its value, or one for each row.
+    fn call_function(&self, callee: &UserCallee, args: &[Datum]) -> Result<Vec<Datum>, SqlError>;
     /// Runs a trigger function. Returns its row, or NULL.
     fn call_trigger(&self, call: &TriggerCall<'_>) -> Result<Datum, SqlError>;
     /// How many trigger functions enclose the statement.

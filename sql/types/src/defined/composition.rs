@@ -5,7 +5,7 @@ use pontoon_base::error::SqlError;
 use serde::{Deserialize, Serialize};
 
 use super::text_search::{DictionaryDesc, Mapping};
-use super::user_function::{CallSignature, FunctionDesc};
+use super::user_function::{CallSignature, CalleeKind, FunctionDesc, UserCallee};
 use crate::call::call;
 use crate::datum::Datum;
 use crate::oid::Oid;
@@ -192,8 +192,8 @@ pub enum Component {
     BuiltIn(&'static Function, Oid),
     /// A user-defined function.
     Defined {
-        /// Its [`CallSignature`].
-        signature: Datum,
+        /// The function.
+        callee: UserCallee,
         /// Whether a NULL argument makes the result NULL.
         is_strict: bool,
     },
@@ -210,11 +210,15 @@ impl Component {
     ) -> Result<Self, SqlError> {
         match (cx.types().user_function(oid), registry().function(oid)) {
             (Some(own), _) => Ok(Self::Defined {
-                signature: CallSignature {
-                    collation,
-                    ..own.signature_for(inputs, result)
-                }
-                .to_datum(),
+                callee: UserCallee {
+                    name: own.name.clone(),
+                    kind: CalleeKind::Scalar,
+                    volatility: own.declared_volatility(),
+                    signature: CallSignature {
+                        collation,
+                        ..own.signature_for(inputs, result)
+                    },
+                },
                 is_strict: own.is_strict,
             }),
             (_, Some(own)) => Ok(Self::BuiltIn(
@@ -242,14 +246,7 @@ impl Component {
                 args.extend(function.has_type_argument().then_some(Datum::Oid(*first)));
                 call(function, &args, cx)
             }
-            Self::Defined { signature, .. } => {
-                args.splice(..0, [Datum::Null, signature.clone()]);
-                Ok(cx
-                    .user_code()?
-                    .call_function(&args)?
-                    .pop()
-                    .unwrap_or_default())
-            }
+            Self::Defined { callee, .. } => callee.value(&args, cx),
         }
     }
 }

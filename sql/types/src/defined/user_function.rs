@@ -1,9 +1,11 @@
-//! [`FunctionDesc`]: a user-defined function. [`CallSignature`]: its types in one call.
+//! [`FunctionDesc`]: a user-defined function. [`UserCallee`]: that function, with its types, in one call.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use pontoon_base::error::SqlError;
 use pontoon_base::keywords::quoted;
+use pontoon_base::memory_limit;
 use pontoon_base::parameter_mode::ParameterMode;
 use serde::{Deserialize, Serialize};
 
@@ -11,10 +13,10 @@ use super::composition::Composition;
 use super::text_search::SearchObject;
 use super::user::UserTypes;
 use crate::acl::Grants;
-use crate::body::array_of;
 use crate::datum::Datum;
 use crate::format_type::without_typmod;
 use crate::oid::Oid;
+use crate::registry::{Effect, EvalContext, Volatility};
 
 /// The COST of a function that declares none.
 pub const DEFAULT_COST: f32 = 100.0;
@@ -38,7 +40,7 @@ pub struct Parameter<'a> {
 }
 
 /// The types of a function in one call, none of them polymorphic.
-#[derive(Default)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub struct CallSignature {
     pub function: Oid,
     pub result: Oid,
@@ -49,38 +51,59 @@ pub struct CallSignature {
     pub collation: Option<Oid>,
 }
 
-impl CallSignature {
-    pub fn to_datum(&self) -> Datum {
-        let all = [&self.function, &self.result]
-            .into_iter()
-            .chain(&self.inputs)
-            .chain(&self.columns);
-        // A NULL ends the types.
-        let collation = self
-            .collation
-            .into_iter()
-            .flat_map(|own| [Datum::Null, Datum::Oid(own)]);
-        array_of(Oid::OID, all.copied().map(Datum::Oid).chain(collation))
+/// What a call of a user's code produces.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CalleeKind {
+    /// One value. A procedure gives the row of its output parameters.
+    Scalar,
+    /// One value. With a third argument, which is true for ALL, the second is the array of ANY or ALL.
+    Operator,
+    /// Any number of rows.
+    Set,
+    /// One value for a group of rows. The only column of the signature is the type of the state.
+    Aggregate,
+    /// Nothing: DO, with its body.
+    Block(String),
+}
+
+/// The user-defined function of a bound call.
+#[derive(Debug)]
+pub struct UserCallee {
+    /// Its unqualified name when the call was bound.
+    pub name: String,
+    pub kind: CalleeKind,
+    /// As declared. Even an immutable one needs the session to run.
+    pub volatility: Volatility,
+    pub signature: CallSignature,
+}
+
+/// A rename changes no call.
+impl PartialEq for UserCallee {
+    fn eq(&self, other: &Self) -> bool {
+        self.signature == other.signature && self.kind == other.kind
+    }
+}
+
+impl UserCallee {
+    /// Whether the order of its calls among others matters.
+    pub fn effect(&self) -> Effect {
+        match self.volatility {
+            Volatility::Immutable => Effect::None,
+            Volatility::Stable => Effect::Observes,
+            Volatility::Volatile => Effect::Changes,
+        }
     }
 
-    pub fn from_datum(array: &Datum, inputs: usize) -> Option<Self> {
-        let mut all = array.elements().iter().map_while(|item| {
-            if let Datum::Oid(oid) = item {
-                Some(*oid)
-            } else {
-                None
-            }
-        });
-        Some(Self {
-            function: all.next()?,
-            result: all.next()?,
-            inputs: all.by_ref().take(inputs).collect(),
-            columns: all.collect(),
-            collation: match array.elements() {
-                [.., Datum::Null, Datum::Oid(own)] => Some(*own),
-                _ => None,
-            },
-        })
+    /// Runs a function that returns a set, and gives a value for each row.
+    pub fn rows(&self, args: &[Datum], cx: &dyn EvalContext) -> Result<Vec<Datum>, SqlError> {
+        cx.user_code()?.call_function(self, args)
+    }
+
+    /// Runs a function that returns one value.
+    pub fn value(&self, args: &[Datum], cx: &dyn EvalContext) -> Result<Datum, SqlError> {
+        let value = self.rows(args, cx)?.pop().unwrap_or_default();
+        memory_limit::track_allocation(value.estimated_memory())?;
+        Ok(value)
     }
 }
 
@@ -161,6 +184,11 @@ impl FunctionDesc {
             language: Language::Plpgsql,
             ..Self::default()
         }
+    }
+
+    /// provolatile of the function itself.
+    pub fn declared_volatility(&self) -> Volatility {
+        Volatility::of_letter(self.volatility)
     }
 
     /// The types of its parameters and its result.

@@ -8,7 +8,7 @@ use pontoon_parse::forms::NamedOperator;
 use pontoon_parse::lexer::lex_beginning;
 use pontoon_parse::{Clauses, Exclusion, NodeId, SyntaxNode};
 use pontoon_types::defined::catalog_text;
-use pontoon_types::registry::FunctionBody;
+use pontoon_types::defined::user_function::CalleeKind;
 use pontoon_types::{Datum, PgType};
 use sqlparser::ast::{
     Expr as Ast, Function, FunctionArguments, Ident, OrderByExpr, Query, WindowFrameBound,
@@ -23,10 +23,10 @@ use crate::definitions::spelling::{Spelling, named_values};
 use crate::definitions::view_text::table_of;
 use crate::expressions::call::{CallParts, split_among};
 use crate::expressions::expr::row_items;
-use crate::routines::user_function::{as_user_call, is_user_call};
+use crate::routines::user_function::stored_name_of;
 use crate::scope::names::Level;
 use crate::syntax::position::strip_parens;
-use crate::tree::{CastKind, ColId, Expr};
+use crate::tree::{Callee, CastKind, ColId, Expr};
 
 /// A line break of the layout, unlike one in a string constant. No SQL text has a NUL.
 pub(super) const BREAK: &str = "\0";
@@ -111,11 +111,7 @@ impl QueryPrinter<'_> {
                     },
                 ) if !self.layout.row_types.is_empty() => None,
                 (_, Expr::Column(..) | Expr::Row(_, Some(_))) => None,
-                (_, Expr::Call { function, .. })
-                    if function.name.starts_with("pontoon") && !is_user_call(function.name) =>
-                {
-                    None
-                }
+                (_, Expr::Call { function, .. }) if function.properties.is_internal => None,
                 _ => return None,
             };
             let placeholder = part.map(|part| {
@@ -279,7 +275,7 @@ impl QueryPrinter<'_> {
         for (condition, result) in whens {
             let condition = match (operand, condition) {
                 (None, condition) => condition,
-                (Some(_), Expr::Call { args, .. }) => args.last()?,
+                (Some(_), Expr::Call { args, .. } | Expr::UserCall { args, .. }) => args.last()?,
                 _ => return None,
             };
             add(&format!("{BREAK}            WHEN "), condition)?;
@@ -315,11 +311,13 @@ impl QueryPrinter<'_> {
             ("pg_typeof" | "pg_collation_for", _) => return None,
             ("grouping", _) => format!("GROUPING({})", self.list(parts.args)?),
             ("nullif", Expr::Case { whens, .. }) => match &whens.first()?.0 {
-                Expr::Call { args, .. } => format!("NULLIF({})", self.arguments(args)?),
+                Expr::Call { args, .. } | Expr::UserCall { args, .. } => {
+                    format!("NULLIF({})", self.arguments(args)?)
+                }
                 _ => return None,
             },
             (_, Expr::Column(id, _)) => self.collected_call(&parts, *id, level)?,
-            (_, Expr::Call { .. })
+            (_, Expr::Call { .. } | Expr::UserCall { .. })
                 if has_row(&parts) && parts.names.is_empty() && !parts.variadic =>
             {
                 format!("{}({})", qualified(&call.name), self.list(parts.args)?)
@@ -344,29 +342,32 @@ impl QueryPrinter<'_> {
         let aggregates = collected
             .aggregates
             .iter()
-            .map(|(call, column)| (call.function, &call.args, column));
+            .map(|(call, column)| (&call.function, &call.args, column));
         let windows = collected
             .windows
             .iter()
-            .map(|(call, column)| (call.function, &call.args, column));
+            .map(|(call, column)| (&call.function, &call.args, column));
         let sets = collected
             .set_calls
             .iter()
-            .map(|(function, args, column)| (*function, args, column));
+            .map(|(function, args, column)| (function, args, column));
         let (function, args, _) = aggregates
             .chain(windows)
             .chain(sets)
             .find(|(.., column)| column.id == id)?;
-        let (mut out, args) = match as_user_call(function, args) {
-            Some(_) if has_row(parts) => return None,
-            Some((name, args)) if matches!(function.body, FunctionBody::Aggregate(_)) => {
-                (name.to_owned(), args)
+        let mut out = match function {
+            Callee::User(_) if has_row(parts) => return None,
+            Callee::User(callee) if callee.kind == CalleeKind::Aggregate => stored_name_of(callee),
+            Callee::User(callee) => {
+                return Some(format!(
+                    "{}({})",
+                    stored_name_of(callee),
+                    self.arguments(args)?
+                ));
             }
-            Some((name, args)) => return Some(format!("{name}({})", self.arguments(args)?)),
-            None => (
-                catalog_text::built_in_name(function.oid, identifier(function.name)),
-                args.as_slice(),
-            ),
+            Callee::BuiltIn(function) => {
+                catalog_text::built_in_name(function.oid, identifier(function.name))
+            }
         };
         out.push_str(if parts.distinct { "(DISTINCT " } else { "(" });
         append(
@@ -424,7 +425,9 @@ impl QueryPrinter<'_> {
             (Ast::Function(_), _) if !self.layout.is_pretty && text.starts_with("GROUPING(") => {
                 text
             }
-            (Ast::Function(_), Expr::Call { .. } | Expr::Column(..)) => format!("({text})"),
+            (Ast::Function(_), Expr::Call { .. } | Expr::UserCall { .. } | Expr::Column(..)) => {
+                format!("({text})")
+            }
             _ if self.layout.is_pretty => format!("({text})"),
             _ => text,
         })

@@ -285,6 +285,7 @@ pub(crate) fn outline(rel: &Rel) -> Vec<(PgType, String)> {
             Expr::Call { function, .. } | Expr::ArrayCompare { function, .. } => {
                 function.name.to_owned()
             }
+            Expr::UserCall { callee, .. } => format!("{:?}", callee.signature),
             Expr::Const(value, _) => format!("{value:?}"),
             Expr::Column(id, _) => {
                 let next = columns.borrow().len();

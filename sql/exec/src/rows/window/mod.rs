@@ -19,7 +19,7 @@ use pontoon_types::Datum;
 use pontoon_types::registry::FunctionBody;
 
 use super::Values;
-use super::aggregate::{aggregate_impl, initial_state};
+use super::aggregate::{initial_state, skips_nulls};
 use super::env::{Env, Slots};
 use super::executor::{Executor, Subqueries};
 use frame::Frames;
@@ -210,9 +210,9 @@ impl Executor {
         frame: Option<&Frame>,
         out: &mut PagedList<Datum>,
     ) -> Result<(), SqlError> {
-        match &call.function.body {
+        match call.function.built_in().map(|function| &function.body) {
             _ if partition.len() == 0 => Ok(()),
-            FunctionBody::Window { native } => {
+            Some(FunctionBody::Window { native }) => {
                 self.ranking(native, call, partition, frame, out).await
             }
             _ => self.framed_aggregate(call, partition, frame, out).await,
@@ -227,8 +227,8 @@ impl Executor {
         out: &mut PagedList<Datum>,
     ) -> Result<(), SqlError> {
         let cx = self.cx.eval.as_ref();
-        let aggregate = aggregate_impl(call.function)?;
-        let start = || initial_state(call.function, &call.args, &self.cx.eval);
+        let is_strict = skips_nulls(&call.function);
+        let start = || initial_state(&call.function, &call.args, &self.cx.eval);
         let mut state = start()?;
         let mut covered = 0..0;
         let mut last: Option<(Range<usize>, Datum)> = None;
@@ -254,7 +254,7 @@ impl Executor {
                     self.pause().await?;
                 }
                 if let Some(values) = partition.args_at(i)?
-                    && !(aggregate.strict && values.iter().any(Datum::is_null))
+                    && !(is_strict && values.iter().any(Datum::is_null))
                 {
                     state.update(values)?;
                 }

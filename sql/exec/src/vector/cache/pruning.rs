@@ -19,7 +19,6 @@ use datafusion::physical_optimizer::pruning::{PruningPredicate, PruningPredicate
 use parquet::arrow::arrow_reader::statistics::StatisticsConverter;
 use pontoon_base::stack::with_stack;
 use pontoon_bind::analysis::walk::is_volatile;
-use pontoon_bind::routines::user_function::is_user_call;
 use pontoon_bind::tree::{CastKind, Expr};
 use pontoon_plan::cost::comparison_of;
 use pontoon_plan::eval::{NoRow, eval};
@@ -211,13 +210,12 @@ fn compared(
 fn is_constant(expr: &Expr) -> bool {
     let mut holds = match expr {
         Expr::Const(..) | Expr::Param(..) => true,
-        Expr::Call { function, .. }
-        | Expr::Cast {
-            kind: CastKind::Function(function),
-            ..
-        } => !is_user_call(function.name),
+        Expr::Call { .. } => true,
         Expr::Cast { kind, .. } => {
-            matches!(kind, CastKind::Binary | CastKind::InOut | CastKind::Typmod)
+            matches!(
+                kind,
+                CastKind::Function(_) | CastKind::Binary | CastKind::InOut | CastKind::Typmod
+            )
         }
         _ => false,
     };

@@ -15,6 +15,7 @@ use futures::StreamExt;
 use futures::stream::try_unfold;
 use pontoon_base::error::SqlError;
 use pontoon_bind::tree::Column;
+use pontoon_plan::node::Engine;
 use pontoon_plan::node::{Op, Plan};
 use pontoon_types::Datum;
 use pontoon_types::arrow::build_array;
@@ -45,13 +46,14 @@ impl Input {
     pub(crate) fn replacing(input: &mut Plan, exec: Operator) -> Self {
         let cte = NEXT_INPUT.fetch_add(1, Ordering::Relaxed) | 0x8000_0000;
         let positions = (0..input.columns.len()).collect();
-        (input.op, input.id) = (
+        (input.op, input.id, input.engine) = (
             Op::CteRef {
                 cte,
                 positions,
                 is_batched: false,
             },
             0,
+            Engine::Rows,
         );
         Self {
             cte,

@@ -29,7 +29,7 @@ pub(crate) fn by_states(
     cx: &Arc<dyn EvalContext>,
 ) -> Arc<AggregateUDF> {
     Arc::new(AggregateUDF::from(StateAggregate {
-        name: format!("pg_{}", call.function.name),
+        name: format!("pg_{}", call.function.name()),
         body,
         types: call.args.iter().map(Expr::ty).collect(),
         result: call.ty.oid,

@@ -56,7 +56,7 @@ impl Window {
         let passed = Vec::from_iter(input.schema().fields().iter().take(self.width).cloned());
         let results = self.calls.iter().map(|own| {
             Arc::new(Field::new(
-                own.call.function.name,
+                own.call.function.name(),
                 arrow_type(own.call.ty.oid),
                 true,
             ))

@@ -8,7 +8,6 @@ use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::{Aggregate, AggregateUDF, Expr as DfExpr, LogicalPlan, lit};
 use pontoon_base::error::SqlError;
 use pontoon_bind::analysis::walk::is_volatile;
-use pontoon_bind::routines::user_function::is_user_call;
 use pontoon_bind::tree::{AggCall, Column, Expr};
 use pontoon_plan::node::{Op, Plan};
 use pontoon_types::registry::FunctionBody;
@@ -214,14 +213,11 @@ impl Translator<'_> {
     }
 
     fn function(&self, call: &AggCall) -> Option<Function> {
-        let FunctionBody::Aggregate(body) = &call.function.body else {
+        let FunctionBody::Aggregate(body) = &call.function.built_in()?.body else {
             return None;
         };
         // Such a state is a list of its rows.
-        if !call.order.is_empty()
-            || body.partial == [Oid::RECORD_ARRAY]
-            || is_user_call(call.function.name)
-        {
+        if !call.order.is_empty() || body.partial == [Oid::RECORD_ARRAY] {
             return None;
         }
         let ty = call.args.first().map(Expr::ty);

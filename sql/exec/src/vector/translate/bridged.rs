@@ -1,6 +1,7 @@
 //! Translates the operators that the row engine runs: whole subplans, or one operator over DataFusion's batches.
 
 use pontoon_base::error::SqlError;
+use pontoon_plan::node::Engine;
 use pontoon_plan::node::Plan;
 use pontoon_plan::prune::children_mut;
 
@@ -51,6 +52,7 @@ impl Translator<'_> {
         // Its batches are measured, not its runs.
         let mut copy = Plan {
             id: 0,
+            engine: Engine::Rows,
             ..plan.clone()
         };
         let inputs = children_mut(&mut copy)

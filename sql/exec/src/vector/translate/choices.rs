@@ -9,7 +9,6 @@ use pontoon_plan::node::Plan;
 
 use super::descent::Translator;
 use crate::measure::Measurements;
-use crate::query::runs_on_datafusion;
 use crate::vector::operators::boundary::BoundaryExec;
 use crate::vector::operators::join::JoinExec;
 use crate::vector::operators::table::KvScanExec;
@@ -69,10 +68,7 @@ impl Translator<'_> {
     /// In a dry run, plans the subqueries that DataFusion would run.
     pub(super) async fn explain_subplans(&self, plan: &Plan) -> Result<(), SqlError> {
         for subplan in plan.subplans.iter().filter(|own| {
-            self.is_dry
-                && own.free.is_empty()
-                && !own.is_volatile
-                && runs_on_datafusion(&own.plan, &self.executor.cx)
+            self.is_dry && own.free.is_empty() && !own.is_volatile && own.plan.starts_datafusion()
         }) {
             Translator::new(&self.executor, &subplan.plan, true)
                 .whole(&subplan.plan.columns)

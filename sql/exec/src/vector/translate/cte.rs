@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures::{FutureExt, StreamExt, TryFutureExt};
 use pontoon_base::error::SqlError;
+use pontoon_plan::node::Engine;
 use pontoon_plan::node::{Op, Plan};
 
 use super::descent::{Order, Translator, on_ample_stack, unexpected};
@@ -38,6 +39,7 @@ impl Translator<'_> {
                 let mut without_body = Plan {
                     columns: Vec::new(),
                     id: 0,
+                    engine: Engine::Rows,
                     ..plan.clone()
                 };
                 if let Op::With { body, .. } = &mut without_body.op {
@@ -50,8 +52,7 @@ impl Translator<'_> {
     }
 
     async fn define(&self, cte: u32, query: &Plan) -> Result<(), SqlError> {
-        let is_deferred =
-            crate::query::is_worth_vectorizing(query) && self.executor.may_defer_cte();
+        let is_deferred = query.is_vectorized() && self.executor.may_defer_cte();
         let own = self.executor.for_cte(is_deferred);
         let operator = Translator::new(&own, query, self.is_dry)
             .whole(&query.columns)

@@ -14,7 +14,6 @@ use pontoon_bind::tree::{Column, Expr};
 use pontoon_plan::node::{Op, Plan};
 
 use super::relation::Relation;
-use crate::query::is_worth_vectorizing;
 use crate::rows::Executor;
 use crate::stages::StageInput;
 use crate::vector::evaluate::as_column;
@@ -97,7 +96,7 @@ impl<'p> Translator<'p> {
     ) -> BoxFuture<'a, Result<Relation, SqlError>> {
         on_ample_stack(async move {
             self.executor.cx.eval.check_cancelled()?;
-            if !is_worth_vectorizing(plan) {
+            if !plan.is_vectorized() {
                 return self.on_row_engine(plan);
             }
             self.executor.register_subplans(plan);

@@ -2,8 +2,7 @@
 
 use pontoon_base::stack::with_stack;
 use pontoon_bind::analysis::walk::is_volatile;
-use pontoon_bind::routines::user_function::is_user_call;
-use pontoon_bind::tree::{CastKind, Expr};
+use pontoon_bind::tree::{Callee, CastKind, Expr};
 use pontoon_plan::node::{Access, Op, Plan, SpanPart, TableScan};
 use pontoon_plan::prune::{children, for_each_expr};
 use pontoon_types::registry::{Function, Volatility};
@@ -88,10 +87,10 @@ pub(super) fn has_effects(plan: &Plan) -> bool {
 /// Whether no function of a plan changes the session or runs statements in it, which only one thread may do.
 pub(crate) fn is_parallel_safe(plan: &Plan) -> bool {
     let mut is_safe = match &plan.op {
-        Op::Function { function, .. } => is_safe_function(function),
-        Op::ProjectSet { sets, .. } => sets.iter().all(|(function, _)| is_safe_function(function)),
-        Op::Aggregate { calls, .. } => calls.iter().all(|call| is_safe_function(call.function)),
-        Op::Window { calls, .. } => calls.iter().all(|call| is_safe_function(call.function)),
+        Op::Function { function, .. } => is_safe_callee(function),
+        Op::ProjectSet { sets, .. } => sets.iter().all(|(function, _)| is_safe_callee(function)),
+        Op::Aggregate { calls, .. } => calls.iter().all(|call| is_safe_callee(&call.function)),
+        Op::Window { calls, .. } => calls.iter().all(|call| is_safe_callee(&call.function)),
         Op::Lookup { hashed, .. } => with_stack(|| is_parallel_safe(&hashed.all)),
         Op::Lock { .. } => false,
         _ => true,
@@ -109,6 +108,7 @@ pub(crate) fn is_safe_expr(expr: &Expr) -> bool {
         Expr::Call { function, .. } | Expr::ArrayCompare { function, .. } => {
             is_safe_function(function)
         }
+        Expr::UserCall { .. } => false,
         Expr::Cast { kind, .. } => is_safe_cast(kind),
         _ => true,
     };
@@ -130,8 +130,10 @@ fn is_safe_cast(kind: &CastKind) -> bool {
     }
 }
 
+fn is_safe_callee(callee: &Callee) -> bool {
+    callee.built_in().is_some_and(is_safe_function)
+}
+
 fn is_safe_function(function: &Function) -> bool {
-    function.volatility != Volatility::Volatile
-        && !is_user_call(function.name)
-        && !function.name.contains("_to_xml")
+    function.volatility != Volatility::Volatile && !function.properties.runs_statements
 }

@@ -139,7 +139,7 @@ impl Translator<'_> {
             Op::Sort {
                 input: sorted,
                 keys,
-            } if crate::query::is_worth_vectorizing(input) => {
+            } if input.is_vectorized() => {
                 self.sort(
                     input,
                     self.first_rows(sorted, keys, wanted, Order::Any).await?,
@@ -166,7 +166,7 @@ impl Translator<'_> {
         wanted: Option<u64>,
         order: Order,
     ) -> Result<Relation, SqlError> {
-        if let Some(limit) = wanted.filter(|_| crate::query::is_worth_vectorizing(plan))
+        if let Some(limit) = wanted.filter(|_| plan.is_vectorized())
             && let Some(gathered) = self
                 .distributed(
                     plan,

@@ -7,7 +7,7 @@ use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
 use pontoon_catalog::store::uncommitted::unique_version;
 use pontoon_catalog::table::key;
 use pontoon_exec::ExecContext;
-use pontoon_exec::write::{ByPosition, RowChange, apply, check_row, rows_per_batch};
+use pontoon_exec::write::{ByPosition, RowChange, RowRules, apply, rows_per_batch};
 use pontoon_kv::{Key, ScanOptions, Span, Txn};
 use pontoon_plan::eval::eval;
 use pontoon_types::{Datum, typmod};
@@ -97,9 +97,9 @@ impl<'a> TableCopy<'a> {
     ) -> Result<(), SqlError> {
         let as_owner = cx.acting_as(table.owner);
         let inserting = async {
-            let checks = cx.node_resources.checks(&self.staged, cx)?;
+            let rules = RowRules::of(&self.staged, cx)?;
             for row in &rows {
-                check_row(&self.staged, &checks, row, cx)?;
+                rules.check(None, row, cx)?;
             }
             let changes = Vec::from_iter(rows.into_iter().map(RowChange::insert));
             for batch in changes.chunks(rows_per_batch(table)) {

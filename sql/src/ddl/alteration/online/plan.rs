@@ -7,22 +7,21 @@ use std::sync::Arc;
 
 use pontoon_base::error::SqlError;
 use pontoon_base::stack::with_stack;
+use pontoon_bind::analysis::walk::is_volatile;
 use pontoon_bind::bind_stored_expression;
 use pontoon_bind::definitions::stored::{check_calls, table_columns};
-use pontoon_bind::routines::user_function::as_user_call;
 use pontoon_bind::tree::Expr;
 use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
 use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_catalog::table::key;
-use pontoon_catalog::types::function::functions_in;
 use pontoon_kv::{ScanOptions, Txn, TxnOptions};
 use pontoon_parse::statement::{AlterAction, AlterTable, SchemaChange};
 use pontoon_types::Oid;
+use pontoon_types::registry::Volatility;
 
 use crate::ddl::alteration::alter_passes::{ColumnChanges, Pass};
 use crate::ddl::alteration::rewrite::ColumnSource;
 use crate::ddl::execute::Ddl;
-use crate::ddl::tables::expression::is_volatile;
 use crate::engine::run::Runner;
 
 /// Fewer rows, of fewer bytes, are copied under the lock: that takes no longer than the last round of a job.
@@ -85,17 +84,10 @@ fn is_integer_column(expr: &Expr, position: usize) -> bool {
 }
 
 /// Whether an expression calls a user's function that may read tables.
-fn may_read_tables(expr: &Expr, catalog: &CatalogSnapshot) -> bool {
-    let is_immutable = |(oid, _): &(Oid, _)| {
-        catalog
-            .functions
-            .get(oid)
-            .is_some_and(|own| own.volatility == 'i')
-    };
-    let mut found = matches!(expr, Expr::Call { function, args, .. }
-        if as_user_call(function, args)
-            .is_some_and(|(name, _)| !functions_in(&format!("{name}(")).first().is_some_and(is_immutable)));
-    with_stack(|| expr.for_each_child(&mut |child| found |= may_read_tables(child, catalog)));
+fn may_read_tables(expr: &Expr) -> bool {
+    let mut found =
+        matches!(expr, Expr::UserCall { callee, .. } if callee.volatility != Volatility::Immutable);
+    with_stack(|| expr.for_each_child(&mut |child| found |= may_read_tables(child)));
     found
 }
 
@@ -154,7 +146,7 @@ impl RewritePlan {
                     return Ok(None);
                 };
                 let value = bind_stored_expression(&cx.for_stored_expressions(), text, &columns)?;
-                if is_volatile(&value) || may_read_tables(&value, &base) {
+                if is_volatile(&value) || may_read_tables(&value) {
                     return Ok(None);
                 }
                 check_calls(&value, &ddl.rights())?;

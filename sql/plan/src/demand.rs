@@ -1,14 +1,15 @@
-//! Decides which operators of a plan run as a [`Pipeline`](super::pipeline::Pipeline): those between a scan or a
+//! Decides which operators of a plan run as a pipeline of the row engine: those between a scan or a
 //! volatile call and a consumer that may stop early.
 
 use pontoon_base::stack::with_stack;
 use pontoon_bind::analysis::walk::{is_volatile, reads_cte};
 use pontoon_bind::tree::{Expr, SetOp};
 use pontoon_kv::LockWait;
-use pontoon_plan::node::{JoinType, Op, Plan};
-use pontoon_plan::prune::{children, for_each_expr};
 use pontoon_types::Oid;
-use pontoon_types::registry::Volatility;
+use pontoon_types::registry::Meaning;
+
+use crate::node::{JoinType, Op, Plan};
+use crate::prune::{children, for_each_expr};
 
 /// The largest constant LIMIT that starts a pipeline. The row engine holds the result in memory.
 const LIMIT_MAX: i64 = 100_000;
@@ -16,7 +17,7 @@ const LIMIT_MAX: i64 = 100_000;
 const LONG_SERIES_ROWS_MIN: f64 = 20_000.0;
 
 /// The inputs that an operator takes one row at a time, in the order in which it reads them.
-pub(super) fn streamed_inputs(plan: &Plan) -> impl Iterator<Item = &Plan> {
+pub fn streamed_inputs(plan: &Plan) -> impl Iterator<Item = &Plan> {
     let (pair, branches): ([Option<&Plan>; 2], &[Plan]) = match &plan.op {
         Op::Project { input, .. }
         | Op::ProjectSet { input, .. }
@@ -53,16 +54,14 @@ pub(super) fn streamed_inputs(plan: &Plan) -> impl Iterator<Item = &Plan> {
 }
 
 /// Whether `test` holds for an operator whose rows reach `plan` one at a time.
-pub(super) fn any_streamed(plan: &Plan, test: &dyn Fn(&Plan) -> bool) -> bool {
+pub fn any_streamed(plan: &Plan, test: &dyn Fn(&Plan) -> bool) -> bool {
     test(plan) || streamed_inputs(plan).any(|input| with_stack(|| any_streamed(input, test)))
 }
 
 fn is_volatile_operator(plan: &Plan) -> bool {
     let mut found = match &plan.op {
-        Op::Function { function, .. } => function.volatility == Volatility::Volatile,
-        Op::ProjectSet { sets, .. } => sets
-            .iter()
-            .any(|(f, _)| f.volatility == Volatility::Volatile),
+        Op::Function { function, .. } => function.is_volatile(),
+        Op::ProjectSet { sets, .. } => sets.iter().any(|(function, _)| function.is_volatile()),
         _ => false,
     };
     for_each_expr(plan, &mut |expr| found = found || is_volatile(expr));
@@ -84,12 +83,13 @@ fn reference_count(plan: &Plan, cte: u32) -> usize {
             .sum::<usize>()
 }
 
-pub(super) fn is_reference(plan: &Plan, cte: u32) -> bool {
+/// Whether an operator reads this CTE.
+pub fn is_reference(plan: &Plan, cte: u32) -> bool {
     matches!(plan.op, Op::CteRef { cte: read, .. } if read == cte)
 }
 
 /// Whether `plan` defines a CTE whose only reader takes one row at a time, and that has volatile calls or may never end.
-pub(super) fn defines_streamed_cte(plan: &Plan) -> bool {
+pub fn defines_streamed_cte(plan: &Plan) -> bool {
     let Op::With {
         cte,
         query,
@@ -111,7 +111,7 @@ pub(super) fn defines_streamed_cte(plan: &Plan) -> bool {
 }
 
 /// Whether a consumer that takes fewer rows of a plan causes fewer volatile calls.
-pub(super) fn calls_on_demand(plan: &Plan) -> bool {
+pub fn calls_on_demand(plan: &Plan) -> bool {
     any_streamed(plan, &|own| match &own.op {
         Op::Scan(_) | Op::Sort { .. } | Op::Aggregate { .. } | Op::Window { .. } => false,
         Op::With { .. } => defines_streamed_cte(own),
@@ -125,7 +125,7 @@ pub(super) fn calls_on_demand(plan: &Plan) -> bool {
 }
 
 /// The LIMIT below a SKIP LOCKED. It counts only the rows that get their locks.
-pub(super) fn limit_of_skip_locked(plan: &Plan) -> Option<&Plan> {
+pub fn limit_of_skip_locked(plan: &Plan) -> Option<&Plan> {
     let Op::Lock { input, .. } = &plan.op else {
         return None;
     };
@@ -140,12 +140,13 @@ pub(super) fn limit_of_skip_locked(plan: &Plan) -> Option<&Plan> {
     .then_some(&**input)
 }
 
-pub(super) fn skips_locked(plan: &Plan) -> bool {
+/// Whether an operator locks rows with SKIP LOCKED.
+pub fn skips_locked(plan: &Plan) -> bool {
     matches!(&plan.op, Op::Lock { locks, .. } if locks.iter().any(|lock| lock.wait == LockWait::SkipLocked))
 }
 
 /// Whether only a pipeline can run an operator.
-pub(super) fn is_always_streamed(plan: &Plan) -> bool {
+pub fn is_always_streamed(plan: &Plan) -> bool {
     skips_locked(plan) || matches!(&plan.op, Op::Append { merge, .. } if !merge.is_empty())
 }
 
@@ -164,18 +165,18 @@ pub fn works_by_row(plan: &Plan) -> bool {
 pub fn is_long_series(plan: &Plan) -> bool {
     let is_fixed_integer = |arg: &Expr| matches!(arg, Expr::Const(_, ty) | Expr::Param(_, ty) if matches!(ty.oid, Oid::INT4 | Oid::INT8));
     plan.rows >= LONG_SERIES_ROWS_MIN
-        && matches!(&plan.op, Op::Function { function, args, ordinality: false } if function.name == "generate_series" && args.iter().all(is_fixed_integer))
+        && matches!(&plan.op, Op::Function { function, args, ordinality: false } if function.meaning() == Meaning::Series && args.iter().all(is_fixed_integer))
 }
 
 /// Whether a consumer that takes fewer rows of a plan causes fewer reads.
-pub(super) fn reads_on_demand(plan: &Plan) -> bool {
+pub fn reads_on_demand(plan: &Plan) -> bool {
     any_streamed(plan, &|own| {
         matches!(own.op, Op::Scan(_)) || is_long_series(own)
     }) || works_by_row(plan)
 }
 
 /// Whether a plan runs as a pipeline, for a consumer that does or does not stop early.
-pub(super) fn needs_pipeline(plan: &Plan, stops_early: bool) -> bool {
+pub fn needs_pipeline(plan: &Plan, stops_early: bool) -> bool {
     // These know how many rows of their input they need.
     let passes_limit = matches!(
         plan.op,
