@@ -58,7 +58,7 @@ struct Options {
     /// Run our own cases.
     #[arg(long)]
     cases: bool,
-    /// The path that the statements of our own cases, or the generated ones, are made to take.
+    /// The path that the statements of the cases, the corpus or the generator are made to take.
     #[arg(long, value_enum, default_value_t, conflicts_with_all = ["rewrite", "with"])]
     mode: Mode,
     /// Run a sample of the SQLite files.
@@ -217,8 +217,8 @@ fn has_survived(target: &mut Target) -> bool {
 fn open(options: &Options) -> Result<Target, BoxError> {
     let wait_max = Duration::from_secs(options.timeout_s);
     Ok(match connect_address(options)? {
-        None => Target::start(options.engine, wait_max)?,
-        Some(address) => Target::existing(options.engine, address),
+        None => Target::start(options.engine, wait_max, options.mode)?,
+        Some(address) => Target::existing(options.engine, address, options.mode),
     })
 }
 
@@ -295,7 +295,6 @@ fn own_cases(
     report: &mut String,
 ) -> Result<bool, BoxError> {
     let files = case_files(options)?;
-    target.mode = options.mode;
     let tally = run_cases(&options.case_dir, &files, target, &mut progress(options))?;
     for failure in tally.failures() {
         println!("  {}  {}", failure.place, shortened(&failure.sql, 100));

@@ -22,7 +22,7 @@ pub struct Target {
     /// The number of empty databases requested so far, one per test file.
     files: u64,
     restarts: u64,
-    /// The path of the statements of our own cases.
+    /// The path of the statements of the suites.
     pub mode: Mode,
     /// The replays of the servers that have been replaced.
     earlier_replays: u64,
@@ -47,8 +47,8 @@ impl Target {
     ///
     /// # Errors
     /// When it does not start.
-    pub fn start(engine: Engine, wait_max: Duration) -> Result<Self, TargetFailure> {
-        let server = Server::start(engine)?;
+    pub fn start(engine: Engine, wait_max: Duration, mode: Mode) -> Result<Self, TargetFailure> {
+        let server = mode.start(engine)?;
         let address = Address {
             wait_max,
             ..server.address()
@@ -60,13 +60,13 @@ impl Target {
             wait_max,
             files: 0,
             restarts: 0,
-            mode: Mode::Usual,
+            mode,
             earlier_replays: 0,
         })
     }
 
     /// Uses a server that is already running.
-    pub fn existing(engine: Engine, address: Address) -> Self {
+    pub fn existing(engine: Engine, address: Address, mode: Mode) -> Self {
         let wait_max = address.wait_max;
         Self {
             engine,
@@ -75,7 +75,7 @@ impl Target {
             wait_max,
             files: 0,
             restarts: 0,
-            mode: Mode::Usual,
+            mode,
             earlier_replays: 0,
         }
     }
@@ -156,7 +156,7 @@ impl Target {
         if !self.alive() {
             return None;
         }
-        Client::connect(&self.address).ok()
+        Client::connect_with(&self.address, self.mode.settings()).ok()
     }
 
     /// Whether the server is running, as far as the runner can detect.
@@ -184,7 +184,7 @@ impl Target {
         }
         self.earlier_replays = self.replays();
         self.server = None;
-        let server = Server::start(self.engine)?;
+        let server = self.mode.start(self.engine)?;
         self.address = Address {
             wait_max: self.wait_max,
             ..server.address()
@@ -211,7 +211,7 @@ impl Target {
         let name = format!("{own_prefix}{}", self.files);
         client.query(&format!("CREATE DATABASE {name} TEMPLATE template0"))?;
         self.address.database = name;
-        Ok(Client::connect(&self.address)?)
+        Ok(Client::connect_with(&self.address, self.mode.settings())?)
     }
 }
 

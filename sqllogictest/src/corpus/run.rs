@@ -15,6 +15,7 @@ use super::parse::{ParseFailure, parse_file};
 use super::record::{Dialect, Expectation, Kind, Record};
 use super::sample::{chosen, is_query, quotas};
 use super::unstable::{Treatment, Unstable};
+use crate::mode::Mode;
 use crate::tally::{Failure, FailureKind, FileResult, Tally};
 use crate::target::Target;
 use crate::wire::{Client, Outcome, WireError};
@@ -250,7 +251,7 @@ impl Suite {
                     } else {
                         limit
                     });
-                    self.run_record(session, record).err()
+                    self.run_record(session, record, target.mode).err()
                 }
                 None => Some(Failure::of_kind(
                     place(record),
@@ -282,7 +283,7 @@ impl Suite {
         result
     }
 
-    fn run_record(&self, client: &mut Client, record: &Record) -> Result<(), Failure> {
+    fn run_record(&self, client: &mut Client, record: &Record, mode: Mode) -> Result<(), Failure> {
         let data = match &record.kind {
             Kind::Copy(_, lines) => Some(
                 lines
@@ -292,7 +293,10 @@ impl Suite {
             ),
             _ => None,
         };
-        let answer = client.simple_with_copy(&record.sql, data.as_deref().map(str::as_bytes));
+        let answer = match data {
+            Some(data) => client.simple_with_copy(&record.sql, Some(data.as_bytes())),
+            None => mode.query_all(client, &record.sql),
+        };
         if matches!(answer, Err(WireError::Timeout(_))) {
             // The session is dropped; without a cancel its statement would keep running.
             let _ = client.cancel();

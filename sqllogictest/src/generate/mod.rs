@@ -9,7 +9,7 @@
 //!
 //! Each statement has exactly one correct result. The generator avoids unspecified behaviour, such as the order
 //! without ORDER BY or which of several equal values min returns, so the comparison is strict. No expression
-//! has an error that depends on the plan.
+//! has an error that depends on the plan; those of `guarded` fail only for rows that they must not be given.
 //!
 //! `generator` holds the state while one statement is generated; `types` lists the SQL types and their values.
 //! `whole` generates top-level statements; `nan` clears the sign of NaNs before the comparison.
@@ -25,6 +25,7 @@ mod expression;
 mod from;
 mod generator;
 mod group;
+mod guarded;
 mod mistake;
 mod nan;
 mod operations;

@@ -69,7 +69,7 @@ impl Pair {
         let (server, address) = match pontoon {
             Some(address) => (None, address),
             None => {
-                let server = Server::start(Engine::Pontoon)?;
+                let server = mode.start(Engine::Pontoon)?;
                 let address = server.address();
                 (Some(server), address)
             }
@@ -153,6 +153,7 @@ impl Pair {
         self.postgres.send(request)?;
         let fetched = match self.mode {
             Mode::Cursor => self.pontoon.read_after_deleting(request, &NAMES),
+            Mode::Portal => self.pontoon.read_around_deleting(request, &NAMES),
             _ => Ok(None),
         };
         let found = fetched.and_then(|fetched| match fetched {
@@ -210,7 +211,7 @@ impl Pair {
             return Err(error.into());
         }
         self.restarts += 1;
-        let server = Server::start(Engine::Pontoon)?;
+        let server = self.mode.start(Engine::Pontoon)?;
         self.pontoon.move_to(server.address())?;
         self.server = Some(server);
         Ok(work(&mut self.pontoon)?)

@@ -219,6 +219,9 @@ fn generate_statement(tables: &[Table], seed: u64) -> Statement {
         35..40 => Statement::new(generator.mistake()),
         40..42 => Statement::new(generator.volatile_count()),
         42..45 => Statement::new(generator.group_by_ordinals()),
+        45..48 => Statement::new(generator.guarded_query()),
+        48..50 => Statement::new(generator.hidden_rows()),
+        50..52 => Statement::new(generator.recorded_calls()),
         _ => Statement::new(generator.whole_query()),
     }
 }

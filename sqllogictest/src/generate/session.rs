@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use super::nan;
+use crate::mode::{execute_message, open_portal};
 use crate::wire::{Address, Client, Column, ServerError, WireError, message, row_description};
 
 /// The name of the prepared statement, with its closing zero.
@@ -175,6 +176,45 @@ impl Session {
                 tag: fetched.tag.replace("FETCH", "SELECT"),
                 status: b'I',
                 ..fetched
+            });
+        }
+        self.run("ROLLBACK").map(|()| answer)
+    }
+
+    /// Answers a query from a portal, whose transaction empties the `tables` after the first row and is then rolled
+    /// back. `None` for another statement, and for one that fails.
+    pub(super) fn read_around_deleting(
+        &mut self,
+        request: &Request,
+        tables: &[&str],
+    ) -> Result<Option<Answer>, WireError> {
+        if request.calls.is_some() || self.status != b'I' {
+            return Ok(None);
+        }
+        self.run("BEGIN")?;
+        if self
+            .run(&format!("DECLARE c CURSOR FOR {}", request.sql))
+            .is_err()
+        {
+            return self.run("ROLLBACK").map(|()| None);
+        }
+        let (sync, mut answer) = (message(b'S', &[]), None);
+        self.client
+            .send(&[open_portal(&request.sql), execute_message(1), sync.clone()].concat())?;
+        let mut first = self.answer()?;
+        // A portal that has not completed has no tag.
+        if first.error.is_none() && first.tag.is_empty() {
+            for table in tables {
+                self.run(&format!("DELETE FROM {table}"))?;
+            }
+            self.client.send(&[execute_message(0), sync].concat())?;
+            let rest = self.answer()?;
+            first.rows.extend(rest.rows);
+            answer = Some(Answer {
+                tag: format!("SELECT {}", first.rows.len()),
+                error: rest.error,
+                status: b'I',
+                ..first
             });
         }
         self.run("ROLLBACK").map(|()| answer)

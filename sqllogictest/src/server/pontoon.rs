@@ -69,6 +69,8 @@ pub struct PontoonNode {
     ports: Ports,
     flags: Vec<String>,
     temp_dir: Option<TempDir>,
+    /// For a gateway, the node that holds the ranges.
+    peer: Option<Box<Self>>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -119,6 +121,18 @@ impl PontoonNode {
         Ok(node)
     }
 
+    /// Starts a node that holds no range, beside a fresh one that holds all. Both end with the handle.
+    ///
+    /// # Errors
+    /// As [`PontoonNode::start_fresh`].
+    pub fn start_gateway() -> Result<Self, ServerControlError> {
+        let peer = Self::start_fresh()?;
+        let flags = ["--join", &peer.rpc_address(), "--role", "query"];
+        let mut gateway = Self::start_with(&peer.data_dir().with_file_name("gateway"), &flags)?;
+        gateway.peer = Some(Box::new(peer));
+        Ok(gateway)
+    }
+
     /// Starts a node on the given data directory, which stays.
     ///
     /// # Errors
@@ -164,6 +178,7 @@ impl PontoonNode {
             ports,
             flags,
             temp_dir: None,
+            peer: None,
         };
         node.wait()?;
         Ok(node)
