@@ -13,7 +13,7 @@ pub(crate) fn parse(text: &str) -> Option<Zone> {
     if text.eq_ignore_ascii_case("z") {
         return Some(Zone::Named(chrono_tz::UTC));
     }
-    Zone::from_full_name(text)
+    Zone::of_session(text)
 }
 
 /// The zone as SHOW prints it.

@@ -213,7 +213,7 @@ impl ParsedFields {
             Some(Zone::Fixed(_) | Zone::Abbreviated(..)) => {
                 self.zone = Some(Zone::Fixed(-sign * seconds))
             }
-            Some(Zone::Named(_)) => return Err(ParseFailure::Format),
+            Some(Zone::Named(_) | Zone::Labelled(..)) => return Err(ParseFailure::Format),
             None => self.zone = Some(Zone::Fixed(sign * seconds)),
         }
         Ok(())
@@ -672,7 +672,7 @@ fn parse_time_and_offset(
         .ok_or_else(|| bad(ParseFailure::Format))?;
     let offset = match parsed.zone.or(parsed.has_date().then(|| cx.time_zone())) {
         None => None,
-        Some(Zone::Fixed(seconds)) => Some(seconds),
+        Some(Zone::Fixed(seconds) | Zone::Labelled(seconds, _)) => Some(seconds),
         Some(zone @ Zone::Abbreviated(..)) if !parsed.has_date() => {
             Some(zone.offset_at(cx.clock().transaction_time()))
         }

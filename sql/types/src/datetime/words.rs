@@ -214,6 +214,12 @@ pub(super) fn split(text: &str) -> Option<Vec<Field>> {
                         run(&mut i, &|b| {
                             b.is_ascii_alphanumeric() || matches!(b, b'_' | b'/' | b'+' | b'-')
                         });
+                    } else if at(i).is_ascii_digit() {
+                        // Such as EST5EDT. After other letters, digits are a field of their own.
+                        let mut end = i;
+                        run(&mut end, &|b| b.is_ascii_alphanumeric());
+                        let name = std::str::from_utf8(bytes.get(start..end)?).ok()?;
+                        i = super::zone::named(name).map_or(i, |_| end);
                     }
                     Shape::Word
                 }

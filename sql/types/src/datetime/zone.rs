@@ -21,6 +21,20 @@ pub enum Zone {
     Fixed(i32),
     /// An abbreviation whose offset has changed with this zone, and its usual seconds east of UTC.
     Abbreviated(chrono_tz::Tz, i32),
+    /// Seconds east of UTC, under a name such as that of `GMT+3`.
+    Labelled(i32, Label),
+}
+
+/// The letters before the offset of a POSIX zone, in upper case and padded with zeros.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Label([u8; 7]);
+
+impl Label {
+    fn text(&self) -> &str {
+        str::from_utf8(&self.0)
+            .unwrap_or_default()
+            .trim_end_matches('\0')
+    }
 }
 
 /// chrono-tz lists daylight saving transitions for some years only; its tables are used up to this one.
@@ -43,8 +57,17 @@ fn shift_to_covered_year(micros: i64) -> i64 {
 }
 
 /// The timestamp as chrono's date and time, in a year that the tables of chrono-tz cover.
-fn naive(micros: i64) -> Option<NaiveDateTime> {
-    DateTime::from_timestamp_micros(shift_to_covered_year(micros)).map(|t| t.naive_utc())
+fn naive(micros: i64, tz: chrono_tz::Tz) -> Option<NaiveDateTime> {
+    let at = |micros| DateTime::from_timestamp_micros(micros).map(|t| t.naive_utc());
+    if micros >= days_from_civil(LAST_YEAR, 1, 1) * DAY {
+        // Morocco's listed changes end before that year, and no rule continues them.
+        let [winter, summer] = [1, 7].map(|month| at(days_from_civil(LAST_YEAR, month, 15) * DAY));
+        let offset = |time: Option<_>| time.map(|time| tz.offset_from_utc_datetime(&time).fix());
+        if offset(winter) == offset(summer) {
+            return winter;
+        }
+    }
+    at(shift_to_covered_year(micros))
 }
 
 impl Zone {
@@ -81,10 +104,33 @@ impl Zone {
             .or_else(|| posix(name).map(Self::Fixed))
     }
 
+    /// [`Self::from_full_name`] for the zone of a session, which keeps the letters of a POSIX zone.
+    pub fn of_session(name: &str) -> Option<Self> {
+        let (zone, mut label) = (Self::from_full_name(name)?, [0; 7]);
+        let letters = Vec::from_iter(name.bytes().take_while(u8::is_ascii_alphabetic));
+        match (zone, label.get_mut(..letters.len())) {
+            (Self::Fixed(seconds), Some(place)) if !letters.is_empty() => {
+                place.copy_from_slice(&letters.to_ascii_uppercase());
+                Some(Self::Labelled(seconds, Label(label)))
+            }
+            _ => Some(zone),
+        }
+    }
+
     /// The name reported to clients and by SHOW TimeZone.
     pub fn name(&self) -> String {
         match self {
             Self::Named(tz) | Self::Abbreviated(tz, _) => tz.name().to_owned(),
+            Self::Labelled(seconds, label) => {
+                let mut west = String::new();
+                write_offset(-*seconds, &mut west);
+                let (sign, digits) = west.split_at(1);
+                format!(
+                    "{}{sign}{}",
+                    label.text(),
+                    digits.strip_prefix('0').unwrap_or(digits)
+                )
+            }
             Self::Fixed(0) => "UTC".to_owned(),
             Self::Fixed(seconds) => {
                 let mut offset = String::new();
@@ -99,14 +145,14 @@ impl Zone {
     /// Seconds east of UTC at an instant.
     pub fn offset_at(&self, utc_micros: i64) -> i32 {
         match self {
-            Self::Fixed(seconds) => *seconds,
+            Self::Fixed(seconds) | Self::Labelled(seconds, _) => *seconds,
             // Of these zones only Moscow's has names for its times, and `MSK` means none but its own.
             Self::Abbreviated(chrono_tz::Tz::Europe__Moscow, usual)
                 if self.abbreviation_at(utc_micros) != "MSK" =>
             {
                 *usual
             }
-            Self::Named(tz) | Self::Abbreviated(tz, _) => naive(utc_micros).map_or(0, |t| {
+            Self::Named(tz) | Self::Abbreviated(tz, _) => naive(utc_micros, *tz).map_or(0, |t| {
                 tz.offset_from_utc_datetime(&t).fix().local_minus_utc()
             }),
         }
@@ -115,8 +161,8 @@ impl Zone {
     /// Whether daylight saving time is in force at an instant.
     fn is_dst_at(&self, utc_micros: i64) -> bool {
         match self {
-            Self::Fixed(_) => false,
-            Self::Named(tz) | Self::Abbreviated(tz, _) => naive(utc_micros)
+            Self::Fixed(_) | Self::Labelled(..) => false,
+            Self::Named(tz) | Self::Abbreviated(tz, _) => naive(utc_micros, *tz)
                 .is_some_and(|t| !tz.offset_from_utc_datetime(&t).dst_offset().is_zero()),
         }
     }
@@ -124,13 +170,14 @@ impl Zone {
     /// Abbreviation at an instant ("CET").
     pub fn abbreviation_at(&self, utc_micros: i64) -> String {
         match self {
+            Self::Labelled(_, label) => label.text().to_owned(),
             Self::Fixed(0) => "UTC".to_owned(),
             Self::Fixed(seconds) => {
                 let mut out = String::new();
                 write_offset(*seconds, &mut out);
                 out
             }
-            Self::Named(tz) | Self::Abbreviated(tz, _) => naive(utc_micros)
+            Self::Named(tz) | Self::Abbreviated(tz, _) => naive(utc_micros, *tz)
                 .map_or_else(String::new, |t| tz.offset_from_utc_datetime(&t).to_string()),
         }
     }
@@ -167,7 +214,7 @@ impl Zone {
     pub fn offset_of_local(&self, local_micros: i64) -> i32 {
         let tz = match self {
             Self::Named(tz) => tz,
-            Self::Fixed(seconds) => return *seconds,
+            Self::Fixed(seconds) | Self::Labelled(seconds, _) => return *seconds,
             Self::Abbreviated(tz, _) => {
                 let offset = Self::Named(*tz).offset_of_local(local_micros);
                 return self.offset_at(local_micros.saturating_sub(i64::from(offset) * SECOND));
@@ -182,7 +229,7 @@ impl Zone {
         let before = [0, 4 * HOUR, 25 * HOUR].map(|back| local_micros.saturating_sub(back));
         before
             .into_iter()
-            .find_map(|local| seconds(&naive(local)?))
+            .find_map(|local| seconds(&naive(local, *tz)?))
             .unwrap_or(0)
     }
 
@@ -206,7 +253,7 @@ impl Zone {
 }
 
 /// Looks up a zone of the tz database, ignoring case.
-fn named(name: &str) -> Option<chrono_tz::Tz> {
+pub(super) fn named(name: &str) -> Option<chrono_tz::Tz> {
     static NAMES: LazyLock<HashMap<String, chrono_tz::Tz>> = LazyLock::new(|| {
         chrono_tz::TZ_VARIANTS
             .iter()
