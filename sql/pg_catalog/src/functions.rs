@@ -10,12 +10,13 @@ use pontoon_bind::literal;
 use pontoon_bind::routines::user_function::variadic_element;
 use pontoon_catalog::access::securable::Securable;
 use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_catalog::desc::{INFORMATION_SCHEMA, PG_CATALOG, PONTOON_INTERNAL};
 use pontoon_catalog::settings::variables::split_names;
 use pontoon_catalog::types::type_scope::shown_sql;
 use pontoon_types::context::catalog::FunctionPart;
 use pontoon_types::defined::user_function::{DEFAULT_COST, DEFAULT_ROWS, Language, Parameter};
 use pontoon_types::load::cataloged_function;
-use pontoon_types::registry::{EvalContext, Function, FunctionBody};
+use pontoon_types::registry::{EvalContext, Function, FunctionBody, Volatility};
 use pontoon_types::{Datum, FunctionDesc, NoUserTypes, Oid, PgType, format_type};
 
 use crate::definitions::{qualified, quoted};
@@ -24,6 +25,7 @@ use crate::information_schema::catalog;
 use crate::rights::grants::acl_array;
 use crate::row::*;
 use crate::system::built_in::{PLPGSQL, SQL};
+use crate::system::registered::listed_functions;
 use crate::tables::sparse_row;
 use crate::type_shape::shape;
 
@@ -35,7 +37,7 @@ type Rows = Result<Vec<Row>, SqlError>;
 /// The OID and the name of a function's language.
 fn language(f: &FunctionDesc) -> (u32, &'static str) {
     match f.language {
-        _ if f.composition.is_some() => (12, "internal"),
+        _ if f.composition.is_some() || cataloged_function(f.oid).is_some() => (12, "internal"),
         Language::Sql => SQL,
         Language::Plpgsql => PLPGSQL,
     }
@@ -150,29 +152,80 @@ pub(crate) fn specific_name(f: &FunctionDesc) -> Datum {
 }
 
 fn schema_name<'a>(s: &'a CatalogSnapshot, f: &FunctionDesc) -> &'a str {
-    s.schemas.get(&f.schema).map_or("", |schema| &schema.name)
+    match f.schema {
+        PG_CATALOG => "pg_catalog",
+        INFORMATION_SCHEMA => "information_schema",
+        PONTOON_INTERNAL => "pontoon_internal",
+        other => s.schemas.get(&other).map_or("", |schema| &schema.name),
+    }
+}
+
+/// A built-in function, as far as information_schema describes it.
+fn described_built_in(f: &'static Function, schema: Oid) -> FunctionDesc {
+    let parameter_types = f.parameter_types();
+    let outputs = match &f.body {
+        FunctionBody::Set { columns, .. } if columns.len() > 1 => *columns,
+        _ => &[],
+    };
+    let mut modes = vec![ParameterMode::In; f.args.len()];
+    modes.extend(f.variadic.map(|_| ParameterMode::Variadic));
+    modes.extend(outputs.iter().map(|_| ParameterMode::Out));
+    FunctionDesc {
+        oid: f.oid,
+        name: f.qualified().1.to_owned(),
+        schema,
+        owner: Oid(10),
+        parameter_names: vec![String::new(); parameter_types.len()],
+        parameter_types,
+        outputs: outputs
+            .iter()
+            .map(|(name, ty)| ((*name).to_owned(), *ty))
+            .collect(),
+        modes,
+        result: f.result,
+        body: f.qualified().1.to_owned(),
+        volatility: if f.volatility == Volatility::Immutable {
+            'i'
+        } else {
+            'v'
+        },
+        is_strict: f.strict,
+        ..FunctionDesc::default()
+    }
 }
 
 /// The functions that the current role owns or may call.
 fn accessible<'a>(
     s: &'a CatalogSnapshot,
     cx: &dyn EvalContext,
-) -> impl Iterator<Item = &'a Arc<FunctionDesc>> {
+) -> impl Iterator<Item = Arc<FunctionDesc>> + 'a {
     let rights = s.rights(cx.current_role());
-    s.functions.values().filter(move |f| {
+    let defined = s.functions.values().filter(move |f| {
         f.is_routine()
             && (rights.has_privileges_of(f.owner)
                 || rights.has(&Securable::Function(Arc::clone(f)), Privileges::EXECUTE))
-    })
+    });
+    let built_in = listed_functions(s).map(|(f, schema)| Arc::new(described_built_in(f, schema)));
+    built_in.chain(defined.cloned())
+}
+
+/// `routine_type`, which is NULL for an aggregate or a window function.
+fn routine_type(f: &FunctionDesc) -> Datum {
+    match cataloged_function(f.oid).map(|built_in| &built_in.body) {
+        Some(FunctionBody::Aggregate(_) | FunctionBody::Window { .. }) => NULL,
+        _ if f.as_aggregate().is_some() => NULL,
+        _ => Datum::text(f.kind_name().to_uppercase()),
+    }
 }
 
 /// `information_schema.routines`.
 pub(crate) fn routines(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let rights = s.rights(cx.current_role());
-    let row = |f: &Arc<FunctionDesc>| {
+    let row = |f: Arc<FunctionDesc>| {
+        let f = &*f;
         let (schema, text) = (schema_name(s, f), Datum::text);
         let body = text_or_null(rights.has_privileges_of(f.owner).then_some(source(f)));
-        let kind = if f.language == Language::Sql {
+        let kind = if language(f) == SQL {
             "SQL"
         } else {
             "EXTERNAL"
@@ -192,12 +245,7 @@ pub(crate) fn routines(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
                 ),
                 (
                     "routine_catalog",
-                    &[
-                        catalog(s),
-                        text(schema),
-                        text(&f.name),
-                        Datum::text(f.kind_name().to_uppercase()),
-                    ],
+                    &[catalog(s), text(schema), text(&f.name), routine_type(f)],
                 ),
                 (
                     "data_type",
@@ -229,6 +277,7 @@ pub(crate) fn routines(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
 pub(crate) fn parameters(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let mut rows = Vec::new();
     for f in accessible(s, cx) {
+        let f = &*f;
         for (
             number,
             Parameter {

@@ -240,12 +240,9 @@ fn type_row(
 }
 
 pub(crate) fn pg_proc(s: &CatalogSnapshot, listing: &Listing, _: &dyn EvalContext) -> Rows {
-    Ok(registry()
-        .functions()
-        .chain(&*SUPPORT_FUNCTIONS)
-        .filter(|f| listing.has(f.oid, f.qualified().1))
-        .filter(|f| f.qualified().0.is_none() || s.lists_schema(PONTOON_INTERNAL))
-        .filter_map(|f| Some(function_row(f, s.schema_of_built_in(f.oid)?)))
+    Ok(listed_functions(s)
+        .filter(|(f, _)| listing.has(f.oid, f.qualified().1))
+        .map(|(f, schema)| function_row(f, schema))
         .chain(
             s.functions
                 .values()
@@ -253,6 +250,23 @@ pub(crate) fn pg_proc(s: &CatalogSnapshot, listing: &Listing, _: &dyn EvalContex
                 .map(|f| crate::functions::pg_proc_row(s, f)),
         )
         .collect())
+}
+
+/// The built-in functions that the catalogs show, each with its schema.
+pub(crate) fn listed_functions(
+    s: &CatalogSnapshot,
+) -> impl Iterator<Item = (&'static Function, Oid)> {
+    let all = registry().functions().chain(&*SUPPORT_FUNCTIONS);
+    all.filter_map(|f| {
+        let schema = s.schema_of_built_in(f.oid)?;
+        match f.qualified() {
+            (Some(_), _) => s
+                .lists_schema(PONTOON_INTERNAL)
+                .then_some((f, PONTOON_INTERNAL)),
+            (None, name) if name.starts_with("_pg_") => Some((f, INFORMATION_SCHEMA)),
+            (None, _) => Some((f, schema)),
+        }
+    })
 }
 
 fn function_row(f: &'static Function, schema: Oid) -> Row {
@@ -264,12 +278,7 @@ fn function_row(f: &'static Function, schema: Oid) -> Row {
         FunctionBody::Set { .. } => ("f", true),
     };
     let (all, modes, names) = output_arguments(f, &args);
-    let (qualifier, name) = f.qualified();
-    let schema = match qualifier {
-        Some(_) => PONTOON_INTERNAL,
-        None if name.starts_with("_pg_") => INFORMATION_SCHEMA,
-        None => schema,
-    };
+    let name = f.qualified().1;
     vec![
         Datum::Oid(f.oid),
         Datum::text(name),
