@@ -140,6 +140,11 @@ fn paths() {
 }
 
 #[test]
+fn written_rows() {
+    compare_script(include_str!("written_rows.sql"));
+}
+
+#[test]
 fn triggers() {
     compare_script(include_str!("triggers.sql"));
 }

@@ -245,7 +245,10 @@ impl Binder<'_> {
             version = RowVersion::Upserted(existed);
         }
         // A partition may have another key than its table.
-        let key = TableKey::within(&t, None, &insert.columns).filter(|_| !t.is_partitioned());
+        let has_own_key = !t.is_partitioned() && !returning.is_empty();
+        insert.row_id = has_own_key.then(|| self.row_id_column(&t)).flatten();
+        let stored = Vec::from_iter(insert.columns.iter().chain(&insert.row_id).cloned());
+        let key = TableKey::within(&t, None, &stored).filter(|_| has_own_key);
         let row = row.with_system_columns(version, key);
         insert.returning = self.returning(returning, Namespace::of_table(row))?;
         self.apply_insert_policies(&to, &mut insert)?;
@@ -323,6 +326,7 @@ impl Binder<'_> {
             columns,
             table_oid: None,
             existed: None,
+            row_id: None,
             on_conflict: None,
             returning: None,
             tests,
@@ -520,6 +524,7 @@ impl BoundInsert {
             columns: self.columns.clone(),
             table_oid: None,
             existed: self.existed.clone(),
+            row_id: self.row_id.clone(),
             on_conflict: self.on_conflict.clone(),
             returning: self.returning.clone(),
             tests: self.tests.clone(),

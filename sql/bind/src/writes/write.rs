@@ -223,6 +223,12 @@ impl Binder<'_> {
         Ok(values)
     }
 
+    /// A new column for the hidden row id of a table that has one, with its position.
+    pub(crate) fn row_id_column(&mut self, t: &TableDesc) -> Option<(usize, Column)> {
+        let position = t.row_id()?;
+        Some((position, self.table_column(t.columns.get(position)?)))
+    }
+
     /// Notes what the generated columns need and call. The executor computes them.
     pub(crate) fn note_generated(
         &mut self,

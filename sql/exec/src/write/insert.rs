@@ -145,14 +145,13 @@ pub(super) fn return_inserted(
     let Some(returning) = &insert.returning else {
         return Ok(Vec::new());
     };
-    let columns = insert.columns.iter().map(|(_, c)| c).chain(&insert.existed);
+    let stored = || insert.columns.iter().chain(&insert.row_id);
+    let columns = stored().map(|(_, c)| c).chain(&insert.existed);
     let slots = Slots::new(&columns.cloned().collect::<Vec<_>>());
     let mut rows = Vec::with_capacity(changes.len());
     for RowChange { old, new } in changes {
         let Some(new) = new else { continue };
-        let row: Vec<Datum> = insert
-            .columns
-            .iter()
+        let row: Vec<Datum> = stored()
             .map(|(p, _)| new.get(*p).cloned().unwrap_or_default())
             .chain(insert.existed.iter().map(|_| Datum::Bool(old.is_some())))
             .collect();

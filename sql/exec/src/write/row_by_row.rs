@@ -18,6 +18,7 @@ use pontoon_types::{Datum, Oid};
 
 use super::batches::{BatchedWrite, Batching, reads_once};
 use super::insert::{Arbiter, return_inserted, second_update};
+use super::row_id::RowIds;
 use super::row_writer::{PlacedRow, RowWriter};
 use super::tree::{insert_into, member_of};
 use super::update::{ChangedRows, assign, evaluated, return_updated, row_of};
@@ -200,7 +201,7 @@ impl RowByRow<'_> {
                     *place = value;
                 }
             }
-            let Some((table, row)) = self.writer.prepare_insert(row, tests).await? else {
+            let Some((table, mut row)) = self.writer.prepare_insert(row, tests).await? else {
                 continue;
             };
             let own = self.insert_for(&table.desc, insert)?;
@@ -208,6 +209,11 @@ impl RowByRow<'_> {
                 && Box::pin(self.resolve_conflict((insert, &own), &row)).await?
             {
                 continue;
+            }
+            if own.row_id.is_some() {
+                RowIds::take(&table.desc, 1, &self.cx.txn)
+                    .await?
+                    .assign(&mut row)?;
             }
             let is_needed_again = own.returning.is_some() || !tests.check_options.is_empty();
             let copy = if is_needed_again {

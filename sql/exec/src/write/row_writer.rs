@@ -447,15 +447,21 @@ impl RowWriter {
     ) -> BoxFuture<'a, Result<(), SqlError>> {
         Box::pin(async move {
             let table = &table.desc;
-            let mut ids = RowIds::take(
-                table,
-                changes.iter().filter(|own| own.old.is_none()).count(),
-                &self.cx.txn,
-            )
-            .await?;
-            for RowChange { old, new } in changes.iter_mut() {
-                let Some(new) = new else { continue };
-                if old.is_none() {
+            // A row whose id RETURNING may show has it already.
+            let position = table.row_id();
+            let lacks_id = |row: &[Datum]| {
+                position
+                    .and_then(|at| row.get(at))
+                    .is_some_and(Datum::is_null)
+            };
+            let count = changes
+                .iter()
+                .flat_map(|change| &change.new)
+                .filter(|new| lacks_id(new))
+                .count();
+            let mut ids = RowIds::take(table, count, &self.cx.txn).await?;
+            for new in changes.iter_mut().flat_map(|change| &mut change.new) {
+                if lacks_id(new) {
                     ids.assign(new)?;
                 }
                 if let Some(written) = &mut self.written {
