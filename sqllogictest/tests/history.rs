@@ -139,8 +139,14 @@ const VIEWS: [(&str, &str); 10] = [
         "WITH (security_barrier) AS WITH d AS (TABLE doc) SELECT a.id FROM d a, d b",
         DENIED,
     ),
-    ("AS SELECT id FROM doc JOIN (SELECT id AS \"user\" FROM doc) other ON id = \"user\"", "1"),
-    ("AS SELECT id FROM doc, members, pg_has_role('ann', 'MEMBER')", DENIED),
+    (
+        "AS SELECT id FROM doc JOIN (SELECT id AS \"user\" FROM doc) other ON id = \"user\"",
+        "1",
+    ),
+    (
+        "AS SELECT id FROM doc, members, pg_has_role('ann', 'MEMBER')",
+        DENIED,
+    ),
 ];
 
 #[test]

@@ -147,7 +147,7 @@ impl OtherValue {
     }
 
     /// The bytes that determine its order and equality.
-    pub(crate) fn compared_bytes(&self) -> &[u8] {
+    pub fn compared_bytes(&self) -> &[u8] {
         let parts = has_spelling(self.ty).then(|| split_spelling(&self.bytes));
         parts
             .flatten()

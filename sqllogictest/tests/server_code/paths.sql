@@ -211,3 +211,47 @@ ALTER TABLE owned ADD q float DEFAULT random() CHECK (limited(1))
 CREATE TABLE tree (id int PRIMARY KEY, parent int REFERENCES tree ON DELETE CASCADE); INSERT INTO tree VALUES (1)
 CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN new; END'; CREATE TRIGGER pass BEFORE INSERT ON open FOR EACH ROW EXECUTE FUNCTION pass()
 WITH o AS (INSERT INTO open VALUES (2)), d AS (DELETE FROM tree) INSERT INTO tree VALUES (2, 1)
+-- A string constant that looks like syntax decides nothing.
+CREATE SCHEMA own; SET search_path = own
+CREATE TABLE t (a text)
+CREATE FUNCTION label(t) RETURNS text LANGUAGE plpgsql AS 'BEGIN RETURN $1.a; END'
+CREATE VIEW matching AS SELECT label(t) FROM t WHERE a ~ '^(a|b).*'
+ALTER TABLE t ADD COLUMN b int
+CREATE TABLE ranges (a text) PARTITION BY RANGE ((a || ' COLLATE '))
+CREATE TABLE bytes (a text) PARTITION BY RANGE ((lower(a COLLATE "C")))
+RESET ALL; SET client_min_messages = warning; DROP SCHEMA own CASCADE; RESET ALL
+-- EXPLAIN prints expressions as definitions do.
+CREATE SCHEMA own; SET search_path = own
+CREATE TYPE mood AS ENUM ('sad'); CREATE TYPE pair AS (x int, y int)
+CREATE TABLE t (arr int[], a int, m mood, p pair)
+CREATE FUNCTION odd(int, int) RETURNS bool LANGUAGE plpgsql AS 'BEGIN RETURN true; END'
+ANALYZE t
+EXPLAIN (COSTS OFF) SELECT FROM t WHERE arr[1:2] = '{1}'
+EXPLAIN (COSTS OFF) SELECT FROM t WHERE NULLIF(a, 1) IS NULL
+EXPLAIN (COSTS OFF) SELECT FROM t WHERE m = 'sad' OR (p).y = -1
+EXPLAIN (COSTS OFF) SELECT FROM t WHERE odd(a, 1)
+RESET ALL; SET client_min_messages = warning; DROP SCHEMA own CASCADE; RESET ALL
+-- A collation orders the texts within other values.
+CREATE SCHEMA own; SET search_path = own
+CREATE EXTENSION citext
+CREATE TYPE person AS (n int, name text COLLATE "en-x-icu")
+CREATE TABLE t (s text COLLATE "en-x-icu", p person)
+INSERT INTO t SELECT s, (1, s)::person FROM unnest(ARRAY['a', 'é', 'Z', NULL]) s
+INSERT INTO t VALUES ('none', NULL)
+SELECT s FROM t ORDER BY p
+SELECT s FROM t ORDER BY ARRAY[p] DESC
+SELECT s FROM t WHERE p < (1, 'f')::person ORDER BY s
+SELECT s FROM (SELECT s, (1, s) AS r FROM t OFFSET 0) x ORDER BY r
+WITH RECURSIVE r (s) AS (SELECT s FROM t UNION ALL SELECT s FROM r WHERE false) SEARCH BREADTH FIRST BY s SET path SELECT s FROM r ORDER BY path
+CREATE TABLE c AS SELECT s::citext COLLATE "en-x-icu" AS c FROM t
+SELECT c FROM c ORDER BY c
+SELECT min(c), max(c), count(*) FILTER (WHERE c >= 'z') FROM c
+RESET ALL; SET client_min_messages = warning; DROP SCHEMA own CASCADE; RESET ALL
+-- Zones keep their names and their last rules.
+SELECT timestamptz '2020-07-01 12:00 EST5EDT' AT TIME ZONE 'UTC', timestamptz '2020-01-01 12:00 pst8pdt' AT TIME ZONE 'UTC'
+SELECT count(DISTINCT (d AT TIME ZONE 'Africa/Casablanca') - (d AT TIME ZONE 'UTC')) FROM generate_series(timestamptz '2090-01-01Z', '2130-01-01Z', '240 hours') d
+SELECT timestamptz '2200-07-01 12:00Z' AT TIME ZONE 'Australia/Sydney', timestamptz '2200-01-01 12:00Z' AT TIME ZONE 'Australia/Sydney'
+SET timezone = 'utc-5:30'; SHOW timezone; SELECT to_char(timestamptz '2020-07-01 12:00Z', 'HH24:MI TZ'), timetz '12:00'; RESET timezone
+-- information_schema lists the built-in functions.
+SELECT routine_schema, routine_name, routine_type, data_type, routine_body, external_language, is_deterministic FROM information_schema.routines WHERE routine_name IN ('plainto_tsquery', 'bool_and', 'row_number') -- in any order
+SELECT ordinal_position, parameter_mode, data_type FROM information_schema.parameters WHERE specific_name LIKE 'concat\_ws\_%' ORDER BY 1

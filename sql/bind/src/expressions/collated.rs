@@ -3,6 +3,7 @@
 //! `bytea`. Under a collation of byte order the tree stays as it is.
 
 use pontoon_base::error::SqlError;
+use pontoon_types::extension::citext::CITEXT;
 use pontoon_types::registry::{CastMethod, Function, Meaning, Operator, registry};
 use pontoon_types::{Datum, Oid, PgType, format_type};
 
@@ -58,6 +59,17 @@ pub(crate) fn as_written<'e>(
     (name.is_some() || [KEY, TEXT_OF_KEY].contains(&function.name)).then_some((name, args.first()?))
 }
 
+fn is_text(ty: Oid) -> bool {
+    matches!(
+        ty,
+        Oid::TEXT | Oid::VARCHAR | Oid::BPCHAR | Oid::NAME | Oid::UNKNOWN
+    )
+}
+
+fn type_argument(ty: Oid) -> Expr {
+    Expr::Const(Datum::Oid(ty), PgType::new(Oid::OID))
+}
+
 fn locale_argument(locale: &str) -> Expr {
     Expr::Const(Datum::text(locale), PgType::new(Oid::TEXT))
 }
@@ -83,22 +95,26 @@ impl<'a> Binder<'a> {
     ) -> Result<Option<&'a str>, SqlError> {
         let catalog = self.cx.catalog;
         let ty = first.map_or(Oid::INVALID, |own| own.ty().oid);
-        Ok(catalog.ordering_locale(derivation.resolved(catalog, "string comparison")?, ty))
+        let locale_of = |collation| catalog.ordering_locale(collation, Oid::TEXT);
+        match derivation {
+            Derivation::ImplicitConflict(a, b) if !is_collatable(ty) => {
+                match (locale_of(Some(a)), locale_of(Some(b))) {
+                    (None, None) => Ok(None),
+                    _ => Err(SqlError::unsupported(
+                        "ordering a row whose fields have different collations",
+                    )
+                    .with_hint("Order by its fields.")),
+                }
+            }
+            _ => {
+                Ok(catalog.ordering_locale(derivation.resolved(catalog, "string comparison")?, ty))
+            }
+        }
     }
 
-    /// The collation key of a text, or the keys of an array.
+    /// The collation key of a value, or the keys of an array.
     pub(crate) fn collation_key(&self, value: Expr, locale: &str) -> Result<Expr, SqlError> {
         let (ty, element) = (value.ty(), element_of(value.ty().oid));
-        if !matches!(
-            element.unwrap_or(ty.oid),
-            Oid::TEXT | Oid::VARCHAR | Oid::BPCHAR | Oid::NAME | Oid::UNKNOWN
-        ) {
-            let shown = format_type(ty, self);
-            return Err(SqlError::unsupported(format!(
-                "ordering type {shown} by an ICU collation"
-            ))
-            .with_hint("Order by values of type text."));
-        }
         let value = match registry().cast(ty.oid, Oid::TEXT).map(|own| &own.method) {
             Some(CastMethod::Function(trim)) if ty.has_blanks() => Expr::Cast {
                 arg: Box::new(value),
@@ -109,11 +125,13 @@ impl<'a> Binder<'a> {
             _ => value,
         };
         let key_type = element.map_or(Oid::BYTEA, |_| Oid::BYTEA_ARRAY);
-        self.internal_call(
-            KEY,
-            vec![value, locale_argument(locale)],
-            PgType::new(key_type),
-        )
+        let mut args = vec![value, locale_argument(locale)];
+        args.extend(
+            Some(element.unwrap_or(ty.oid))
+                .filter(|ty| !is_text(*ty))
+                .map(type_argument),
+        );
+        self.internal_call(KEY, args, PgType::new(key_type))
     }
 
     /// The value of type `ty` whose key is `key`.
@@ -123,8 +141,17 @@ impl<'a> Binder<'a> {
         ty: PgType,
         derivation: Derivation,
     ) -> Result<Expr, SqlError> {
-        let element = Datum::Oid(element_of(ty.oid).unwrap_or(ty.oid));
-        let args = vec![key, Expr::Const(element, PgType::new(Oid::OID))];
+        let element = element_of(ty.oid).unwrap_or(ty.oid);
+        // Only the key of an aggregate keeps the spelling of a `citext`.
+        let is_spelled = element == CITEXT.oid && matches!(key, Expr::Column(..));
+        if !is_text(element) && !is_spelled {
+            let shown = format_type(ty, self);
+            return Err(SqlError::unsupported(format!(
+                "the extreme of type {shown} under an ICU collation"
+            ))
+            .with_hint("Use ORDER BY and LIMIT."));
+        }
+        let args = vec![key, type_argument(element)];
         Ok(marked(
             self.internal_call(TEXT_OF_KEY, args, ty)?,
             derivation,
@@ -235,7 +262,11 @@ impl<'a> Binder<'a> {
             && let Some(locale) = self.ordering_locale(result.derivation, args.first())?
             && let Some(value) = args.pop()
         {
-            let key = self.collation_key(value, locale)?;
+            let is_spelled = element_of(ty.oid).unwrap_or(ty.oid) == CITEXT.oid;
+            let mut key = self.collation_key(value, locale)?;
+            if let (true, Expr::Call { args, .. }) = (is_spelled, &mut key) {
+                args.push(Expr::Const(Datum::Bool(true), PgType::new(Oid::BOOL)));
+            }
             *ty = key.ty();
             args.push(key);
             // The aggregates of arrays take arrays of keys too.
@@ -299,7 +330,7 @@ impl<'a> Binder<'a> {
         if let Some((name, variant)) = variant.filter(|_| function.args == [Oid::TEXT]) {
             let (catalog, purpose) = (self.cx.catalog, format!("{name}() function"));
             if let Some(locale) =
-                catalog.icu_locale(self.derivation_of_all(&args).resolved(catalog, &purpose)?)
+                catalog.case_locale(self.derivation_of_all(&args).resolved(catalog, &purpose)?)
             {
                 args.push(locale_argument(locale));
                 return self.internal_call(variant, args, ty);

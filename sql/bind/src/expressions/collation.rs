@@ -261,6 +261,11 @@ impl Binder<'_> {
                     other => other,
                 },
             },
+            Expr::Row(fields, _) => self.derivation_of_fields(
+                fields
+                    .iter()
+                    .map(|field| (with_stack(|| self.derivation(field)), field.ty().oid)),
+            ),
             _ => {
                 let mut all = Derivation::Default;
                 e.for_each_child(&mut |operand| {
@@ -303,10 +308,33 @@ impl Binder<'_> {
 
     fn of_composite(&self, ty: Oid) -> Derivation {
         let fields = self.fields_of_composite(ty).into_iter().flatten();
-        Self::merge_all(fields.map(|field| {
+        self.derivation_of_fields(fields.map(|field| {
             let own = Derivation::declared(field.collation);
-            own.merged(with_stack(|| self.of_composite(field.ty.oid)))
+            (
+                own.merged(with_stack(|| self.of_composite(field.ty.oid))),
+                field.ty.oid,
+            )
         }))
+    }
+
+    /// The derivation of a row whose fields have these derivations and types. Unlike an operand, a field with the
+    /// default collation keeps that, and so conflicts with another.
+    pub(crate) fn derivation_of_fields(
+        &self,
+        fields: impl Iterator<Item = (Derivation, Oid)>,
+    ) -> Derivation {
+        let (mut all, mut has_default) = (Derivation::Default, false);
+        for (derivation, ty) in fields {
+            all = all.merged(derivation);
+            has_default |=
+                derivation == Derivation::Default && self.cx.catalog.has_default_collated_text(ty);
+        }
+        match all {
+            Derivation::Implicit(oid) | Derivation::Explicit(oid) if has_default => {
+                Derivation::ImplicitConflict(oid, DEFAULT_COLLATION)
+            }
+            all => all,
+        }
     }
 
     /// A new column for a value within one query, such as that of an aggregate.

@@ -221,7 +221,14 @@ impl Binder<'_> {
                     }
                 }
             };
-            let column = self.new_column(Arc::clone(name), *ty);
+            let listed = match how {
+                Added::Level(listed) | Added::Path(listed) => listed.as_slice(),
+                Added::Mark(..) => &[],
+            };
+            let listed = listed.iter().filter_map(|at| own.get(*at));
+            let collation =
+                self.derivation_of_fields(listed.map(|field| (field.collation, field.ty.oid)));
+            let column = self.collated_column(Arc::clone(name), *ty, collation);
             term.columns.push(column.clone());
             exprs.push((value, column));
         }

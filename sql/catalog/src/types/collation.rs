@@ -9,6 +9,7 @@ use pontoon_parse::lexer::{Lexed, lex_beginning};
 use pontoon_types::Oid;
 use pontoon_types::collation::DEFAULT_COLLATION;
 use pontoon_types::collation::{BUILT_IN, COLLATION_SCHEMA, CollationDesc, check_locale};
+use pontoon_types::extension::citext::CITEXT;
 use pontoon_types::registry::registry;
 use sqlparser::ast::ObjectName;
 use sqlparser::tokenizer::Token;
@@ -88,18 +89,40 @@ impl CatalogSnapshot {
         self.collation(collation?)?.icu_locale()
     }
 
+    /// The locale of ICU that maps letter case under a collation, or under the default one.
+    pub fn case_locale(&self, collation: Option<Oid>) -> Option<&str> {
+        match collation {
+            Some(_) => self.icu_locale(collation),
+            None => self.databases.0.get(&self.database)?.locale.icu.as_deref(),
+        }
+    }
+
     /// The locale that orders values of a type under a collation, or under the default one; `None` for byte order.
     pub fn ordering_locale(&self, collation: Option<Oid>, ty: Oid) -> Option<&str> {
         if collation.is_some_and(|own| own != DEFAULT_COLLATION) {
             return self.icu_locale(collation);
         }
         let order = self.databases.0.get(&self.database)?.locale.order()?;
-        // A name has the collation "C".
-        matches!(
-            registry().element_of(ty).unwrap_or(ty),
-            Oid::TEXT | Oid::VARCHAR | Oid::BPCHAR
-        )
-        .then_some(order)
+        self.has_default_collated_text(ty).then_some(order)
+    }
+
+    /// Whether the order of a type may depend on the default collation. A name has the collation "C".
+    pub fn has_default_collated_text(&self, ty: Oid) -> bool {
+        let ty = registry().element_of(ty).unwrap_or(ty);
+        let relation = ty
+            .underlying_user_type()
+            .and_then(Oid::relation_of_row_type);
+        match relation.and_then(|oid| self.tables.get(&oid)) {
+            Some(table) => table.live_columns().any(|(_, field)| {
+                field.collation.is_none() && self.has_default_collated_text(field.ty.oid)
+            }),
+            None => {
+                matches!(
+                    ty,
+                    Oid::TEXT | Oid::VARCHAR | Oid::BPCHAR | Oid::JSONB | Oid::RECORD
+                ) || ty == CITEXT.oid
+            }
+        }
     }
 
     /// Whether two collations differ and are not both byte order. Earlier releases take all collations of byte

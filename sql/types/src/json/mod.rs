@@ -31,8 +31,21 @@ pub(crate) fn compare_text(a: &str, b: &str) -> Ordering {
 
 /// Appends the sort key of a jsonb text.
 pub(crate) fn append_key(text: &str, out: &mut Vec<u8>) {
+    append_collated_key(text, &by_bytes, out);
+}
+
+/// The [`TextKey`] of byte order.
+pub(crate) fn by_bytes(text: &str, out: &mut Vec<u8>) {
+    crate::order::sort_key::append_bytes(text.as_bytes(), out);
+}
+
+/// Appends the self-delimiting sort key of a text.
+pub type TextKey<'a> = &'a dyn Fn(&str, &mut Vec<u8>);
+
+/// The sort key of a `jsonb` whose strings and keys are in the order of `text_key`.
+pub fn append_collated_key(text: &str, text_key: TextKey<'_>, out: &mut Vec<u8>) {
     match parse_value(text) {
-        Ok(value) => value.append_key(out),
+        Ok(value) => value.append_key(text_key, out),
         // not valid jsonb: any total order suffices
         Err(_) => crate::order::sort_key::append_bytes(text.as_bytes(), out),
     }

@@ -8,8 +8,8 @@ use pontoon_base::error::SqlError;
 use pontoon_base::interrupt::InterruptCounter;
 use pontoon_base::memory_limit::OutputCheck;
 
+use super::TextKey;
 use crate::numeric::Numeric;
-use crate::order::sort_key::append_bytes;
 
 /// A jsonb value. Objects are sorted by key length, then bytes, without duplicates.
 #[derive(Clone, Debug, PartialEq)]
@@ -247,28 +247,28 @@ impl Json {
 
     /// Appends the sort key of a top-level value. The first byte gives PostgreSQL's order at that level:
     /// empty array < scalar < any other array or object.
-    pub(crate) fn append_key(&self, out: &mut Vec<u8>) {
+    pub(crate) fn append_key(&self, text_key: TextKey<'_>, out: &mut Vec<u8>) {
         match self {
             Self::Array(items) if items.is_empty() => out.push(1),
             scalar if scalar.is_scalar() => {
                 out.push(2);
-                scalar.append_nested_sort_key(out);
+                scalar.append_nested_sort_key(text_key, out);
             }
             container => {
                 out.push(3);
-                container.append_nested_sort_key(out);
+                container.append_nested_sort_key(text_key, out);
             }
         }
     }
 
     /// Appends a tag that orders the kinds (null < string < number < boolean < array < object), then the
     /// content. Arrays and objects compare by their length first.
-    fn append_nested_sort_key(&self, out: &mut Vec<u8>) {
+    fn append_nested_sort_key(&self, text_key: TextKey<'_>, out: &mut Vec<u8>) {
         match self {
             Self::Null => out.push(5),
             Self::String(s) => {
                 out.push(6);
-                append_bytes(s.as_bytes(), out);
+                text_key(s, out);
             }
             Self::Number(v) => {
                 out.push(7);
@@ -279,15 +279,15 @@ impl Json {
                 out.push(9);
                 out.extend_from_slice(&(items.len() as u32).to_be_bytes());
                 for item in items {
-                    item.append_nested_sort_key(out);
+                    item.append_nested_sort_key(text_key, out);
                 }
             }
             Self::Object(pairs) => {
                 out.push(10);
                 out.extend_from_slice(&(pairs.len() as u32).to_be_bytes());
                 for (key, value) in pairs {
-                    append_bytes(key.as_bytes(), out);
-                    value.append_nested_sort_key(out);
+                    text_key(key, out);
+                    value.append_nested_sort_key(text_key, out);
                 }
             }
         }

@@ -132,7 +132,7 @@ fn add_json_scalars(value: &Json, path_hash: u32, terms: &mut Vec<Term>) {
         }
         scalar => {
             let mut term = [&b"s"[..], &path_hash.to_be_bytes()].concat();
-            scalar.append_key(&mut term);
+            scalar.append_key(&crate::json::by_bytes, &mut term);
             terms.push(term);
         }
     }
