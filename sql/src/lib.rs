@@ -5,10 +5,7 @@
 //! PostgreSQL's rules. `pontoon_exec` runs a read or write by unique key directly. It has `pontoon_plan` plan any
 //! other statement, and runs that row by row or through DataFusion.
 //!
-//! * `session`: transactions, prepared statements and portals. `engine`: the state that a node's sessions share.
-//! * `backup`: backups and restores.
-//! * `copy`: the data formats of COPY. `ddl`: runs schema changes. `plpgsql`: runs the bodies of functions.
-//! * `script`: prints a catalog as SQL.
+//! * `session`: transactions, prepared statements and portals. `copy`: the data formats of COPY.
 
 // Nested async state machines exceed the default recursion limit.
 #![recursion_limit = "256"]
@@ -21,22 +18,20 @@
     )
 )]
 
-pub mod backup;
 mod copy;
-mod ddl;
-pub mod engine;
-mod plpgsql;
-mod script;
 pub mod session;
 
 // Links the bodies of the built-in functions.
 use pontoon_functions as _;
 
-pub use ddl::salvage::{Finding, SalvageChecks};
+pub use pontoon_backup as backup;
 pub use pontoon_base::error::{self, SqlError, SqlState};
 pub use pontoon_base::{memory_limit, scheduling, threads};
 pub use pontoon_bind as bind;
 pub use pontoon_catalog as catalog;
+pub use pontoon_ddl::salvage::{Finding, SalvageChecks};
+pub use pontoon_ddl::start_migrating_definitions;
+pub use pontoon_engine as engine;
 pub use pontoon_exec as exec;
 pub use pontoon_pg_catalog as pg_catalog;
 pub use pontoon_plan::result;

@@ -12,6 +12,7 @@ use pontoon_kv::storage::FjallConfig;
 use pontoon_kv::{Db, DbConfig, Error, keys};
 use pontoon_sql::SqlError;
 use pontoon_sql::engine::{Engine, EngineConfig};
+use pontoon_sql::session::SalvageCommands;
 
 use super::contact::print_flushed;
 use super::{log, salvage_report};

@@ -10,6 +10,7 @@ use pontoon_kv::cluster::{Overview, RangeReport};
 use pontoon_kv::routing::RangeVoters;
 use pontoon_kv::{Key, NodeId, Span, keys};
 use pontoon_sql::pg_catalog::NamedSpan;
+use pontoon_sql::session::OperatorCommands;
 use serde::Serialize;
 use serde_json::json;
 use tokio::sync::Mutex;

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use pontoon_kv::cluster::{Call, CallAnswer, NodeState, Recipient};
 use pontoon_kv::{Db, NodeId};
 use pontoon_sql::engine::Engine;
+use pontoon_sql::session::OperatorCommands;
 use time::OffsetDateTime;
 use tokio::sync::watch;
 use tokio::time::Instant;

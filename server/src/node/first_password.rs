@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use pontoon_sql::SqlError;
 use pontoon_sql::engine::Engine;
+use pontoon_sql::session::SessionSource;
 use tokio::sync::oneshot;
 
 /// A password, which `Debug` does not show.

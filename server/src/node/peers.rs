@@ -15,6 +15,7 @@ use pontoon_kv::db::ClusterOptions;
 use pontoon_kv::range::Refusal as CallRefusal;
 use pontoon_kv::{Db, Error, Timestamp};
 use pontoon_raft::transport::{Envelope, Refusal, Reply};
+use pontoon_sql::session::OperatorCommands;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 

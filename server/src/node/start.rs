@@ -15,6 +15,8 @@ use pontoon_kv::db::ClusterOptions;
 use pontoon_kv::storage::FjallConfig;
 use pontoon_kv::{Db, DbConfig, NodeId};
 use pontoon_sql::engine::{Engine, EngineConfig};
+use pontoon_sql::session::OperatorCommands;
+use pontoon_sql::session::SessionSource;
 use pontoon_sql::{SqlError, SqlState};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -328,7 +330,7 @@ async fn store_options(engine: &Arc<Engine>, config: &NodeConfig) -> Result<(), 
     }
     if let Some(Password(url)) = &config.backup_to {
         let passphrase = config.backup_passphrase.clone().map(|Password(text)| text);
-        let kept = engine.keep_backup_schedule(url, passphrase);
+        let kept = pontoon_sql::backup::keep_backup_schedule(engine, url, passphrase);
         kept.map_err(|e| Failure::Message(format!("--backup-to: {e}")))?;
     }
     Ok(())
@@ -379,7 +381,7 @@ async fn open(
     }
     engine.note_data_directory(data_dir);
     engine.start_jobs();
-    engine.start_migrating_definitions().await;
+    pontoon_sql::start_migrating_definitions(&engine).await;
     slot.get_or_init(|| Arc::downgrade(&engine));
     Ok((monitor, engine))
 }

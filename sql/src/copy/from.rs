@@ -25,10 +25,10 @@ use pontoon_types::context::backend::Progress;
 use super::convert::{RowConverter, shown};
 use super::options::{CopyFormat, CopyOptions};
 use super::reader::{Batch, Reader};
-use crate::ddl::column_default;
-use crate::engine::jobs::ImportJob;
-use crate::engine::node::virtual_table;
-use crate::engine::run::Runner;
+use pontoon_ddl::column_default;
+use pontoon_engine::jobs::ImportJob;
+use pontoon_engine::node::virtual_table;
+use pontoon_engine::run::Runner;
 
 /// Input beyond this size is converted on another thread, and this much is collected for it: several batches.
 const READ_AHEAD_BYTES: usize = 2 << 20;

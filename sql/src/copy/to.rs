@@ -14,7 +14,7 @@ use pontoon_types::{Datum, io};
 use super::binary::SIGNATURE;
 use super::encode::{csv_field, text_field};
 use super::options::{CopyFormat, CopyOptions, Header};
-use crate::engine::run::rows_of;
+use pontoon_engine::run::rows_of;
 
 /// Streams the rows of a query as COPY data.
 pub(crate) struct CopyOut {

@@ -16,10 +16,11 @@ use pontoon_types::Oid;
 use pontoon_types::acl::POSTGRES_ROLE;
 use tokio::time::timeout;
 
+use super::login::current_shared_objects;
 use super::login::{
     Login, LoginFlags, check_connectable, has_expired_password, login_role, refused, verifier_of,
 };
-use crate::engine::node::Engine;
+use pontoon_engine::node::Engine;
 
 /// One snapshot of the roles and databases.
 pub struct Accounts {
@@ -41,11 +42,19 @@ pub struct Account {
     pub password: Option<String>,
 }
 
-impl Engine {
+/// Tells the server who may log in.
+pub trait AccountSource {
     /// The current accounts, or the cached ones if the cluster does not answer within `wait_max`.
-    pub fn accounts(&self, wait_max: Duration) -> BoxFuture<'_, Accounts> {
+    fn accounts(&self, wait_max: Duration) -> BoxFuture<'_, Accounts>;
+
+    /// Completes when a catalog has changed since the last call, after which the cached accounts may be old.
+    fn catalog_change(&self) -> impl Future<Output = ()>;
+}
+
+impl AccountSource for Engine {
+    fn accounts(&self, wait_max: Duration) -> BoxFuture<'_, Accounts> {
         Box::pin(async move {
-            let current = timeout(wait_max, self.current_shared_objects()).await;
+            let current = timeout(wait_max, current_shared_objects(self)).await;
             let current = current.ok().and_then(Result::ok);
             Accounts {
                 is_current: current.is_some(),
@@ -54,8 +63,7 @@ impl Engine {
         })
     }
 
-    /// Completes when a catalog has changed since the last call, after which the cached accounts may be old.
-    pub async fn catalog_change(&self) {
+    async fn catalog_change(&self) {
         self.catalog_changed.notified().await;
     }
 }

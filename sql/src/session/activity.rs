@@ -8,14 +8,14 @@ use pontoon_catalog::settings::values::LoggedStatements;
 use pontoon_parse::statement::SchemaChange;
 use pontoon_parse::{Parsed, Statement};
 use pontoon_plan::result::TransactionStatus;
-use pontoon_types::context::backend::{Backend, BackendState, Endpoints};
+use pontoon_types::context::backend::BackendState;
 
 use super::explain::explain_options;
 use super::replay::is_conflict;
 use super::state::Session;
-use crate::engine::STATEMENT_LOG;
-use crate::engine::context::{SharedSession, now_micros};
-use crate::engine::statistics::ConflictOutcome;
+use pontoon_engine::STATEMENT_LOG;
+use pontoon_engine::context::now_micros;
+use pontoon_engine::statistics::ConflictOutcome;
 
 /// Bytes of a text that `pg_stat_activity` shows, as in PostgreSQL.
 const SHOWN_BYTES_MAX: usize = 1_023;
@@ -26,24 +26,6 @@ const LOGGED_BYTES_MAX: usize = 64 << 10;
 fn truncated(text: &str, bytes: usize) -> &str {
     let end = text.floor_char_boundary(bytes);
     text.get(..end).unwrap_or_default()
-}
-
-impl SharedSession {
-    /// The session's `pg_stat_activity` entry; `None` for an internal session.
-    pub(crate) fn backend(&self) -> Option<Backend> {
-        let (Endpoints { client, .. }, started) = self.connection?;
-        Some(Backend {
-            pid: self.pid,
-            database: self.catalog.database,
-            role: self.login_role,
-            encryption: self.encryption.clone(),
-            user: self.user.clone(),
-            application: self.values().show("application_name").unwrap_or_default(),
-            client: (client.ip().to_canonical().to_string(), client.port()),
-            started,
-            activity: self.activity.lock().clone(),
-        })
-    }
 }
 
 impl Session {

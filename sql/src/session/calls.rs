@@ -29,11 +29,11 @@ use super::named::NamedObjects;
 use super::nested::{FunctionSettings, NestedSession, collected};
 use super::state::Session;
 use super::transaction::Transaction;
-use crate::engine::context::{FunctionRunner, StatementContext};
-use crate::engine::dependencies::Dependencies;
-use crate::engine::run::{BoundExecutable, Runner};
-use crate::plpgsql::{CallSite, Routine, Routines};
 use crate::session::procedure::TransactionControl;
+use pontoon_engine::context::{FunctionRunner, StatementContext};
+use pontoon_engine::dependencies::Dependencies;
+use pontoon_engine::run::{BoundExecutable, Runner};
+use pontoon_plpgsql::{CallSite, Routine, Routines};
 
 /// How deep calls may nest.
 const CALL_DEPTH_MAX: usize = 1_000;

@@ -17,9 +17,9 @@ use pontoon_parse::Statement;
 use pontoon_types::Oid;
 
 use super::state::Session;
-use crate::engine::catalog_view::{is_ahead, valid_at};
-use crate::engine::dependencies::Dependencies;
-use crate::engine::run::Runner;
+use pontoon_engine::catalog_view::{is_ahead, valid_at};
+use pontoon_engine::dependencies::Dependencies;
+use pontoon_engine::run::Runner;
 
 /// Binds a statement to a catalog.
 pub(super) type TrialBind<'a> =

@@ -19,8 +19,8 @@ use pontoon_types::context::backend::ListedCursor;
 use super::calls::with_cursor_calls;
 use super::prepared::is_query_or_dml;
 use super::state::{Session, StatementToRun};
-use crate::engine::cursor_keys::{CursorKey, no_cursor, only_forward};
-use crate::engine::run::{ReadyRows, rows_of};
+use pontoon_engine::cursor_keys::{CursorKey, no_cursor, only_forward};
+use pontoon_engine::run::{ReadyRows, rows_of};
 
 /// A cursor.
 pub(crate) struct Cursor {

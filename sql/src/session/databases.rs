@@ -4,42 +4,21 @@
 //! that connects concurrently, or whose node does not respond. If its database is dropped, that session cannot
 //! commit and is terminated at its next statement.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use pontoon_base::error::{SqlError, SqlState};
-use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_exec::peers::{BackendsRequest, DatabaseSessionsRequest};
-use pontoon_kv::Txn;
 use pontoon_parse::statement::DatabaseCommand;
 use tokio::time::sleep;
 
 use super::state::Session;
 use super::transaction::inside_block;
-use crate::ddl::{authorize_database_command, template_name};
-use crate::engine::context::SharedSession;
-use crate::engine::termination::Cause;
+use pontoon_ddl::{authorize_database_command, template_name};
 
 /// How long to wait for other sessions to exit, as in PostgreSQL.
 const SESSIONS_EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Polling interval during that wait.
 const COUNT_EVERY: Duration = Duration::from_millis(20);
-
-impl SharedSession {
-    /// The catalog that a transaction of this session sees.
-    pub(super) async fn load_catalog(&self, txn: &Txn) -> Result<Arc<CatalogSnapshot>, SqlError> {
-        let catalog = self.catalog_of_snapshot(txn).await?;
-        if catalog.databases.0.contains_key(&catalog.database) {
-            return Ok(catalog);
-        }
-        if txn.options().as_of.or(txn.options().snapshot).is_some() {
-            let message = "the database did not exist at that time";
-            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
-        }
-        self.termination.request(Cause::DatabaseDropped);
-        Err(Cause::DatabaseDropped.error())
-    }
-}
 
 impl Session {
     /// Checks that CREATE and DROP DATABASE run outside a transaction block, and waits until no other session

@@ -16,7 +16,7 @@ use pontoon_types::{Datum, Oid, PgType};
 use super::prepared::is_query_or_dml;
 use super::state::{Session, StatementToRun};
 use super::statement::text_column;
-use crate::engine::run::{BoundExecutable, ReadyRows};
+use pontoon_engine::run::{BoundExecutable, ReadyRows};
 
 /// Variables outside the category "Query Tuning" that PostgreSQL's SETTINGS option shows.
 const OTHER_PLANNER_SETTINGS: [&str; 10] = [

@@ -16,9 +16,9 @@ use pontoon_types::{Datum, Oid, PgType, io};
 
 use super::prepared::{Prepared, explained_or_declared_statement, is_query_or_dml};
 use super::state::{Session, StatementToRun};
-use crate::engine::context::now_micros;
-use crate::engine::cursor_keys::CursorKey;
 use crate::session::prefetch::PipelinedStatement;
+use pontoon_engine::context::now_micros;
+use pontoon_engine::cursor_keys::CursorKey;
 
 /// The columns of a portal and the format of each.
 type PortalColumns = (Arc<[OutputColumn]>, Vec<Format>);

@@ -18,7 +18,7 @@ use pontoon_types::{Oid, PgType};
 
 use super::calls::{table_in_use, with_cursor_calls};
 use super::state::{Session, StatementToRun};
-use crate::ddl::rows_to_store;
+use pontoon_ddl::rows_to_store;
 
 impl Session {
     /// CREATE TABLE AS EXECUTE: the prepared query takes the place of EXECUTE, with its parameters as constants.

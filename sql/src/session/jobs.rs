@@ -22,14 +22,14 @@ use pontoon_types::{Datum, Oid, PgType};
 use super::past::{AHEAD_MAX_MS, as_of_time};
 use super::state::{Session, read_only_error};
 use super::statement::{done, text_column};
-use crate::backup::options::BackupOptions;
-use crate::backup::restore::{self, RestoreRequest};
-use crate::backup::scope::Scope;
-use crate::backup::{BackupWork, schedule, single, timestamp_named, timestamp_to_restore};
-use crate::ddl::alteration::online;
-use crate::ddl::{self, NewIndexBuild};
-use crate::engine::context::snapshot_named;
-use crate::engine::run::{ReadyRows, Runner};
+use pontoon_backup::options::BackupOptions;
+use pontoon_backup::restore::{self, RestoreRequest};
+use pontoon_backup::scope::Scope;
+use pontoon_backup::{BackupWork, schedule, single, timestamp_named, timestamp_to_restore};
+use pontoon_ddl::alteration::online;
+use pontoon_ddl::{self as ddl, NewIndexBuild};
+use pontoon_engine::context::snapshot_named;
+use pontoon_engine::run::{ReadyRows, Runner};
 
 /// The columns of the row that a statement returns about its job.
 pub(super) fn job_columns() -> Arc<[OutputColumn]> {

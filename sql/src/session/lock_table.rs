@@ -21,10 +21,10 @@ use pontoon_types::context::advisory::{AdvisoryCall, AdvisoryLock};
 
 use super::state::Session;
 use super::statement::done;
-use crate::engine::advisory;
-use crate::engine::dependencies::Dependencies;
-use crate::engine::run::Runner;
-use crate::engine::table_lock::Queueing;
+use pontoon_engine::advisory;
+use pontoon_engine::dependencies::Dependencies;
+use pontoon_engine::run::Runner;
+use pontoon_engine::table_lock::Queueing;
 
 fn not_available(table: &TableDesc) -> SqlError {
     let message = format!("could not obtain lock on relation \"{}\"", table.name);

@@ -27,10 +27,11 @@ use pontoon_exec::peers::BackendsRequest;
 use pontoon_types::acl::POSTGRES_ROLE;
 use tokio::time::timeout;
 
+use super::operator::operator_session;
 use super::state::Session;
-use crate::engine::context::{SharedSession, now_micros};
-use crate::engine::identity::is_role_variable;
-use crate::engine::node::{Engine, SessionStart};
+use pontoon_engine::context::{SharedSession, now_micros};
+use pontoon_engine::identity::is_role_variable;
+use pontoon_engine::node::{Engine, SessionStart};
 
 /// How long a login that needs no proof waits for the current roles. After that it uses the cached ones, so that
 /// a partitioned node still accepts its operator.
@@ -168,16 +169,49 @@ impl Login {
     }
 }
 
-impl Engine {
-    pub(super) async fn current_shared_objects(&self) -> Result<SharedObjects, SqlError> {
-        self.catalogs.shared(&self.begin_reading().await?).await
-    }
-
+/// Opens sessions, and sets what the first ones need.
+pub trait SessionSource {
     /// What a client must prove.
     ///
     /// # Errors
     /// `28000` if the host rules refuse it.
-    pub fn login<'a>(
+    fn login<'a>(
+        &'a self,
+        request: &'a LoginRequest<'_>,
+        flags: LoginFlags,
+    ) -> BoxFuture<'a, Result<Login, SqlError>>;
+
+    /// Opens a session for a caller within the process, which needs no proof.
+    fn session(
+        self: &Arc<Self>,
+        start: SessionStart,
+    ) -> impl Future<Output = Result<Session, SqlError>>;
+
+    /// Opens the session of a client that has proved what its `login` demands.
+    fn open_session(
+        self: &Arc<Self>,
+        login: Login,
+        start: SessionStart,
+    ) -> BoxFuture<'_, Result<Session, SqlError>>;
+
+    /// Whether the first superuser has a password.
+    fn has_first_password(&self) -> BoxFuture<'_, Result<bool, SqlError>>;
+
+    /// Sets the password of the first superuser.
+    fn set_first_password<'a>(
+        self: &'a Arc<Self>,
+        password: &'a str,
+    ) -> BoxFuture<'a, Result<(), SqlError>>;
+
+    /// Makes an isolation level the default of all new sessions of the cluster, unless it is already.
+    fn set_default_isolation(
+        self: &Arc<Self>,
+        level: &'static str,
+    ) -> BoxFuture<'_, Result<(), SqlError>>;
+}
+
+impl SessionSource for Engine {
+    fn login<'a>(
         &'a self,
         request: &'a LoginRequest<'_>,
         flags: LoginFlags,
@@ -192,7 +226,7 @@ impl Engine {
                     roles.named(request.user).is_ok() && databases.named(request.database).is_ok();
                 is_known && login.password.is_none() && login.certificate.is_none()
             });
-            let current = self.current_shared_objects();
+            let current = current_shared_objects(self);
             let current = match cached {
                 None => current.await?,
                 Some(cached) => match timeout(REFRESH_TIMEOUT, current).await {
@@ -204,14 +238,12 @@ impl Engine {
         })
     }
 
-    /// Opens a session for a caller within the process, which needs no proof.
-    pub async fn session(self: &Arc<Self>, start: SessionStart) -> Result<Session, SqlError> {
-        let login = Login::trusted(self.current_shared_objects().await?, &start.user);
+    async fn session(self: &Arc<Self>, start: SessionStart) -> Result<Session, SqlError> {
+        let login = Login::trusted(current_shared_objects(self).await?, &start.user);
         self.open_session(login, start).await
     }
 
-    /// Opens the session of a client that has proved what its `login` demands.
-    pub fn open_session(
+    fn open_session(
         self: &Arc<Self>,
         login: Login,
         start: SessionStart,
@@ -222,95 +254,32 @@ impl Engine {
             let database = databases.named(&start.database)?;
             let catalog = login.objects.snapshot(database.oid);
             check_connectable(&catalog, role, &database)?;
-            let mut shared = self.shared_session(&catalog, role, &database, &start)?;
+            let mut shared = shared_session(self, &catalog, role, &database, &start)?;
             shared.connection = start.endpoints.map(|ends| (ends, now_micros()));
             shared.encryption.clone_from(&start.encryption);
             let session = Session::new(shared);
-            session
-                .shared
-                .check_connection_limits(role, &database)
-                .await?;
+            check_connection_limits(&session.shared, role, &database).await?;
             Ok(session)
         })
     }
 
-    /// The state of a new session. The client's variables override those of the role, and these the database's.
-    fn shared_session(
-        self: &Arc<Self>,
-        catalog: &CatalogSnapshot,
-        role: &RoleDesc,
-        database: &DatabaseDesc,
-        start: &SessionStart,
-    ) -> Result<SharedSession, SqlError> {
-        start
-            .settings
-            .iter()
-            .try_for_each(|(name, _)| check_settable(name, role.is_superuser))?;
-        let of_role = [0, database.oid.0].map(|database| role.settings.get(&database));
-        let stored = catalog
-            .roles
-            .login
-            .settings
-            .iter()
-            .chain(&database.settings)
-            .chain(of_role.into_iter().flatten().flatten());
-        let assigned = stored.clone().filter(|(name, _)| name != DEFAULT_REPLICAS);
-        let all = assigned.chain(&start.settings);
-        let mut settings = Settings::new(&Vec::from_iter(
-            all.filter(|(name, _)| !is_role_variable(name)).cloned(),
-        ))?;
-        let of_cluster = || default_replicas(&catalog.roles.login.settings);
-        if let Some(replicas) = default_replicas(&database.settings).or_else(of_cluster) {
-            settings.show_replicas(replicas);
-        }
-        let (session, is_superuser) = ((role.oid, role.name.clone()), role.is_superuser);
-        settings.assume(
-            &SessionRoles {
-                definer: None,
-                session,
-                role: None,
-                is_superuser,
-            },
-            false,
-        );
-        settings.keep_as_start();
-        let shared = SharedSession::new(Arc::clone(self), database.oid, start.pid, settings);
-        for (name, value) in stored.filter(|(name, _)| is_role_variable(name)) {
-            if let Err(mut error) = shared.assign(name, Some(value), false, catalog) {
-                error.0.severity = Severity::Warning;
-                shared.notice(error);
-            }
-        }
-        for (name, value) in start
-            .settings
-            .iter()
-            .filter(|(name, _)| is_role_variable(name))
-        {
-            shared.assign(name, Some(value), false, catalog)?;
-        }
-        shared.settings().keep_as_start();
-        Ok(shared)
-    }
-
-    /// Whether the first superuser has a password.
-    pub fn has_first_password(&self) -> BoxFuture<'_, Result<bool, SqlError>> {
+    fn has_first_password(&self) -> BoxFuture<'_, Result<bool, SqlError>> {
         Box::pin(async move {
-            let roles = self.current_shared_objects().await?.roles;
+            let roles = current_shared_objects(self).await?.roles;
             Ok(roles
                 .get(POSTGRES_ROLE)
                 .is_some_and(|role| role.password.is_some()))
         })
     }
 
-    /// Sets the password of the first superuser.
-    pub fn set_first_password<'a>(
+    fn set_first_password<'a>(
         self: &'a Arc<Self>,
         password: &'a str,
     ) -> BoxFuture<'a, Result<(), SqlError>> {
         Box::pin(async move {
             let verifier =
                 Verifier::parse(password).unwrap_or_else(|| Verifier::of_password(password));
-            let mut session = self.operator_session()?;
+            let mut session = operator_session(self)?;
             for statement in
                 session.split(&format!("ALTER ROLE CURRENT_USER PASSWORD '{verifier}'"))?
             {
@@ -320,14 +289,13 @@ impl Engine {
         })
     }
 
-    /// Makes an isolation level the default of all new sessions of the cluster, unless it is already.
-    pub fn set_default_isolation(
+    fn set_default_isolation(
         self: &Arc<Self>,
         level: &'static str,
     ) -> BoxFuture<'_, Result<(), SqlError>> {
         const VARIABLE: &str = "default_transaction_isolation";
         Box::pin(async move {
-            let roles = self.current_shared_objects().await?.roles;
+            let roles = current_shared_objects(self).await?.roles;
             if roles
                 .login
                 .settings
@@ -336,13 +304,75 @@ impl Engine {
             {
                 return Ok(());
             }
-            let mut session = self.operator_session()?;
+            let mut session = operator_session(self)?;
             for statement in session.split(&format!("ALTER SYSTEM SET {VARIABLE} = '{level}'"))? {
                 session.run(&statement, true).await?;
             }
             session.finish().await
         })
     }
+}
+
+pub(super) async fn current_shared_objects(engine: &Engine) -> Result<SharedObjects, SqlError> {
+    engine.catalogs.shared(&engine.begin_reading().await?).await
+}
+
+/// The state of a new session. The client's variables override those of the role, and these the database's.
+fn shared_session(
+    engine: &Arc<Engine>,
+    catalog: &CatalogSnapshot,
+    role: &RoleDesc,
+    database: &DatabaseDesc,
+    start: &SessionStart,
+) -> Result<SharedSession, SqlError> {
+    start
+        .settings
+        .iter()
+        .try_for_each(|(name, _)| check_settable(name, role.is_superuser))?;
+    let of_role = [0, database.oid.0].map(|database| role.settings.get(&database));
+    let stored = catalog
+        .roles
+        .login
+        .settings
+        .iter()
+        .chain(&database.settings)
+        .chain(of_role.into_iter().flatten().flatten());
+    let assigned = stored.clone().filter(|(name, _)| name != DEFAULT_REPLICAS);
+    let all = assigned.chain(&start.settings);
+    let mut settings = Settings::new(&Vec::from_iter(
+        all.filter(|(name, _)| !is_role_variable(name)).cloned(),
+    ))?;
+    let of_cluster = || default_replicas(&catalog.roles.login.settings);
+    if let Some(replicas) = default_replicas(&database.settings).or_else(of_cluster) {
+        settings.show_replicas(replicas);
+    }
+    let (session, is_superuser) = ((role.oid, role.name.clone()), role.is_superuser);
+    settings.assume(
+        &SessionRoles {
+            definer: None,
+            session,
+            role: None,
+            is_superuser,
+        },
+        false,
+    );
+    settings.keep_as_start();
+    let shared = SharedSession::new(Arc::clone(engine), database.oid, start.pid, settings);
+    for (name, value) in stored.filter(|(name, _)| is_role_variable(name)) {
+        if let Err(mut error) = shared.assign(name, Some(value), false, catalog) {
+            error.0.severity = Severity::Warning;
+            shared.notice(error);
+        }
+    }
+    for (name, value) in start
+        .settings
+        .iter()
+        .filter(|(name, _)| is_role_variable(name))
+    {
+        shared.assign(name, Some(value), false, catalog)?;
+    }
+    shared.settings().keep_as_start();
+    Ok(shared)
 }
 
 pub(super) fn check_connectable(
@@ -367,42 +397,40 @@ pub(super) fn check_connectable(
         })
 }
 
-impl SharedSession {
-    /// Fails if the cluster now has too many sessions of the role or in the database. Each session counts itself,
-    /// so of two that compete for the last place both may fail, but not both succeed.
-    async fn check_connection_limits(
-        &self,
-        role: &RoleDesc,
-        database: &DatabaseDesc,
-    ) -> Result<(), SqlError> {
-        let limits = [role.connection_limit, database.connection_limit]
-            .map(|limit| usize::try_from(limit).ok());
-        if role.is_superuser || limits == [None; 2] {
-            return Ok(());
-        }
-        let all = self.backends(BackendsRequest::default()).await;
-        let counts = [
-            (
-                "role",
-                &role.name,
-                all.iter()
-                    .filter(|backend| backend.role == role.oid)
-                    .count(),
-            ),
-            (
-                "database",
-                &database.name,
-                all.iter()
-                    .filter(|backend| backend.database == database.oid)
-                    .count(),
-            ),
-        ];
-        for (limit, (kind, name, count)) in limits.into_iter().zip(counts) {
-            if limit.is_some_and(|limit| count > limit) {
-                let message = format!("too many connections for {kind} \"{name}\"");
-                return Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message));
-            }
-        }
-        Ok(())
+/// Fails if the cluster now has too many sessions of the role or in the database. Each session counts itself,
+/// so of two that compete for the last place both may fail, but not both succeed.
+async fn check_connection_limits(
+    shared: &SharedSession,
+    role: &RoleDesc,
+    database: &DatabaseDesc,
+) -> Result<(), SqlError> {
+    let limits =
+        [role.connection_limit, database.connection_limit].map(|limit| usize::try_from(limit).ok());
+    if role.is_superuser || limits == [None; 2] {
+        return Ok(());
     }
+    let all = shared.backends(BackendsRequest::default()).await;
+    let counts = [
+        (
+            "role",
+            &role.name,
+            all.iter()
+                .filter(|backend| backend.role == role.oid)
+                .count(),
+        ),
+        (
+            "database",
+            &database.name,
+            all.iter()
+                .filter(|backend| backend.database == database.oid)
+                .count(),
+        ),
+    ];
+    for (limit, (kind, name, count)) in limits.into_iter().zip(counts) {
+        if limit.is_some_and(|limit| count > limit) {
+            let message = format!("too many connections for {kind} \"{name}\"");
+            return Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message));
+        }
+    }
+    Ok(())
 }

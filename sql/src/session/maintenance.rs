@@ -15,8 +15,8 @@ use pontoon_plan::result::Outcome;
 
 use super::state::Session;
 use super::statement::done;
-use crate::ddl;
-use crate::engine::analyze::{DEFAULT_TARGET, holds_rows};
+use pontoon_ddl as ddl;
+use pontoon_engine::analyze::{DEFAULT_TARGET, holds_rows};
 
 /// The largest value of the option PARALLEL.
 const WORKERS_MAX: i32 = 1_024;

@@ -51,9 +51,11 @@ mod temporary;
 mod tests;
 mod transaction;
 
-pub use accounts::{Account, Accounts};
-pub use login::{Login, LoginFlags};
+pub use accounts::{Account, AccountSource, Accounts};
+pub use login::{Login, LoginFlags, SessionSource};
+pub use operator::OperatorCommands;
 pub use pontoon_base::interrupt::CancelHandle;
 pub use pontoon_parse::Parsed;
+pub use salvage::SalvageCommands;
 pub use state::Session;
 pub(crate) use state::{StatementToRun, read_only_error};

@@ -18,11 +18,11 @@ use pontoon_types::{Datum, FunctionDesc};
 use super::calls::{CallEffects, Nesting};
 use super::prepared::is_query_or_dml;
 use super::state::{Session, StatementToRun};
-use crate::engine::binding::EmbeddedBinding;
-use crate::engine::cancel::{finish_blocking, wait_blocking};
-use crate::engine::context::{SharedSession, StatementContext};
-use crate::engine::run::rows_of;
-use crate::plpgsql::{CallSite, Environment, Host, StatementResult};
+use pontoon_engine::binding::EmbeddedBinding;
+use pontoon_engine::cancel::{finish_blocking, wait_blocking};
+use pontoon_engine::context::{SharedSession, StatementContext};
+use pontoon_engine::run::rows_of;
+use pontoon_plpgsql::{CallSite, Environment, Host, StatementResult};
 
 /// The name of every savepoint of a block. The latest one hides the others.
 const BLOCK: &str = "block";

@@ -4,7 +4,7 @@ use pontoon_base::error::SqlError;
 use pontoon_plan::result::Notification;
 
 use super::state::Session;
-use crate::engine::channels::ChannelChange;
+use pontoon_engine::channels::ChannelChange;
 
 impl Session {
     pub(super) fn change_channels(&mut self, change: ChannelChange) {

@@ -17,44 +17,64 @@ use pontoon_plan::result::SideMessage;
 use pontoon_types::Oid;
 
 use super::state::Session;
-use crate::engine::context::SharedSession;
-use crate::engine::jobs::{AbandonedImport, JobKind};
-use crate::engine::node::Engine;
+use pontoon_engine::context::SharedSession;
+use pontoon_engine::jobs::{AbandonedImport, JobKind};
+use pontoon_engine::node::Engine;
 
 /// Timeout for loading the catalog. An unhealthy cluster falls back to cached names.
 const CATALOG_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Every kind of job.
 pub(super) fn job_kinds() -> Vec<Arc<dyn JobKind>> {
-    let mut kinds = crate::backup::job_kinds();
+    let mut kinds = pontoon_backup::job_kinds();
     kinds.extend::<[Arc<dyn JobKind>; 5]>([
-        Arc::new(crate::ddl::IndexBuilder),
-        Arc::new(crate::ddl::alteration::online::Rewrite),
-        Arc::new(crate::engine::removal::Removal::default()),
-        Arc::new(crate::engine::analyze::Sampling),
+        Arc::new(pontoon_ddl::IndexBuilder),
+        Arc::new(pontoon_ddl::alteration::online::Rewrite),
+        Arc::new(pontoon_engine::removal::Removal::default()),
+        Arc::new(pontoon_engine::analyze::Sampling),
         Arc::new(AbandonedImport),
     ]);
     kinds
 }
 
-impl Engine {
+/// What a node does for its operator, in sessions of its own.
+pub trait OperatorCommands {
     /// Starts to run jobs, and to continue those of sessions and nodes that are gone.
-    pub fn start_jobs(self: &Arc<Self>) {
-        self.run_jobs(job_kinds(), || Arc::<super::calls::Caller>::default());
-        tokio::spawn(crate::ddl::adopt_earlier_builds(Arc::downgrade(self)));
-    }
+    fn start_jobs(self: &Arc<Self>);
 
     /// Formats key spans for display, using the latest catalog available within a short timeout.
     ///
     /// # Errors
     /// A message for the operator.
-    pub fn name_spans<'a>(
+    fn name_spans<'a>(
+        self: &'a Arc<Self>,
+        spans: &'a [Span],
+    ) -> BoxFuture<'a, Result<Vec<NamedSpan>, String>>;
+
+    /// Runs ALTER TABLE | INDEX ... SPLIT AT or UNSPLIT; returns its notices. A name of three parts selects the
+    /// database.
+    ///
+    /// # Errors
+    /// The statement's error as text. Any other kind of statement is rejected.
+    fn split_or_unsplit<'a>(
+        self: &'a Arc<Self>,
+        statement: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<String>, String>>;
+}
+
+impl OperatorCommands for Engine {
+    fn start_jobs(self: &Arc<Self>) {
+        self.run_jobs(job_kinds(), || Arc::<super::calls::Caller>::default());
+        tokio::spawn(pontoon_ddl::adopt_earlier_builds(Arc::downgrade(self)));
+    }
+
+    fn name_spans<'a>(
         self: &'a Arc<Self>,
         spans: &'a [Span],
     ) -> BoxFuture<'a, Result<Vec<NamedSpan>, String>> {
         Box::pin(async move {
-            let session = self.operator_session().map_err(|e| notice_text(&e))?;
-            let catalogs = match tokio::time::timeout(CATALOG_TIME_MAX, self.all_catalogs()).await {
+            let session = operator_session(self).map_err(|e| notice_text(&e))?;
+            let catalogs = match tokio::time::timeout(CATALOG_TIME_MAX, all_catalogs(self)).await {
                 Ok(Ok(catalogs)) => catalogs,
                 _ => {
                     let databases = self.catalogs.latest_shared().databases;
@@ -67,73 +87,74 @@ impl Engine {
         })
     }
 
-    /// The current catalog of every database.
-    pub(crate) async fn all_catalogs(&self) -> Result<Vec<Arc<CatalogSnapshot>>, SqlError> {
-        let (txn, mut catalogs) = (self.begin_reading().await?, Vec::new());
-        for database in self.catalogs.shared(&txn).await?.databases.0.keys() {
-            catalogs.push(self.catalogs.of(*database).load(&txn).await?);
-        }
-        Ok(catalogs)
-    }
-
-    /// Runs ALTER TABLE | INDEX ... SPLIT AT or UNSPLIT; returns its notices. A name of three parts selects the
-    /// database.
-    ///
-    /// # Errors
-    /// The statement's error as text. Any other kind of statement is rejected.
-    pub fn split_or_unsplit<'a>(
+    fn split_or_unsplit<'a>(
         self: &'a Arc<Self>,
         statement: &'a str,
     ) -> BoxFuture<'a, Result<Vec<String>, String>> {
         Box::pin(async move {
-            let notices = self.run_split_statement(statement).await;
+            let notices = run_split_statement(self, statement).await;
             let notices = notices.map_err(|e| notice_text(&e))?;
             Ok(notices.iter().map(notice_text).collect())
         })
     }
+}
 
-    async fn run_split_statement(
-        self: &Arc<Self>,
-        statement: &str,
-    ) -> Result<Vec<SqlError>, SqlError> {
-        let mut session = self.operator_session()?;
-        let statements = session.split(statement)?;
-        let [statement] = statements.as_slice() else {
-            return Err(not_a_split_statement());
-        };
-        let Statement::AlterSplitPoints(alter) = &statement.statement else {
-            return Err(not_a_split_statement());
-        };
-        if let [database, _, _] = names::parts(&alter.name).as_slice() {
-            let shared = self.catalogs.shared(&self.begin_reading().await?).await?;
-            session = self.operator_session_in(shared.databases.named(database)?.oid)?;
-        }
-        session.run(statement, true).await?;
-        session.finish().await?;
-        let messages = session.take_messages().into_iter();
-        let notices = messages.filter_map(|message| match message {
-            SideMessage::Notice(notice) => Some(notice),
-            _ => None,
-        });
-        Ok(notices.collect())
+/// The current catalog of every database.
+pub(crate) async fn all_catalogs(engine: &Engine) -> Result<Vec<Arc<CatalogSnapshot>>, SqlError> {
+    let (txn, mut catalogs) = (engine.begin_reading().await?, Vec::new());
+    for database in engine.catalogs.shared(&txn).await?.databases.0.keys() {
+        catalogs.push(engine.catalogs.of(*database).load(&txn).await?);
     }
+    Ok(catalogs)
+}
 
-    /// Opens a superuser session, with backend pid 0, in the database `postgres` without contacting the
-    /// cluster.
-    pub(super) fn operator_session(self: &Arc<Self>) -> Result<Session, SqlError> {
-        let database = self.catalogs.latest_shared().databases.named("postgres");
-        self.operator_session_in(database.map_or(POSTGRES_DATABASE, |database| database.oid))
+async fn run_split_statement(
+    engine: &Arc<Engine>,
+    statement: &str,
+) -> Result<Vec<SqlError>, SqlError> {
+    let mut session = operator_session(engine)?;
+    let statements = session.split(statement)?;
+    let [statement] = statements.as_slice() else {
+        return Err(not_a_split_statement());
+    };
+    let Statement::AlterSplitPoints(alter) = &statement.statement else {
+        return Err(not_a_split_statement());
+    };
+    if let [database, _, _] = names::parts(&alter.name).as_slice() {
+        let shared = engine
+            .catalogs
+            .shared(&engine.begin_reading().await?)
+            .await?;
+        session = operator_session_in(engine, shared.databases.named(database)?.oid)?;
     }
+    session.run(statement, true).await?;
+    session.finish().await?;
+    let messages = session.take_messages().into_iter();
+    let notices = messages.filter_map(|message| match message {
+        SideMessage::Notice(notice) => Some(notice),
+        _ => None,
+    });
+    Ok(notices.collect())
+}
 
-    fn operator_session_in(self: &Arc<Self>, database: Oid) -> Result<Session, SqlError> {
-        let settings = Settings::new(&[])?;
-        Ok(Session::new(SharedSession::new(
-            Arc::clone(self),
-            database,
-            0,
-            settings,
-        )))
-    }
+/// Opens a superuser session, with backend pid 0, in the database `postgres` without contacting the
+/// cluster.
+pub(super) fn operator_session(engine: &Arc<Engine>) -> Result<Session, SqlError> {
+    let database = engine.catalogs.latest_shared().databases.named("postgres");
+    operator_session_in(
+        engine,
+        database.map_or(POSTGRES_DATABASE, |database| database.oid),
+    )
+}
+
+fn operator_session_in(engine: &Arc<Engine>, database: Oid) -> Result<Session, SqlError> {
+    let settings = Settings::new(&[])?;
+    Ok(Session::new(SharedSession::new(
+        Arc::clone(engine),
+        database,
+        0,
+        settings,
+    )))
 }
 
 fn not_a_split_statement() -> SqlError {

@@ -6,7 +6,7 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::BindContext;
 use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_kv::oracle::Timeline;
-use pontoon_kv::{IsolationLevel, Timestamp, TxnOptions};
+use pontoon_kv::{IsolationLevel, Timestamp};
 use pontoon_parse::statement::SchemaChange;
 use pontoon_parse::{Parsed, Statement};
 use pontoon_plan::eval::{self, NoRow};
@@ -17,8 +17,8 @@ use sqlparser::ast::Expr;
 
 use super::state::Session;
 use super::transaction::before_any_query;
-use crate::engine::context::snapshot_named;
-use crate::engine::run::{AS_OF_CLAUSE, Runner};
+use pontoon_engine::context::snapshot_named;
+use pontoon_engine::run::{AS_OF_CLAUSE, Runner};
 
 /// Clock skew tolerance: a timestamp up to this far ahead of cluster time means now.
 pub(super) const AHEAD_MAX_MS: u64 = 1_000;
@@ -78,42 +78,6 @@ fn as_of_timestamp(
         return Err(invalid(format!("{AS_OF_CLAUSE} is in the future")));
     }
     Ok(at.min(now))
-}
-
-impl Runner {
-    /// The runner (statement context) and catalog with which CREATE TABLE AS or UNDROP reads its past source;
-    /// `None` without an AS OF clause.
-    pub(crate) async fn source_runner(
-        &self,
-    ) -> Result<Option<(Self, Arc<CatalogSnapshot>)>, SqlError> {
-        match self.source_as_of {
-            Some(at) => self.as_of(at).await.map(Some),
-            None => Ok(None),
-        }
-    }
-
-    /// A read-only runner and catalog as of `at`.
-    pub(crate) async fn as_of(
-        &self,
-        at: Timestamp,
-    ) -> Result<(Self, Arc<CatalogSnapshot>), SqlError> {
-        let engine = &self.shared.engine;
-        let options = TxnOptions {
-            as_of: Some(at),
-            session: self.shared.pid,
-            ..TxnOptions::default()
-        };
-        let txn = engine.db.begin(options).await?;
-        let catalog = self.shared.load_catalog(&txn).await?;
-        let catalog = self.shared.with_present(catalog, &txn).await?;
-        let reader = Self {
-            txn,
-            read_only: true,
-            source_as_of: None,
-            ..self.clone()
-        };
-        Ok((reader, catalog))
-    }
 }
 
 impl Session {
@@ -220,7 +184,7 @@ impl Session {
             search_path: &runner.values.search_path,
             params: types,
             eval: eval.as_ref(),
-            virtual_table: crate::engine::node::virtual_table,
+            virtual_table: pontoon_engine::node::virtual_table,
         };
         let when = cx.bind(|binder| binder.standalone(when, None, AS_OF_CLAUSE))?;
         let value = eval::eval(&when, &NoRow, eval.as_ref(), params)?;

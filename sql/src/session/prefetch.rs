@@ -14,7 +14,7 @@ use pontoon_types::Datum;
 
 use super::prepared::{Prepared, is_query_or_dml};
 use super::state::Session;
-use crate::engine::run::Runner;
+use pontoon_engine::run::Runner;
 
 /// A pipelined statement and its parameters.
 pub(super) type PipelinedStatement = (Arc<Prepared>, Arc<[Datum]>);

@@ -15,9 +15,9 @@ use pontoon_types::context::backend::ListedStatement;
 use super::explain::is_generic;
 use super::recent::RecentStatement;
 use super::state::Session;
-use crate::engine::binding::BindCache;
-use crate::engine::context::now_micros;
-use crate::engine::run::{BoundExecutable, Runner, output_of};
+use pontoon_engine::binding::BindCache;
+use pontoon_engine::context::now_micros;
+use pontoon_engine::run::{BoundExecutable, Runner, output_of};
 
 /// A prepared statement.
 pub(crate) struct Prepared {

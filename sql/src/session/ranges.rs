@@ -22,8 +22,8 @@ use sqlparser::ast::Query;
 
 use super::state::Session;
 use super::statement::done;
-use crate::engine::node::virtual_table;
-use crate::engine::run::{Runner, rows_of};
+use pontoon_engine::node::virtual_table;
+use pontoon_engine::run::{Runner, rows_of};
 
 /// Maximum split points per statement.
 const POINTS_MAX: usize = 10_000;

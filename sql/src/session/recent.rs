@@ -18,7 +18,7 @@ use pontoon_parse::{self as parse, Parsed};
 use pontoon_types::Oid;
 
 use super::prepared::is_query_or_dml;
-use crate::engine::run::{BoundExecutable, Runner};
+use pontoon_engine::run::{BoundExecutable, Runner};
 
 /// A text is kept if it recurs among this many others. At most as many are kept.
 const STATEMENTS_MAX: usize = 64;

@@ -11,7 +11,7 @@ use pontoon_catalog::access::securable::Securable;
 use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
 
 use super::state::Session;
-use crate::engine::dependencies::Dependencies;
+use pontoon_engine::dependencies::Dependencies;
 
 /// The statements of a transaction whose tables a conflict names.
 const NAMED_STATEMENTS_MAX: usize = 64;

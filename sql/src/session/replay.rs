@@ -32,7 +32,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::prepared::{Prepared, is_query_or_dml};
 use super::state::{Session, StatementToRun};
-use crate::engine::state::SessionState;
+use pontoon_engine::state::SessionState;
 
 /// Maximum statements and savepoints logged per transaction.
 const STEPS_MAX: usize = 1_000;
@@ -334,7 +334,7 @@ impl Session {
         }
     }
 
-    /// Logs a schema change for which [`crate::ddl::is_repeatable`] holds.
+    /// Logs a schema change for which [`pontoon_ddl::is_repeatable`] holds.
     pub(super) fn record_change_for_replay(&mut self, before: &SessionState, tag: CommandTag) {
         if let Some(result_digest) = self.log_statement(None, Arc::from([]), before) {
             *result_digest.0.lock() = Digest::of_tag(tag);

@@ -18,10 +18,10 @@ use pontoon_plan::result::{CommandTag, Outcome};
 use super::calls::Nesting;
 use super::catalog_choice::is_validated;
 use super::state::Session;
-use crate::ddl;
-use crate::engine::catalog_view::is_ahead;
-use crate::engine::run::Runner;
-use crate::engine::state::SessionState;
+use pontoon_ddl as ddl;
+use pontoon_engine::catalog_view::is_ahead;
+use pontoon_engine::run::Runner;
+use pontoon_engine::state::SessionState;
 
 /// Maximum runs of one statement in one attempt of its transaction.
 const RUNS_MAX: u32 = 64;

@@ -22,9 +22,9 @@ use pontoon_types::{Datum, Oid, PgType};
 use super::prepared::Prepared;
 use super::recent::RecentStatements;
 use super::state::{Session, StatementToRun, read_only_error};
-use crate::engine::channels::ChannelChange;
-use crate::engine::identity::is_guarded_variable;
-use crate::engine::run::ReadyRows;
+use pontoon_engine::channels::ChannelChange;
+use pontoon_engine::identity::is_guarded_variable;
+use pontoon_engine::run::ReadyRows;
 
 /// A text result column with no source table.
 pub(crate) fn text_column(name: &str) -> OutputColumn {
@@ -370,7 +370,7 @@ impl Session {
             search_path: &runner.values.search_path,
             params: &[],
             eval: eval.as_ref(),
-            virtual_table: crate::engine::node::virtual_table,
+            virtual_table: pontoon_engine::node::virtual_table,
         };
         let mut values = Vec::with_capacity(args.len());
         for (number, (arg, oid)) in (1..).zip(args.iter().zip(&prepared.params)) {

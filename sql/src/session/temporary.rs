@@ -7,7 +7,7 @@ use pontoon_base::error::SqlError;
 use pontoon_kv::PrivateRows;
 
 use super::state::Session;
-use crate::ddl::apply_on_commit;
+use pontoon_ddl::apply_on_commit;
 
 impl Session {
     /// Applies each temporary table's ON COMMIT action.

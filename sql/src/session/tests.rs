@@ -22,6 +22,8 @@ mod script;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 
+use crate::session::OperatorCommands;
+use crate::session::SessionSource;
 use bytes::Bytes;
 use pontoon_base::error::SqlError;
 use pontoon_kv::{Db, DbConfig};
@@ -29,8 +31,8 @@ use pontoon_plan::result::{Format, Outcome, RowsTag, SideMessage, WireValue};
 use pontoon_types::io;
 
 use super::Session;
-use crate::engine::run::rows_of;
-use crate::engine::{Engine, EngineConfig, SessionStart};
+use pontoon_engine::run::rows_of;
+use pontoon_engine::{Engine, EngineConfig, SessionStart};
 
 async fn engine() -> Arc<Engine> {
     let engine = Engine::open(Db::in_memory(), EngineConfig::default());
@@ -54,7 +56,7 @@ fn connect_to(engine: &Arc<Engine>, database: &str) -> Client {
         endpoints: Some(loopback()),
         encryption: None,
     };
-    Client(crate::engine::cancel::wait_blocking(engine.session(start)).unwrap())
+    Client(pontoon_engine::cancel::wait_blocking(engine.session(start)).unwrap())
 }
 
 /// A test client that renders responses as lines.

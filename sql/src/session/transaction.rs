@@ -21,15 +21,15 @@ use pontoon_types::Oid;
 
 use super::calls::CallEffects;
 use super::state::Session;
-use crate::ddl;
-use crate::engine::advisory;
-use crate::engine::cancel::await_commit;
-use crate::engine::catalog_view::is_ahead;
-use crate::engine::context::now_micros;
-use crate::engine::dependencies::is_harmless_change;
-use crate::engine::jobs::ImportJob;
-use crate::engine::statistics::ConflictOutcome;
 use crate::session::replay::ReplayLog;
+use pontoon_ddl as ddl;
+use pontoon_engine::advisory;
+use pontoon_engine::cancel::await_commit;
+use pontoon_engine::catalog_view::is_ahead;
+use pontoon_engine::context::now_micros;
+use pontoon_engine::dependencies::is_harmless_change;
+use pontoon_engine::jobs::ImportJob;
+use pontoon_engine::statistics::ConflictOutcome;
 
 /// A named savepoint, with the transaction state that ROLLBACK TO restores.
 pub(crate) struct SavepointEntry {

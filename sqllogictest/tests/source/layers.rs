@@ -79,7 +79,10 @@ const OWNERS: [(&str, &[&str]); 8] = [
     ("fjall", &["kv"]),
     ("datafusion", &["sql/exec"]),
     ("pontoon-functions", &["sql"]),
-    ("pontoon-exec", &["sql"]),
+    (
+        "pontoon-exec",
+        &["sql", "sql/backup", "sql/ddl", "sql/engine"],
+    ),
     ("pgwire", &["server"]),
     ("sqllogictest", &["sqllogictest"]),
     ("pontoon-sqllogictest", &[]),

@@ -22,7 +22,7 @@
 //! jobs    ‖ 'h' ‖ storage (4) [‖ index (4)]   history marker of a dropped table or index
 //! jobs    ‖ 'i' ‖ database (4) ‖ oid (4)      job that builds an index
 //! jobs    ‖ 'm'                 exists once the stored definitions of earlier releases are migrated
-//! jobs    ‖ 'j', 'f', 'p', 'n', 'c', 'b'      the rows of jobs: see `sql/src/engine/jobs/store.rs`
+//! jobs    ‖ 'j', 'f', 'p', 'n', 'c', 'b'      the rows of jobs: see `sql/engine/src/jobs/store.rs`
 //! ```
 //!
 //! `catalog`, `state` and `jobs` are key prefixes. `storage` is the id under which a table's rows or a

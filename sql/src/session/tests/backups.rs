@@ -1,6 +1,7 @@
 //! Backups and restores with small files and short intervals, so that few rows take many files, parts and
 //! transactions.
 
+use crate::session::OperatorCommands;
 use std::path::Path;
 use std::time::Duration;
 
@@ -137,7 +138,7 @@ async fn a_schedule_records_verifies_and_expires() {
         c.first_row(&format!("INSERT INTO t VALUES ({rows})")).await;
         tokio::time::sleep(Duration::from_millis(50)).await;
         // A manifest may expire while it is listed.
-        let Ok(listed) = crate::backup::list_backups(&url.to_string(), None).await else {
+        let Ok(listed) = pontoon_backup::list_backups(&url.to_string(), None).await else {
             continue;
         };
         let oldest = listed.first().map(|own| own.from.clone());
@@ -234,7 +235,7 @@ async fn the_series_of_a_restored_cluster_expires_unless_its_cluster_goes_on() {
         for _ in 0..3 {
             old.first_row(&format!("BACKUP TO '{url}'")).await;
         }
-        let listed = crate::backup::list_backups(&url, None).await.unwrap();
+        let listed = pontoon_backup::list_backups(&url, None).await.unwrap();
         let series = folder.path().join(&listed[0].series);
         // All clusters in memory have the same id.
         let directory = tempfile::tempdir().unwrap();
@@ -256,7 +257,7 @@ async fn the_series_of_a_restored_cluster_expires_unless_its_cluster_goes_on() {
         let mut oldest = std::collections::BTreeSet::new();
         while oldest.len() < 4 {
             tokio::time::sleep(Duration::from_millis(100)).await;
-            let all = crate::backup::list_backups(&url, None)
+            let all = pontoon_backup::list_backups(&url, None)
                 .await
                 .unwrap_or_default();
             oldest.extend(

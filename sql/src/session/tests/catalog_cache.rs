@@ -8,7 +8,7 @@ use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_kv::TxnOptions;
 
 use super::{connect, engine};
-use crate::engine::Engine;
+use pontoon_engine::Engine;
 
 async fn load(catalogs: &Catalogs, engine: &Engine) -> Arc<CatalogSnapshot> {
     let txn = engine.db.begin(TxnOptions::default()).await.unwrap();

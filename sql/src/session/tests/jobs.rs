@@ -3,6 +3,7 @@
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use crate::session::SalvageCommands;
 use pontoon_catalog::store::rows::version_key;
 use pontoon_catalog::table::key;
 use pontoon_kv::{Key, LockMode, LockWait, ScanOptions, Span, TxnOptions};
@@ -141,7 +142,9 @@ async fn a_type_change_under_writes_keeps_every_row_and_entry() {
             c.first_row(&rows("mirror")).await,
             "{actions}"
         );
-        let catalogs = engine.all_catalogs().await.unwrap();
+        let catalogs = crate::session::operator::all_catalogs(&engine)
+            .await
+            .unwrap();
         for catalog in catalogs {
             let txn = engine.begin_reading().await.unwrap();
             let cx = engine

@@ -7,7 +7,7 @@ use pontoon_kv::Db;
 use tokio::runtime::Handle;
 
 use super::{Client, connect, engine};
-use crate::engine::{Engine, EngineConfig};
+use pontoon_engine::{Engine, EngineConfig};
 
 async fn assert_key_too_long(c: &mut Client, sql: &str, copy_data: &str, index: &str) {
     let output = c.copy(sql, copy_data).await;

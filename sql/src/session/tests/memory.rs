@@ -5,7 +5,7 @@ use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use pontoon_kv::Db;
 
 use super::{Client, connect};
-use crate::engine::{Engine, EngineConfig};
+use pontoon_engine::{Engine, EngineConfig};
 
 const MIB: usize = 1 << 20;
 

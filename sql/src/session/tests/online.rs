@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::{Client, connect, engine};
-use crate::engine::Engine;
+use pontoon_engine::Engine;
 
 const ROWS: u32 = 600;
 
@@ -210,7 +210,7 @@ async fn the_build_of_an_earlier_release_becomes_a_job() {
     )
     .unwrap();
     txn.commit().await.unwrap();
-    crate::ddl::adopt_earlier_builds(Arc::downgrade(&engine)).await;
+    pontoon_ddl::adopt_earlier_builds(Arc::downgrade(&engine)).await;
     c.await_row(IS_VALID, "t").await;
     check_index(&mut c).await;
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::session::SalvageCommands;
 use pontoon_kv::{Key, ScanOptions, Span, Timestamp, Txn, TxnOptions, Value, keys};
 
 use super::*;
@@ -32,7 +33,9 @@ async fn set_back(db: &Db, span: Span, to: Timestamp) {
 
 /// The keys of the rows of a table.
 async fn rows_span(engine: &Engine, name: &str) -> Span {
-    let catalogs = engine.all_catalogs().await.unwrap();
+    let catalogs = crate::session::operator::all_catalogs(engine)
+        .await
+        .unwrap();
     let mut tables = catalogs.iter().flat_map(|catalog| catalog.tables.values());
     keys::index_span(tables.find(|table| table.name == name).unwrap().storage, 1)
 }

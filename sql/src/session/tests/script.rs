@@ -7,8 +7,8 @@ use pontoon_catalog::desc::{CatalogSnapshot, IndexDesc, TableDesc};
 use pontoon_types::Oid;
 
 use super::{Client, connect, connect_to, engine, error_line};
-use crate::engine::Engine;
-use crate::script::{
+use pontoon_engine::Engine;
+use pontoon_script::{
     SchemaScript, SequencePositions, TableChoice, TableScript, database_script, globals_script,
     table_script,
 };
