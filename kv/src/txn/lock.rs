@@ -189,15 +189,20 @@ impl Txn {
     pub async fn await_removals(&self, keys: &[Key], wait: LockWait) -> Result<(), Error> {
         // Longer runs would get compressed locks, which stay.
         for keys in keys.chunks(RUN_MIN - 1) {
-            let (local, remote) = {
+            let (local, remote, strengths) = {
                 let state = self.inner.state.lock();
-                (state.locks.len(), state.remote_locks.count())
+                (
+                    state.locks.len(),
+                    state.remote_locks.count(),
+                    state.lock_strengths.count(),
+                )
             };
             self.lock(keys, LockStrength::KeyShare, wait).await?;
             let released = {
                 let state = &mut *self.inner.state.lock();
                 let released = state.locks.split_off(local.min(state.locks.len()));
                 state.remote_locks.roll_back_to(remote, &state.locks);
+                state.lock_strengths.roll_back_to(strengths);
                 released
             };
             self.inner.release(&released);
@@ -222,7 +227,7 @@ impl Txn {
             if state.finished {
                 return Err(Error::Finished);
             }
-            (state.read, state.remote_locks.has_undone())
+            (state.read, state.has_undone_locks())
         };
         if has_undone {
             Box::pin(self.release_undone_locks()).await;
@@ -271,6 +276,12 @@ impl Txn {
                 }
             };
         }
+        let locked = held.iter().map(|(key, _)| key);
+        self.inner
+            .state
+            .lock()
+            .lock_strengths
+            .note(locked, strength);
         held.extend(
             private
                 .iter()

@@ -14,6 +14,7 @@
 //! * `backlog`: delays large transactions while compaction is behind.
 //! * `bulk`: checks and buffers batches of writes.
 //! * `spill`: moves writes to files. `run`: one such file. `newest`: a merge that keeps each key's newest entry.
+//! * `lock_strengths`: takes back the upgrades of row locks at a rollback to a savepoint.
 //! * `remote_locks`: releases row locks on other nodes before a rollback or a commit answers.
 //! * `write_memory`: the limits that all write buffers and all large commits of a node share.
 //! * `read`: performs reads. `reads`: the read set. `many`: multi-key reads. `probe`: health checks.
@@ -50,6 +51,7 @@ mod events;
 mod feature;
 mod large;
 mod lock;
+mod lock_strengths;
 mod long_wait;
 mod many;
 mod multi_range;

@@ -7,11 +7,12 @@ use std::collections::BTreeSet;
 
 use futures::future::join_all;
 
+use crate::cluster::Feature;
 use crate::keys::Key;
 use crate::range::Unlock;
 use crate::requests::ReleaseLocks;
 use crate::routing::Route;
-use crate::txn::state::Inner;
+use crate::txn::state::{Inner, State};
 use crate::txn::transaction::Txn;
 
 /// A transaction that locks more rows keeps all of them until its end.
@@ -50,9 +51,12 @@ impl RemoteLocks {
             self.undone.remove(key);
         }
     }
+}
 
-    pub(super) fn has_undone(&self) -> bool {
-        !self.undone.is_empty()
+impl State {
+    /// Whether [`Txn::release_undone_locks`] has anything to tell a leader.
+    pub(super) fn has_undone_locks(&self) -> bool {
+        !self.remote_locks.undone.is_empty() || self.lock_strengths.has_weakened()
     }
 }
 
@@ -69,15 +73,18 @@ impl Inner {
 }
 
 impl Txn {
-    /// Completes [`Self::rollback_to`] at the leaders on other nodes. The next lock does so too.
+    /// Completes [`Self::rollback_to`] at the leaders on other nodes, and weakens the locks that were upgraded. The next lock does so too.
     pub async fn release_undone_locks(&self) {
-        let undone = {
+        let (undone, weakened) = {
             let state = &mut *self.inner.state.lock();
-            if !state.remote_locks.has_undone() {
+            if !state.has_undone_locks() {
                 return;
             }
             state.prefetched.forget_locks();
-            std::mem::take(&mut state.remote_locks.undone)
+            (
+                std::mem::take(&mut state.remote_locks.undone),
+                state.lock_strengths.take_weakened(),
+            )
         };
         let (mut keys, mut unlocks) = (undone.into_iter().peekable(), Vec::new());
         while let Some(first) = keys.next() {
@@ -88,6 +95,13 @@ impl Txn {
                 let keys = [first].into_iter().chain(rest).collect();
                 unlocks.push((route, Unlock::Keys(keys)));
             }
+        }
+        if self.supports(Feature::ObjectLocks) {
+            let router = &self.txn_context().router;
+            let weaken = |(key, strength): (Key, _)| {
+                Some((router.route(&key).ok()?, Unlock::DownTo(key, strength)))
+            };
+            unlocks.extend(weakened.into_iter().filter_map(weaken));
         }
         Box::pin(self.inner.unlock_remote_now(unlocks)).await;
     }

@@ -21,6 +21,7 @@ use crate::txn::api::TxnOptions;
 use crate::txn::buffer::{WriteBuffer, WriteView};
 use crate::txn::catalog_dependencies::CatalogDependencies;
 use crate::txn::events::UncommittedEvent;
+use crate::txn::lock_strengths::LockStrengths;
 use crate::txn::long_wait::WaitObserver;
 use crate::txn::object_locks::LockedTableReads;
 use crate::txn::prefetch::Prefetched;
@@ -45,6 +46,8 @@ pub(super) struct SavepointState {
     pub(super) locks: usize,
     /// [`RemoteLocks::count`] at the savepoint.
     pub(super) remote_locks: usize,
+    /// [`LockStrengths::count`] at the savepoint.
+    pub(super) lock_strengths: usize,
     /// [`ReadSet::covered_count`] at the savepoint.
     pub(super) covered_reads: usize,
     /// What the constraints of the writes since then have read, which a rollback makes irrelevant.
@@ -86,6 +89,7 @@ pub(super) struct State {
     /// Ranges with remote leaders in which it may hold locks.
     pub(super) remote: Vec<Route>,
     pub(super) remote_locks: RemoteLocks,
+    pub(super) lock_strengths: LockStrengths,
     pub(super) absent_keys: AbsentKeys,
     pub(super) prefetched: Prefetched,
     /// Keys referenced by foreign keys, whose rows are locked and whose removal the commit validates.

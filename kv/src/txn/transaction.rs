@@ -22,6 +22,7 @@ use crate::txn::absent::AbsentKeys;
 use crate::txn::api::{IsolationLevel, Savepoint, TxnOptions};
 use crate::txn::buffer::{WriteBuffer, WriteView};
 use crate::txn::catalog_dependencies::CatalogDependencies;
+use crate::txn::lock_strengths::LockStrengths;
 use crate::txn::object_locks::LockedTableReads;
 use crate::txn::prefetch::Prefetched;
 use crate::txn::private::{PrivateBuffers, PrivateRows, private_index, private_write};
@@ -195,6 +196,7 @@ impl Txn {
             has_compressed_locks: false,
             remote: Vec::new(),
             remote_locks: RemoteLocks::default(),
+            lock_strengths: LockStrengths::default(),
             absent_keys: AbsentKeys::default(),
             prefetched: Prefetched::default(),
             referenced: BTreeSet::new(),
@@ -533,9 +535,11 @@ impl Txn {
         let (writes, locks) = (state.writes.view(), state.locks.len());
         let (private, covered_reads) = (state.private.view(), state.reads.covered_count());
         let remote_locks = state.remote_locks.count();
+        let lock_strengths = state.lock_strengths.count();
         state.savepoints.push(SavepointState {
             id,
             remote_locks,
+            lock_strengths,
             writes,
             private,
             locks,
@@ -569,6 +573,7 @@ impl Txn {
         state
             .remote_locks
             .roll_back_to(saved.remote_locks, &state.locks);
+        state.lock_strengths.roll_back_to(saved.lock_strengths);
         state.undo_events(savepoint);
         drop(guard);
         self.inner.release(&released);

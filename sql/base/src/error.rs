@@ -489,6 +489,7 @@ impl From<pontoon_kv_api::Error> for SqlError {
                     format!("history before {from} is no longer retained"),
                 )
             }
+            Kv::LockNotAvailable => Self::new(state, "canceling statement due to lock timeout"),
             Kv::SessionLockLost => error
                 .with_detail("The node had no contact with the others for several seconds.")
                 .with_hint("Connect again, and take the locks again."),

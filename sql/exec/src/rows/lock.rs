@@ -8,7 +8,7 @@
 
 use std::collections::HashSet;
 
-use pontoon_base::error::SqlError;
+use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::tree::RowLock;
 use pontoon_catalog::table::key;
 use pontoon_kv::{Key, LockWait};
@@ -61,7 +61,17 @@ impl Executor {
             };
             let before = txn.read_timestamp();
             let locked = txn.lock(&requested, lock.strength, wait).await;
-            let locked = locked.map_err(SqlError::from).and_then(|keys| {
+            let refused = |error| match error {
+                pontoon_kv::Error::LockNotAvailable if wait == LockWait::NoWait => SqlError::new(
+                    SqlState::LOCK_NOT_AVAILABLE,
+                    format!(
+                        "could not obtain lock on row in relation \"{}\"",
+                        lock.table.name
+                    ),
+                ),
+                other => other.into(),
+            };
+            let locked = locked.map_err(refused).and_then(|keys| {
                 if txn.read_timestamp() == before {
                     Ok(keys)
                 } else {

@@ -14,7 +14,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::error::SqlError;
 use pontoon_catalog::locks::object_lock_key;
 use pontoon_kv::{Db, Key, LockMode, LockWait, ObjectLocks, Timestamp, TxnOptions, WaitObserver};
 use pontoon_types::Oid;
@@ -223,13 +223,7 @@ impl TransactionLocks {
         if mode.excludes_writers() && matches!(locked, Err(pontoon_kv::Error::Deadlock { .. })) {
             locked = taken.lock(keys, mode, wait).await;
         }
-        match locked {
-            Err(pontoon_kv::Error::LockNotAvailable) => Err(SqlError::new(
-                SqlState::LOCK_NOT_AVAILABLE,
-                "canceling statement due to lock timeout",
-            )),
-            other => Ok(other.map(|()| true)?),
-        }
+        Ok(locked.map(|()| true)?)
     }
 
     /// Takes the noted lock on a table that has become contended. It runs beside the session.
