@@ -12,13 +12,13 @@ use pontoon_types::{Datum, Oid};
 /// The keys of the rows that one cursor is on, one for each table that it can update.
 pub struct CursorKey {
     /// For each key column its table, and its position in the scanned row.
-    pub(crate) columns: Vec<(Oid, i16)>,
+    pub(crate) columns: Arc<[(Oid, i16)]>,
     /// The values of `columns`; `None` before the first row and after the last.
     pub values: Option<Vec<Datum>>,
     /// The cursor has outlived its transaction.
     pub is_held: bool,
     /// Its row of `pg_cursors`.
-    pub listed: ListedCursor,
+    pub listed: Arc<ListedCursor>,
 }
 
 /// By cursor name. A cursor owns its entry, which ends with it.
@@ -34,15 +34,9 @@ pub fn no_cursor(name: &str) -> SqlError {
 }
 
 impl CursorKeys {
-    /// Adds a cursor that is before its first row.
-    pub fn declare(&self, listed: ListedCursor, columns: Vec<(Oid, i16)>) -> Arc<Mutex<CursorKey>> {
-        let name = listed.name.clone();
-        let key = Arc::new(Mutex::new(CursorKey {
-            columns,
-            values: None,
-            is_held: false,
-            listed,
-        }));
+    /// Adds a cursor or a portal.
+    pub fn declare(&self, key: CursorKey) -> Arc<Mutex<CursorKey>> {
+        let (name, key) = (key.listed.name.clone(), Arc::new(Mutex::new(key)));
         let mut keys = self.0.lock();
         keys.retain(|_, key| key.strong_count() > 0);
         keys.insert(name, Arc::downgrade(&key));
@@ -52,7 +46,10 @@ impl CursorKeys {
     /// The open cursors, the oldest first.
     pub(super) fn listed(&self) -> Vec<ListedCursor> {
         let keys = Vec::from_iter(self.0.lock().values().filter_map(Weak::upgrade));
-        let mut all = Vec::from_iter(keys.iter().map(|key| key.lock().listed.clone()));
+        let mut all = Vec::from_iter(
+            keys.iter()
+                .map(|key| ListedCursor::clone(&key.lock().listed)),
+        );
         all.sort_by_key(|cursor| cursor.created);
         all
     }
@@ -103,12 +100,4 @@ impl CursorKey {
         let at = self.columns.iter().position(|own| *own == column);
         Ok(at.and_then(|at| values.get(at).cloned()))
     }
-}
-
-pub fn only_forward() -> SqlError {
-    SqlError::new(
-        SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-        "cursor can only scan forward",
-    )
-    .with_hint("Declare it with SCROLL option to enable backward scan.")
 }

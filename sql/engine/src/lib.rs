@@ -15,7 +15,7 @@
 //! * `identity`: the roles that a session assumes. `binding`: caches the bound form of a statement.
 //! * `state`: what a retry rewinds. `sequence_calls`: the results of sequences that it reuses.
 //! * `set_config`: variables that change within a statement.
-//! * `cursor_keys`: the rows that a session's cursors are on.
+//! * `cursor_rows`: the rows and the position of a cursor. `cursor_keys`: the rows that a client's cursors are on.
 //! * `table_lock`: takes table locks. `dependencies`: the descriptors and locks that a statement needs.
 //! * `catalog_view`: the catalog of a transaction's snapshot, and the newest one.
 //! * `sizes`: measures tables, indexes and databases. `SessionStart`: a session's startup parameters.
@@ -36,6 +36,7 @@ pub mod catalog_view;
 pub mod channels;
 pub mod context;
 pub mod cursor_keys;
+pub mod cursor_rows;
 pub mod dependencies;
 mod fragments;
 pub mod function_cursors;

@@ -43,7 +43,7 @@ use super::identity::acting_as;
 use super::sequence_calls::SequenceCall;
 use super::sequences::Position;
 use crate::context::FunctionRunner;
-use crate::function_cursors::FunctionCursor;
+use crate::cursor_rows::CursorRows;
 
 /// The privileges of which one is needed for `nextval`, and for reading the state of a sequence.
 const DRAWING: Privileges = Privileges::USAGE.with(Privileges::UPDATE);
@@ -193,7 +193,7 @@ impl TransactionAccess for StatementContext {
             .state()
             .cursors
             .find(cursor)
-            .map(FunctionCursor::key);
+            .map(CursorRows::key);
         match of_function {
             Some(key) => key.value((table, at), name),
             None => self.shared.cursor_keys.value(cursor, (table, at), name),

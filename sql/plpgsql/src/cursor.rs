@@ -15,7 +15,7 @@ use super::control::{LoopBody, no_rows};
 use super::frame::Frame;
 use super::host::StatementResult;
 use pontoon_engine::cursor_keys::no_cursor;
-use pontoon_engine::function_cursors::CursorRows;
+use pontoon_engine::cursor_rows::CursorRows;
 
 impl Frame<'_> {
     fn cursor_name(&self, slot: Slot) -> Result<Option<String>, SqlError> {
@@ -71,12 +71,6 @@ impl Frame<'_> {
             self.declare(*slot, Some(value))?;
         }
         let result = self.command(&query.command, usize::MAX)?;
-        let (keys, visible): (Vec<_>, Vec<_>) = result
-            .columns
-            .ok_or_else(no_rows)?
-            .iter()
-            .cloned()
-            .partition(|own| own.name.is_empty());
         let (Command::Static(sql) | Command::Dynamic(sql, _)) = &query.command;
         let listed = ListedCursor {
             name: name.clone(),
@@ -86,14 +80,9 @@ impl Frame<'_> {
             is_binary: false,
             is_scrollable: query.scroll,
         };
-        let key_columns = keys.iter().filter_map(|own| own.origin).collect();
-        shared.state().cursors.open(CursorRows {
-            listed,
-            columns: visible.into(),
-            key_columns,
-            rows: result.rows,
-            is_pinned,
-        });
+        let mut rows = CursorRows::new(listed, &result.columns.ok_or_else(no_rows)?);
+        rows.extend(result.rows);
+        shared.state().cursors.open(rows, is_pinned);
         self.variable_mut(open.slot)?.value = Datum::text(&*name);
         Ok(name)
     }
@@ -117,7 +106,7 @@ impl Frame<'_> {
             let cursor = cursor.ok_or_else(|| no_cursor(name))?;
             let rows = cursor.move_by(direction)?;
             StatementResult {
-                columns: Some(Arc::clone(&cursor.content.columns)),
+                columns: Some(Arc::clone(&cursor.columns)),
                 count: rows.len(),
                 rows,
             }

@@ -19,16 +19,16 @@ use pontoon_types::context::backend::ListedCursor;
 use super::calls::with_cursor_calls;
 use super::prepared::is_query_or_dml;
 use super::state::{Session, StatementToRun};
-use pontoon_engine::cursor_keys::{CursorKey, no_cursor, only_forward};
+use pontoon_engine::cursor_keys::{CursorKey, no_cursor};
+use pontoon_engine::cursor_rows::CursorRows;
 use pontoon_engine::run::{ReadyRows, rows_of};
 
 /// A cursor.
 pub(crate) struct Cursor {
-    /// The columns that FETCH returns.
-    pub(crate) columns: Arc<[OutputColumn]>,
-    /// Their formats for Execute.
+    pub(super) rows: CursorRows,
+    /// The formats of its columns for Execute.
     pub(super) formats: Vec<Format>,
-    /// The columns of `source` and `rows`: `columns`, then those of `key`.
+    /// The columns of `source`: those that FETCH returns, then those of `key`.
     source_columns: Arc<[OutputColumn]>,
     /// The key of the current row, for WHERE CURRENT OF.
     key: Arc<Mutex<CursorKey>>,
@@ -37,18 +37,12 @@ pub(crate) struct Cursor {
     /// How many savepoints the transaction had set before DECLARE. `None` for a WITH HOLD cursor whose
     /// transaction has committed.
     savepoints_before: Option<u64>,
-    scroll: bool,
     /// Its query may call functions that write, which continue from the state of the client's transaction.
     may_write: bool,
     /// The rows not read yet; `None` once they are exhausted.
     source: Option<Box<dyn RowSource>>,
     /// A read of `source` has ended in an error or a cancel.
     has_failed: bool,
-    /// Buffered rows, from offset `start` of the source.
-    rows: Vec<Vec<Datum>>,
-    start: i64,
-    /// Number of the row that the cursor is on, from 1; 0 before the first.
-    at: i64,
 }
 
 impl Cursor {
@@ -67,7 +61,7 @@ impl Cursor {
 
     /// Reads until row `number` is there (from 1) or the source ends.
     async fn read_to(&mut self, number: i64) -> Result<(), SqlError> {
-        while self.start + i64::try_from(self.rows.len()).unwrap_or(i64::MAX) < number {
+        while self.rows.count() < number {
             let Some(source) = &mut self.source else {
                 return Ok(());
             };
@@ -82,40 +76,6 @@ impl Cursor {
         Ok(())
     }
 
-    /// Number of rows read from the source so far.
-    fn count(&self) -> i64 {
-        self.start + i64::try_from(self.rows.len()).unwrap_or(i64::MAX)
-    }
-
-    /// The visible values of a row, and its key.
-    fn row_and_key(&self, number: i64) -> Option<(&[Datum], &[Datum])> {
-        let index = usize::try_from(number - self.start - 1).ok()?;
-        self.rows.get(index)?.split_at_checked(self.columns.len())
-    }
-
-    fn row(&self, number: i64) -> Option<Vec<Datum>> {
-        self.row_and_key(number).map(|(row, _)| row.to_vec())
-    }
-
-    /// Discards the rows that a forward-only cursor has passed.
-    fn forget_passed(&mut self) {
-        if self.scroll {
-            return;
-        }
-        let passed = usize::try_from(self.at - self.start)
-            .unwrap_or(0)
-            .min(self.rows.len());
-        self.rows.drain(..passed);
-        self.start += i64::try_from(passed).unwrap_or(0);
-    }
-
-    fn check_backward(&self) -> Result<(), SqlError> {
-        if self.scroll {
-            return Ok(());
-        }
-        Err(only_forward())
-    }
-
     /// Moves the cursor and returns the rows that FETCH sends. A negative `Forward` moves backward.
     async fn move_by(&mut self, direction: FetchDirection) -> Result<Vec<Vec<Datum>>, SqlError> {
         if self.has_failed {
@@ -125,61 +85,11 @@ impl Cursor {
                 message,
             ));
         }
-        let mut out = Vec::new();
-        match direction {
-            FetchDirection::Forward(n) if n > 0 => {
-                let target = self.at.saturating_add(n);
-                self.read_to(target).await?;
-                let end = target.min(self.count());
-                for number in self.at + 1..=end {
-                    out.extend(self.row(number));
-                }
-                self.at = if target > self.count() {
-                    self.count() + 1
-                } else {
-                    target
-                };
-            }
-            FetchDirection::Forward(0) => self.jump(self.at, &mut out).await?,
-            FetchDirection::Forward(n) => {
-                self.check_backward()?;
-                let target = self.at.saturating_add(n).max(0);
-                let mut number = self.at - 1;
-                while number >= 1 && number >= target {
-                    out.extend(self.row(number));
-                    number -= 1;
-                }
-                self.at = target;
-            }
-            FetchDirection::Absolute(n) => {
-                let target = if n < 0 {
-                    self.read_to(i64::MAX).await?;
-                    (self.count() + 1 + n).max(0)
-                } else {
-                    n
-                };
-                self.jump(target, &mut out).await?;
-            }
-            FetchDirection::RelativeOne(n) => {
-                let target = self.at.saturating_add(n).max(0);
-                self.jump(target, &mut out).await?;
-            }
-        }
-        self.key.lock().values = self.row_and_key(self.at).map(|(_, key)| key.to_vec());
-        self.forget_passed();
-        Ok(out)
-    }
-
-    /// Moves to row `target` and appends that row, if it exists, to `out`.
-    async fn jump(&mut self, target: i64, out: &mut Vec<Vec<Datum>>) -> Result<(), SqlError> {
-        // Refetching the current row also counts as a backward scan.
-        if target < self.at || (target == self.at && (1..=self.count()).contains(&target)) {
-            self.check_backward()?;
-        }
-        self.read_to(target).await?;
-        self.at = target.min(self.count() + 1);
-        out.extend(self.row(self.at));
-        Ok(())
+        self.read_to(self.rows.count_for(direction)).await?;
+        let fetched = self.rows.move_by(direction)?;
+        self.key.lock().values = self.rows.key().values;
+        self.rows.forget_passed();
+        Ok(fetched)
     }
 }
 
@@ -229,8 +139,6 @@ impl Session {
         if let Some(tx) = &mut self.transaction {
             tx.replay_log = None;
         }
-        let (keys, visible): (Vec<_>, _) = columns.iter().cloned().partition(|c| c.name.is_empty());
-        let keys = keys.iter().filter_map(|column| column.origin).collect();
         let listed = ListedCursor {
             name: declare.name.clone(),
             text: Arc::clone(&self.text),
@@ -239,20 +147,17 @@ impl Session {
             is_binary: declare.binary,
             is_scrollable: declare.scroll != Some(false),
         };
+        let rows = CursorRows::new(listed, &columns);
         let mut cursor = Cursor {
-            formats: vec![Format::Text; visible.len()],
-            columns: visible.into(),
+            formats: vec![Format::Text; rows.columns.len()],
             source_columns: columns,
             with_hold: declare.hold,
             savepoints_before: Some(self.transaction.as_ref().map_or(0, |tx| tx.savepoints_set)),
-            scroll: listed.is_scrollable,
             may_write: self.transaction().cursor_effects.is_some(),
-            key: self.shared.cursor_keys.declare(listed, keys),
+            key: self.shared.cursor_keys.declare(rows.key()),
             source: Some(source),
-            rows: Vec::new(),
+            rows,
             has_failed: false,
-            start: 0,
-            at: 0,
         };
         if declare.hold && !self.in_block() {
             with_cursor_calls(self.transaction.as_mut(), cursor.read_to(i64::MAX)).await?;
@@ -305,11 +210,11 @@ impl Session {
         let columns = columns
             .ok_or_else(|| SqlError::unsupported("FETCH or MOVE in a portal of this statement"))?;
         let listed = super::extended::listed_portal(name, &parsed);
-        let (mut rows, mut sent) = (Vec::new(), 0);
+        let (mut pending, mut sent) = (Vec::new(), 0);
         let source = match portal.suspended.take() {
             Some(rest) => {
                 if let Some((batch, from)) = rest.pending {
-                    rows.extend(rows_of(batch, &columns).into_iter().skip(from));
+                    pending.extend(rows_of(batch, &columns).into_iter().skip(from));
                 }
                 sent = i64::try_from(rest.sent).map_err(SqlError::internal)?;
                 Some(rest.source)
@@ -321,20 +226,18 @@ impl Session {
             },
         };
         self.transaction().replay_log = None;
+        let mut rows = CursorRows::new(listed, &columns).after(sent);
+        rows.extend(pending);
         let cursor = Cursor {
             formats,
-            source_columns: Arc::clone(&columns),
-            columns,
-            key: self.shared.cursor_keys.declare(listed, Vec::new()),
+            source_columns: columns,
+            key: self.shared.cursor_keys.declare(rows.key()),
             with_hold: false,
             savepoints_before: Some(0),
-            scroll: false,
             may_write: false,
             source,
             rows,
             has_failed: false,
-            start: sent,
-            at: sent,
         };
         self.portals.remove(name);
         self.named.cursors.lock().insert(name.to_owned(), cursor);
@@ -382,7 +285,7 @@ impl Session {
             return Ok(fetched(
                 fetch,
                 cursor.move_by(fetch.direction)?,
-                &cursor.content.columns,
+                &cursor.columns,
             ));
         }
         if self.is_client() && !self.named.has_cursor(&fetch.cursor) {
@@ -397,7 +300,7 @@ impl Session {
             .ok_or_else(|| self.unusable_cursor(&fetch.cursor))?;
         let moving = with_cursor_calls(self.transaction.as_mut(), cursor.move_by(fetch.direction));
         let rows = interrupts.run(moving).await?;
-        Ok(fetched(fetch, rows, &cursor.columns))
+        Ok(fetched(fetch, rows, &cursor.rows.columns))
     }
 
     /// CLOSE.

@@ -19,6 +19,7 @@ use super::state::{Session, StatementToRun};
 use crate::session::prefetch::PipelinedStatement;
 use pontoon_engine::context::now_micros;
 use pontoon_engine::cursor_keys::CursorKey;
+use pontoon_engine::cursor_rows::CursorRows;
 
 /// The columns of a portal and the format of each.
 type PortalColumns = (Arc<[OutputColumn]>, Vec<Format>);
@@ -289,7 +290,7 @@ impl Session {
             _listed: (!portal.is_empty()).then(|| {
                 self.shared
                     .cursor_keys
-                    .declare(listed_portal(portal, &prepared.parsed), Vec::new())
+                    .declare(CursorRows::new(listed_portal(portal, &prepared.parsed), &[]).key())
             }),
             prepared,
             params,
@@ -322,7 +323,10 @@ impl Session {
     pub fn describe_portal(&mut self, name: &str) -> Result<Option<PortalColumns>, SqlError> {
         let Some(portal) = self.portals.get(name) else {
             if let Some(cursor) = self.named.cursors.lock().get(name) {
-                return Ok(Some((Arc::clone(&cursor.columns), cursor.formats.clone())));
+                return Ok(Some((
+                    Arc::clone(&cursor.rows.columns),
+                    cursor.formats.clone(),
+                )));
             }
             self.abort();
             return Err(no_portal(name));

@@ -177,11 +177,11 @@ impl Session {
             Statement::Fetch(f) if !f.is_move => {
                 let of_portal = || self.portals.get(&f.cursor)?.prepared.output.clone();
                 let cursors = self.named.cursors.lock();
-                let of_cursor = cursors.get(&f.cursor).map(|c| Arc::clone(&c.columns));
+                let of_cursor = cursors.get(&f.cursor).map(|c| Arc::clone(&c.rows.columns));
                 drop(cursors);
                 let of_function = || {
                     Some(Arc::clone(
-                        &self.shared.state().cursors.find(&f.cursor)?.content.columns,
+                        &self.shared.state().cursors.find(&f.cursor)?.columns,
                     ))
                 };
                 of_cursor.or_else(of_function).or_else(of_portal)

@@ -81,7 +81,7 @@ const OWNERS: [(&str, &[&str]); 8] = [
     ("pontoon-functions", &["sql"]),
     (
         "pontoon-exec",
-        &["sql", "sql/backup", "sql/ddl", "sql/engine"],
+        &["sql", "sql/backup", "sql/ddl", "sql/engine", "sql/plpgsql"],
     ),
     ("pgwire", &["server"]),
     ("sqllogictest", &["sqllogictest"]),
