@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use clap::Parser;
 use clap::builder::ArgPredicate;
-
 use pontoon_sqllogictest::cases::{rewrite, run_cases};
 use pontoon_sqllogictest::corpus::{Dialect, Exclusions, SlowRecords, Suite, Unstable, list_files};
 use pontoon_sqllogictest::generate::{GenerateOptions, generate};

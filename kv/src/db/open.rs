@@ -39,10 +39,9 @@ use crate::cluster::{
 use crate::config::DbConfig;
 use crate::db::damaged_start::DamagedStart;
 use crate::db::guard::StoreGuard;
-use crate::db::migrate;
 use crate::db::node::Node;
 use crate::db::node_record::{NodeRecord, RecordedNode, StoreCondition};
-use crate::db::{Bootstrap, NodeParts};
+use crate::db::{Bootstrap, NodeParts, migrate};
 use crate::error::Error;
 use crate::keys::meta;
 use crate::shell::disk::DirectoryVolume;

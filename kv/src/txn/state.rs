@@ -10,9 +10,7 @@ use smallvec::SmallVec;
 
 use crate::keys::{Key, Value};
 use crate::oracle::OracleReading;
-use crate::range::ReadEntry;
-use crate::range::Unlock;
-use crate::range::WriteEntry;
+use crate::range::{ReadEntry, Unlock, WriteEntry};
 use crate::routing::Route;
 use crate::timestamp::Timestamp;
 use crate::txn::TxnContext;

@@ -6,8 +6,7 @@ use std::sync::Arc;
 
 use pontoon_sql::engine::{Engine, SessionStart};
 use pontoon_sql::result::Outcome;
-use pontoon_sql::session::Session;
-use pontoon_sql::session::SessionSource;
+use pontoon_sql::session::{Session, SessionSource};
 use pontoon_sql::{SqlError, SqlState};
 
 use super::contact::print_flushed;

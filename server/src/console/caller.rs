@@ -12,8 +12,7 @@ use axum::http::header::AUTHORIZATION;
 use axum::http::request::Parts;
 use pontoon_sql::SqlState;
 use pontoon_sql::catalog::access::host_rules::LoginRequest;
-use pontoon_sql::session::AccountSource;
-use pontoon_sql::session::Accounts;
+use pontoon_sql::session::{AccountSource, Accounts};
 
 use super::error::ApiError;
 use super::state::Console;

@@ -7,9 +7,7 @@ use bytes::BytesMut;
 use futures::FutureExt;
 use pontoon_sql::SqlError;
 use pontoon_sql::engine::{SessionStart, Termination};
-use pontoon_sql::session::CancelHandle;
-use pontoon_sql::session::Login;
-use pontoon_sql::session::SessionSource;
+use pontoon_sql::session::{CancelHandle, Login, SessionSource};
 use tokio::io::{BufReader, DuplexStream};
 
 use super::connection::Connection;

@@ -18,8 +18,7 @@ use pgwire::messages::startup::{
 use pontoon_sql::catalog::access::host_rules::LoginRequest;
 use pontoon_sql::engine::SessionStart;
 use pontoon_sql::error::Severity;
-use pontoon_sql::session::Session;
-use pontoon_sql::session::SessionSource;
+use pontoon_sql::session::{Session, SessionSource};
 use pontoon_sql::types::context::backend::Endpoints;
 use pontoon_sql::{SqlError, SqlState, scheduling};
 use rand::RngCore;

@@ -6,10 +6,10 @@
 
 use pontoon_base::error::SqlError;
 use pontoon_catalog::store::rows;
+use pontoon_engine::Engine;
 use pontoon_kv::{Span, Timestamp, Txn, WrittenVersion, keys};
 
 use super::scope::Scope;
-use pontoon_engine::Engine;
 
 /// Follows the key of a counter in that of its exact position.
 const EXACT: &[u8] = b"x";

@@ -18,7 +18,12 @@ use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_catalog::store::image::CatalogImage;
 use pontoon_catalog::store::rows;
 use pontoon_catalog::table::key;
+use pontoon_engine::Engine;
+use pontoon_engine::jobs::Job;
+use pontoon_engine::scale::Scaled;
+use pontoon_engine::sequences::Position;
 use pontoon_kv::{Key, NodeId, ScanOptions, Span, Timestamp, Txn, Value, WrittenVersion, keys};
+use pontoon_script::{SequencePositions, database_script, globals_script};
 use pontoon_types::Oid;
 use serde::{Deserialize, Serialize};
 
@@ -31,13 +36,11 @@ use super::files::versions;
 use super::history::{History, cluster_name};
 use super::scope::Scope;
 use super::timeline::copy_timeline;
-use pontoon_engine::Engine;
-use pontoon_engine::jobs::Job;
-use pontoon_engine::sequences::Position;
-use pontoon_script::{SequencePositions, database_script, globals_script};
 
+/// The most rows that a scan reads at a time.
+const BATCH_ROWS: Scaled<usize> = Scaled::new(4_096, 16);
 /// A file ends after this many bytes of rows, before compression.
-const FILE_BYTES: usize = if cfg!(test) { 4 << 10 } else { 48 << 20 };
+const FILE_BYTES: Scaled<usize> = Scaled::new(48 << 20, 4 << 10);
 /// The most files that a node writes or reads at once.
 const PARALLEL_FILES_MAX: usize = 4;
 /// The note with the timestamp of the running backup, and the prefix of all its notes.
@@ -97,7 +100,7 @@ pub(super) fn answer(
         let codec = RowsCodec::new(table, runner.eval(&catalog))?;
         let (mut span, mut writer) = (task.span, RowsWriter::new(&codec));
         let options = ScanOptions {
-            batch_rows: codec.batch_rows(if cfg!(test) { 16 } else { 4_096 }),
+            batch_rows: codec.batch_rows(BATCH_ROWS.get()),
             ..ScanOptions::default()
         };
         let mut scan = txn.scan(span.clone(), options);
@@ -106,7 +109,7 @@ pub(super) fn answer(
                 span.end = Key::copy_from_slice(batch.row(0).0);
                 break;
             }
-            if writer.bytes >= memory_limit::scaled(FILE_BYTES) {
+            if writer.bytes >= memory_limit::scaled(FILE_BYTES.get()) {
                 span.end = Span::point(batch.row(batch.len() - 1).0).end;
                 break;
             }

@@ -12,6 +12,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_catalog::store::rows;
+use pontoon_engine::jobs::{Job, backup_history_key, is_transient};
+use pontoon_engine::{BackupStatus, Engine};
 use pontoon_kv::{EventKind, Feature, Timestamp, Txn, TxnOptions};
 use serde::{Deserialize, Serialize};
 
@@ -21,8 +23,6 @@ use super::files::target::Target;
 use super::questions::{DataDirectories, data_directories};
 use super::report;
 use super::scope::Scope;
-use pontoon_engine::jobs::{Job, backup_history_key, is_transient};
-use pontoon_engine::{BackupStatus, Engine};
 
 /// Attempts of a transaction that conflicts with the cluster's other backups to the location.
 const ATTEMPTS_MAX: u32 = 20;

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_catalog::store::rows;
+use pontoon_engine::Engine;
 use pontoon_kv::{Feature, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::files::target::{Target, TargetAccess};
-use pontoon_engine::Engine;
 
 /// The kind of job whose tasks carry the questions.
 pub(super) const KIND: &str = "backup";

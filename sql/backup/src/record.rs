@@ -18,6 +18,9 @@ use pontoon_catalog::desc::TableDesc;
 use pontoon_catalog::store::image::CatalogImage;
 use pontoon_catalog::store::rows::{self, RowKind};
 use pontoon_catalog::table::key;
+use pontoon_engine::analyze::holds_rows;
+use pontoon_engine::jobs::Job;
+use pontoon_engine::scale::Scaled;
 use pontoon_kv::{
     Key, ScanOptions, Span, Timestamp, Txn, Value, WrittenScan, WrittenVersion, keys,
 };
@@ -28,11 +31,9 @@ use super::files::versions;
 use super::full::BackupWork;
 use super::history::History;
 use super::timeline::copy_timeline;
-use pontoon_engine::analyze::holds_rows;
-use pontoon_engine::jobs::Job;
 
 /// A part ends after this many bytes of versions.
-const PART_BYTES: usize = if cfg!(test) { 4 << 10 } else { 32 << 20 };
+const PART_BYTES: Scaled<usize> = Scaled::new(32 << 20, 4 << 10);
 /// The ranges that are asked at once.
 const PARALLEL_RANGES: usize = 8;
 
@@ -101,7 +102,7 @@ impl SegmentWriter<'_> {
             self.written.versions += 1;
             self.versions.push(version);
         }
-        if self.buffered_bytes >= memory_limit::scaled(PART_BYTES) {
+        if self.buffered_bytes >= memory_limit::scaled(PART_BYTES.get()) {
             self.write_part().await?;
         }
         Ok(())

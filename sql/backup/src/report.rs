@@ -1,10 +1,10 @@
 //! The events of backups: what an operator must know afterwards, even if health is good again by then.
 
 use pontoon_base::error::SqlError;
+use pontoon_engine::jobs::Job;
 use pontoon_kv::EventKind;
 
 use super::files::location::Location;
-use pontoon_engine::jobs::Job;
 
 /// Records an event whose subject is the job.
 fn record(job: &Job, kind: EventKind, predicate: &str) {

@@ -6,11 +6,10 @@ use std::sync::Arc;
 use pontoon_catalog::database::TEMPLATE0;
 use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
 use pontoon_catalog::store::rows;
+use pontoon_engine::analyze::holds_rows;
 use pontoon_types::Oid;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
-
-use pontoon_engine::analyze::holds_rows;
 
 /// Every scope includes the roles and the list of databases.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

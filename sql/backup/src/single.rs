@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use pontoon_base::error::{SqlError, SqlState};
+use pontoon_engine::jobs::{Job, JobKind};
+use pontoon_engine::{BackupStatus, Engine};
 use pontoon_kv::{Timestamp, Txn, TxnOptions};
 use pontoon_types::Oid;
 use serde::{Deserialize, Serialize};
@@ -19,8 +21,6 @@ use super::options::{BackupOptions, check_passphrase};
 use super::questions::{self, KIND};
 use super::record::{Recorder, prepare_ranges};
 use super::scope::Scope;
-use pontoon_engine::jobs::{Job, JobKind};
-use pontoon_engine::{BackupStatus, Engine};
 
 #[derive(Serialize, Deserialize)]
 struct SingleWork {

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use pontoon_base::error::{SqlError, SqlState};
+use pontoon_engine::Engine;
 use pontoon_kv::oracle::{Timeline, UnknownTime};
 use pontoon_kv::{Db, Timestamp};
 
@@ -14,7 +15,6 @@ use super::files::names::{as_timestamp, history_of, time_text};
 use super::files::target::{Target, damaged};
 use super::history::{cluster_name, own_name};
 use super::options::BackupOptions;
-use pontoon_engine::Engine;
 
 /// A series that ends further in the future than this has followed a wrong clock.
 const AHEAD_MAX_MS: i64 = 120_000;

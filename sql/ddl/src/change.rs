@@ -28,6 +28,8 @@ use pontoon_catalog::relations::temporary::{self, TEMPORARY};
 use pontoon_catalog::store::descriptor::Descriptor;
 use pontoon_catalog::store::rows::{self, DroppedName, RowKind};
 use pontoon_catalog::store::uncommitted::{UncommittedChanges, unique_version};
+use pontoon_engine::run::Runner;
+use pontoon_engine::table_lock::Queueing;
 use pontoon_kv::cluster::Rule;
 use pontoon_kv::{FIRST_PRIVATE_TABLE_ID, Feature, Key, Txn, Value, keys};
 use pontoon_parse::statement::Name;
@@ -37,8 +39,6 @@ use pontoon_types::Oid;
 use super::events::record_changes;
 use super::publish::is_outdated;
 use super::tables::constraint::PRIMARY_INDEX_ID;
-use pontoon_engine::run::Runner;
-use pontoon_engine::table_lock::Queueing;
 
 /// The catalog while a statement changes it.
 pub struct CatalogChange {

@@ -20,13 +20,13 @@ use pontoon_catalog::stored_sql::column_reference::with_column_names;
 use pontoon_catalog::stored_sql::constants::{with_alias_names, with_alias_numbers};
 use pontoon_catalog::stored_sql::defined_names::{DefinedNames, StoredQuery};
 use pontoon_catalog::types::function::functions_in;
+use pontoon_engine::run::Runner;
 use pontoon_kv::Feature;
 use pontoon_types::defined::catalog_text::{is_oid_alias, parse_value, value_text};
 use pontoon_types::{FunctionDesc, Oid, PgType, TypeDefinition, TypeDesc};
 
 use super::execute::Ddl;
 use super::tables::expression::serial_default;
-use pontoon_engine::run::Runner;
 
 /// How a definition refers to relations, columns and the objects of its constants.
 #[derive(Clone, Copy, PartialEq, Eq)]

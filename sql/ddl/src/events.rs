@@ -14,11 +14,10 @@ use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_catalog::object::{LOGIN, ObjectId};
 use pontoon_catalog::settings::variables;
 use pontoon_catalog::store::rows::RowKind;
+use pontoon_engine::run::Runner;
 use pontoon_kv::EventKind;
 use pontoon_types::Oid;
 use pontoon_types::datetime::{Zone, write_timestamptz};
-
-use pontoon_engine::run::Runner;
 
 type StoredSettings = [(String, String)];
 

@@ -9,6 +9,8 @@ use pontoon_catalog::access::securable::Securable;
 use pontoon_catalog::desc::{CatalogSnapshot, Relation, TableDesc};
 use pontoon_catalog::names;
 use pontoon_catalog::types::type_scope::TypeScope;
+use pontoon_engine::node::Engine;
+use pontoon_engine::run::Runner;
 use pontoon_parse::statement::{Name, SchemaChange};
 use pontoon_plan::result::CommandTag;
 use pontoon_types::Oid;
@@ -17,8 +19,6 @@ use super::alteration::alter_passes::ColumnChanges;
 use super::alteration::online::RewriteMode;
 use super::change::CatalogChange;
 use super::indexes::index_build::NewIndexBuild;
-use pontoon_engine::node::Engine;
-use pontoon_engine::run::Runner;
 
 /// The result of a schema change.
 pub struct DdlResult {

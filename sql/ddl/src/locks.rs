@@ -11,6 +11,8 @@ use pontoon_catalog::locks::LockSet;
 use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_catalog::store::rows::RowKind;
 use pontoon_catalog::table::key::table_span;
+use pontoon_engine::catalog_view::is_ahead;
+use pontoon_engine::table_lock::Queueing;
 use pontoon_exec::rerun;
 use pontoon_kv::LockMode::{self, AccessExclusive, ShareRowExclusive, ShareUpdateExclusive};
 use pontoon_parse::ddl::index::ReindexScope;
@@ -23,8 +25,6 @@ use pontoon_parse::statement::{
 use pontoon_types::Oid;
 
 use super::execute::Ddl;
-use pontoon_engine::catalog_view::is_ahead;
-use pontoon_engine::table_lock::Queueing;
 
 /// A relation that a statement names, the mode of its lock, and whether that extends to its descendants.
 type NamedLock<'a> = (&'a Name, LockMode, bool);

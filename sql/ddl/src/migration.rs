@@ -11,15 +11,15 @@ use pontoon_base::error::SqlError;
 use pontoon_catalog::database::DatabaseDesc;
 use pontoon_catalog::settings::values::Settings;
 use pontoon_catalog::store::rows;
+use pontoon_engine::Engine;
+use pontoon_engine::context::now_micros;
+use pontoon_engine::run::Runner;
+use pontoon_engine::table_lock::Queueing;
 use pontoon_kv::{Feature, IsolationLevel, TxnOptions};
 use pontoon_types::Oid;
 
 use super::change::CatalogChange;
 use super::definitions::{DefinitionForm, converted};
-use pontoon_engine::Engine;
-use pontoon_engine::context::now_micros;
-use pontoon_engine::run::Runner;
-use pontoon_engine::table_lock::Queueing;
 
 /// Interval at which a node tests the cluster version, and repeats a job that has failed.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

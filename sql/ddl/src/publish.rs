@@ -9,12 +9,12 @@ use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_catalog::store::recent::RecentChanges;
 use pontoon_catalog::store::rows;
 use pontoon_catalog::store::uncommitted::{UncommittedChanges, schema_conflict};
-use pontoon_kv::{LockMode, LockWait, ObjectLocks, Txn};
-
-use super::change::CatalogChange;
 use pontoon_engine::context::SharedSession;
 use pontoon_engine::run::Runner;
 use pontoon_engine::table_lock::Queueing;
+use pontoon_kv::{LockMode, LockWait, ObjectLocks, Txn};
+
+use super::change::CatalogChange;
 
 /// Whether the changes conflict with any that `reader` sees. `newest` is its catalog of the session's database.
 pub(super) async fn is_outdated(

@@ -20,6 +20,7 @@ use pontoon_types::Oid;
 use super::context::now_micros;
 use super::jobs::{Job, JobKind};
 use super::node::Engine;
+use super::scale::Scaled;
 
 /// `default_statistics_target` of automatic samples.
 pub const DEFAULT_TARGET: usize = 100;
@@ -30,7 +31,7 @@ const REST_MIN: Duration = Duration::from_secs(5);
 const REST_FACTOR: u32 = 50;
 const KIND: &str = "statistics";
 /// A table with fewer rows is sampled in about the time that it takes to start a job.
-const JOB_ROWS_MIN: f64 = if cfg!(test) { 20_000.0 } else { 200_000.0 };
+const JOB_ROWS_MIN: Scaled<f64> = Scaled::new(200_000.0, 20_000.0);
 /// How long the task waits for a job, which may be paused.
 const JOB_WAIT_MAX: Duration = Duration::from_secs(30);
 /// Attempts to store statistics. They conflict only if a lock is lost.
@@ -122,7 +123,7 @@ impl Engine {
         let rows = sampled
             .map_or(0.0, |own| own.rows)
             .max(txn.row_changes(storage).growth as f64);
-        if rows < JOB_ROWS_MIN || !self.runs_jobs() {
+        if rows < JOB_ROWS_MIN.get() || !self.runs_jobs() {
             let sampling = Arc::clone(self).analyze_automatically(database, storage);
             return self.on_long_thread(sampling).await;
         }

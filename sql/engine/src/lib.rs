@@ -7,7 +7,7 @@
 //! * `services`: the optional concerns of that context. `listener`: the variables that the node's options decide.
 //! * `registry`: the node's sessions. `Termination`: a request to end one.
 //! * `fragments`: serves other nodes' requests, such as for plan fragments.
-//! * `jobs`: long work that any node can continue.
+//! * `jobs`: long work that any node can continue. `scale`: the sizes of its steps.
 //! * `removal`: deletes the data of dropped objects in the background.
 //! * `statistics`: the data of `pg_stat_statements`. `lock_log`: implements `log_lock_waits`.
 //! * `advisory`, `temporary`: a session's advisory locks and temporary objects.
@@ -49,6 +49,7 @@ mod notifier;
 pub mod registry;
 pub mod removal;
 pub mod run;
+pub mod scale;
 mod sequence_calls;
 pub mod sequences;
 mod services;

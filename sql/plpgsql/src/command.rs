@@ -6,6 +6,8 @@ use std::sync::Arc;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::routines::variable::DeclaredType;
 use pontoon_bind::tree::OutputColumn;
+use pontoon_engine::binding::EmbeddedBinding;
+use pontoon_engine::run::{BoundExecutable, output_of};
 use pontoon_parse::Statement;
 use pontoon_parse::plpgsql::dynamic_statements;
 use pontoon_parse::plpgsql::settings::ExtraCheck;
@@ -17,8 +19,6 @@ use pontoon_types::{Datum, Oid, io};
 use super::assign::{TypedValue, Variable};
 use super::frame::Frame;
 use super::host::StatementResult;
-use pontoon_engine::binding::EmbeddedBinding;
-use pontoon_engine::run::{BoundExecutable, output_of};
 
 fn parameters<'v>(
     sql: &Embedded,

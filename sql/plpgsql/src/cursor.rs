@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::routines::variable::DeclaredType;
+use pontoon_engine::cursor_keys::no_cursor;
+use pontoon_engine::cursor_rows::CursorRows;
 use pontoon_parse::plpgsql::tree::{
     Command, FetchCursor, Flow, OpenCursor, Slot, Target, TypeOfVariable,
 };
@@ -14,8 +16,6 @@ use pontoon_types::{Datum, Oid};
 use super::control::{LoopBody, no_rows};
 use super::frame::Frame;
 use super::host::StatementResult;
-use pontoon_engine::cursor_keys::no_cursor;
-use pontoon_engine::cursor_rows::CursorRows;
 
 impl Frame<'_> {
     fn cursor_name(&self, slot: Slot) -> Result<Option<String>, SqlError> {

@@ -7,6 +7,9 @@ use pontoon_bind::BindContext;
 use pontoon_bind::tree::OutputColumn;
 use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_catalog::settings::values::SettingValues;
+use pontoon_engine::binding::EmbeddedBinding;
+use pontoon_engine::node::virtual_table;
+use pontoon_engine::run::Runner;
 use pontoon_parse::Statement;
 use pontoon_parse::statement::Fetch;
 use pontoon_types::Datum;
@@ -14,9 +17,6 @@ use pontoon_types::registry::EvalContext;
 
 use super::CallSite;
 use crate::Routines;
-use pontoon_engine::binding::EmbeddedBinding;
-use pontoon_engine::node::virtual_table;
-use pontoon_engine::run::Runner;
 
 /// The settings and the catalog between two statements.
 pub struct Environment {

@@ -10,6 +10,7 @@ use pontoon_bind::definitions::meaning::stored_statement;
 use pontoon_bind::is_polymorphic;
 use pontoon_bind::routines::variable::{DeclaredType, VariableType, Variables};
 use pontoon_bind::tree::Expr;
+use pontoon_engine::binding::EmbeddedBinding;
 use pontoon_parse::plpgsql::settings::{BodySettings, ExtraCheck};
 use pontoon_parse::plpgsql::tree::{Embedded, Program, StepKind, TypeOfVariable};
 use pontoon_parse::plpgsql::{Heading, parse_plpgsql, parse_sql};
@@ -21,7 +22,6 @@ use super::frame::Frame;
 use super::host::{Environment, Host};
 use super::result::ResultType;
 use crate::simple::SimpleExpression;
-use pontoon_engine::binding::EmbeddedBinding;
 
 /// The number of parsed bodies at which a session forgets them.
 const ROUTINES_MAX: usize = 1_000;

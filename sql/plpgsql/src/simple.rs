@@ -7,6 +7,8 @@ use pontoon_bind::analysis::walk::{every_node_mut, is_volatile};
 use pontoon_bind::routines::user_function::FunctionCalls;
 use pontoon_bind::routines::variable::Variables;
 use pontoon_bind::tree::{BoundStatement, ColId, Expr, Rel};
+use pontoon_engine::binding::EmbeddedBinding;
+use pontoon_engine::run::BoundExecutable;
 use pontoon_exec::Executable;
 use pontoon_parse::plpgsql::tree::Embedded;
 use pontoon_plan::eval::{Row, eval};
@@ -15,8 +17,6 @@ use pontoon_types::{Datum, PgType};
 use super::assign::{TypedValue, Variable};
 use super::frame::Frame;
 use super::integer::IntegerExpression;
-use pontoon_engine::binding::EmbeddedBinding;
-use pontoon_engine::run::BoundExecutable;
 
 /// The only expression of a query that needs no snapshot: it reads no table, and runs no function's body.
 fn simple_expression(bound: &BoundExecutable) -> Option<&Expr> {

@@ -12,13 +12,13 @@ use pontoon_catalog::access::role::{RoleDesc, Roles};
 use pontoon_catalog::database::{DatabaseDesc, Databases};
 use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_catalog::settings::variables::split_names;
+use pontoon_engine::Engine;
 use pontoon_types::defined::catalog_text::string_literal;
 use pontoon_types::{Datum, Oid, io};
 
 use super::order::{SETTINGS, file_text};
 use super::printer::{Printer, comment_on, list, script_runner};
 use super::rights::{GrantedObject, role_name};
-use pontoon_engine::Engine;
 
 /// The text of a file for psql with the roles (attributes, password verifiers, memberships and settings), the
 /// databases without their objects, and the settings and host rules of ALTER SYSTEM.

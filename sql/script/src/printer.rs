@@ -11,6 +11,8 @@ use pontoon_catalog::database::POSTGRES_DATABASE;
 use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
 use pontoon_catalog::stored_sql::named_relations::named_in;
 use pontoon_catalog::types::type_scope::{shown_sql, types_in};
+use pontoon_engine::Engine;
+use pontoon_engine::run::Runner;
 use pontoon_types::collation::DEFAULT_COLLATION;
 use pontoon_types::context::catalog::CatalogFunction;
 use pontoon_types::defined::catalog_text::string_literal;
@@ -18,8 +20,6 @@ use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, Oid, PgType, format_type, io};
 
 use super::order::{Entry, Section};
-use pontoon_engine::Engine;
-use pontoon_engine::run::Runner;
 
 /// A runner with an empty search path. Its transaction reads nothing.
 pub(super) async fn script_runner(engine: &Arc<Engine>) -> Result<Runner, SqlError> {

@@ -12,6 +12,8 @@ use pontoon_base::keywords::quoted;
 use pontoon_catalog::access::securable::Securable;
 use pontoon_catalog::desc::{CatalogSnapshot, ColumnDesc, RelationKind, TableDesc};
 use pontoon_catalog::relations::foreign_key::{ForeignKeyDesc, compared_types};
+use pontoon_engine::Engine;
+use pontoon_engine::run::Runner;
 use pontoon_types::Oid;
 use pontoon_types::format_type::without_typmod;
 use pontoon_types::registry::EvalContext;
@@ -21,8 +23,6 @@ use super::printer::{Printer, RowValidation, name_of, script_runner};
 use super::rename::{TableChoice, renamed};
 use super::selection::with_partitions;
 use super::sequences::SequencePositions;
-use pontoon_engine::Engine;
-use pontoon_engine::run::Runner;
 
 /// The result of [`table_script`].
 #[derive(Debug)]

@@ -13,6 +13,7 @@ use pontoon_catalog::desc::{CatalogSnapshot, RelationKind};
 use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_catalog::store::descriptor::Descriptor;
 use pontoon_catalog::types::domain::TypeDependencies;
+use pontoon_engine::Engine;
 use pontoon_parse::lexer::lex_beginning;
 use pontoon_types::{FunctionDesc, Oid};
 use sqlparser::tokenizer::Token;
@@ -21,7 +22,6 @@ use tokio::task::coop::consume_budget;
 use super::order::{Prerequisite, SchemaScript, Section, object_of, sorted};
 use super::printer::{Printer, script_runner};
 use super::sequences::SequencePositions;
-use pontoon_engine::Engine;
 
 /// The script that creates the objects of a database in a new one.
 ///

@@ -15,6 +15,10 @@ use pontoon_bind::routines::user_function::FunctionCalls;
 use pontoon_bind::tree::Column;
 use pontoon_catalog::desc::{CatalogSnapshot, Relation, TableDesc};
 use pontoon_catalog::names;
+use pontoon_ddl::column_default;
+use pontoon_engine::jobs::ImportJob;
+use pontoon_engine::node::virtual_table;
+use pontoon_engine::run::Runner;
 use pontoon_exec::write::{RowChange, RowWriter};
 use pontoon_exec::{self as exec, ExecContext};
 use pontoon_parse::ddl::trigger::{TriggerEvent, TriggerTiming};
@@ -25,10 +29,6 @@ use pontoon_types::context::backend::Progress;
 use super::convert::{RowConverter, shown};
 use super::options::{CopyFormat, CopyOptions};
 use super::reader::{Batch, Reader};
-use pontoon_ddl::column_default;
-use pontoon_engine::jobs::ImportJob;
-use pontoon_engine::node::virtual_table;
-use pontoon_engine::run::Runner;
 
 /// Input beyond this size is converted on another thread, and this much is collected for it: several batches.
 const READ_AHEAD_BYTES: usize = 2 << 20;

@@ -6,6 +6,7 @@ use futures::future::BoxFuture;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::memory_limit;
 use pontoon_bind::tree::OutputColumn;
+use pontoon_engine::run::rows_of;
 use pontoon_exec::vector::batch_size::{BATCH_ROWS, next_batch_length};
 use pontoon_plan::result::{CopySource, RowSource};
 use pontoon_types::registry::EvalContext;
@@ -14,7 +15,6 @@ use pontoon_types::{Datum, io};
 use super::binary::SIGNATURE;
 use super::encode::{csv_field, text_field};
 use super::options::{CopyFormat, CopyOptions, Header};
-use pontoon_engine::run::rows_of;
 
 /// Streams the rows of a query as COPY data.
 pub(crate) struct CopyOut {

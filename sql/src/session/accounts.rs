@@ -12,15 +12,15 @@ use pontoon_catalog::access::host_rules::LoginRequest;
 use pontoon_catalog::access::verifier::Verifier;
 use pontoon_catalog::database::POSTGRES_DATABASE;
 use pontoon_catalog::store::cache::SharedObjects;
+use pontoon_engine::node::Engine;
 use pontoon_types::Oid;
 use pontoon_types::acl::POSTGRES_ROLE;
 use tokio::time::timeout;
 
-use super::login::current_shared_objects;
 use super::login::{
-    Login, LoginFlags, check_connectable, has_expired_password, login_role, refused, verifier_of,
+    Login, LoginFlags, check_connectable, current_shared_objects, has_expired_password, login_role,
+    refused, verifier_of,
 };
-use pontoon_engine::node::Engine;
 
 /// One snapshot of the roles and databases.
 pub struct Accounts {
@@ -127,7 +127,7 @@ impl Accounts {
         open.map(|database| database.name.clone()).collect()
     }
 
-    /// What [`Engine::open_session`] needs for a client that has proved to be `user`.
+    /// What [`super::SessionSource::open_session`] needs for a client that has proved to be `user`.
     pub fn into_login(self, user: &str) -> Login {
         Login::trusted(self.objects, user)
     }

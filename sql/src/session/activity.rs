@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use pontoon_base::error::SqlError;
 use pontoon_catalog::settings::values::LoggedStatements;
+use pontoon_engine::STATEMENT_LOG;
+use pontoon_engine::context::now_micros;
+use pontoon_engine::statistics::ConflictOutcome;
 use pontoon_parse::statement::SchemaChange;
 use pontoon_parse::{Parsed, Statement};
 use pontoon_plan::result::TransactionStatus;
@@ -13,9 +16,6 @@ use pontoon_types::context::backend::BackendState;
 use super::explain::explain_options;
 use super::replay::is_conflict;
 use super::state::Session;
-use pontoon_engine::STATEMENT_LOG;
-use pontoon_engine::context::now_micros;
-use pontoon_engine::statistics::ConflictOutcome;
 
 /// Bytes of a text that `pg_stat_activity` shows, as in PostgreSQL.
 const SHOWN_BYTES_MAX: usize = 1_023;

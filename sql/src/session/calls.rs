@@ -15,12 +15,16 @@ use pontoon_base::threads::RUNNING_TASKS_MAX;
 use pontoon_bind::routines::user_function::FunctionCalls;
 use pontoon_bind::tree::BoundStatement;
 use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
+use pontoon_engine::context::{FunctionRunner, StatementContext};
+use pontoon_engine::dependencies::Dependencies;
+use pontoon_engine::run::{BoundExecutable, Runner};
 use pontoon_exec::on_demand::rows_on_demand;
 use pontoon_exec::query::Materialised;
 use pontoon_exec::write::TriggerState;
 use pontoon_exec::{self as exec, ExecContext, Executable};
 use pontoon_kv::Txn;
 use pontoon_plan::result::{Outcome, RowSource};
+use pontoon_plpgsql::{CallSite, Routine, Routines};
 use pontoon_types::defined::user_function::{CalleeKind, Language, TriggerCall, UserCallee};
 use pontoon_types::{Datum, FunctionDesc, Oid};
 use tokio::sync::{Semaphore, TryAcquireError};
@@ -30,10 +34,6 @@ use super::nested::{FunctionSettings, NestedSession, collected};
 use super::state::Session;
 use super::transaction::Transaction;
 use crate::session::procedure::TransactionControl;
-use pontoon_engine::context::{FunctionRunner, StatementContext};
-use pontoon_engine::dependencies::Dependencies;
-use pontoon_engine::run::{BoundExecutable, Runner};
-use pontoon_plpgsql::{CallSite, Routine, Routines};
 
 /// How deep calls may nest.
 const CALL_DEPTH_MAX: usize = 1_000;

@@ -11,15 +11,15 @@ use pontoon_base::error::SqlError;
 use pontoon_catalog::desc::{CatalogSnapshot, ColumnDesc, TableDesc};
 use pontoon_catalog::names;
 use pontoon_catalog::store::uncommitted::schema_conflict;
+use pontoon_engine::catalog_view::{is_ahead, valid_at};
+use pontoon_engine::dependencies::Dependencies;
+use pontoon_engine::run::Runner;
 use pontoon_exec::write::table_lock::NoteOutcome;
 use pontoon_kv::{IsolationLevel, LockMode, Timestamp, Txn};
 use pontoon_parse::Statement;
 use pontoon_types::Oid;
 
 use super::state::Session;
-use pontoon_engine::catalog_view::{is_ahead, valid_at};
-use pontoon_engine::dependencies::Dependencies;
-use pontoon_engine::run::Runner;
 
 /// Binds a statement to a catalog.
 pub(super) type TrialBind<'a> =

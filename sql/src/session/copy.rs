@@ -6,15 +6,15 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::routines::user_function::FunctionCalls;
 use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_catalog::names;
+use pontoon_engine::dependencies::Dependencies;
+use pontoon_engine::jobs::ImportJob;
+use pontoon_engine::run::Runner;
 use pontoon_parse::Statement;
 use pontoon_parse::statement::{Copy, CopySubject, Name};
 use pontoon_plan::result::Outcome;
 
 use crate::copy::{CopyOptions, CopyOut, copied_table, copy_columns, copy_in};
 use crate::session::{Session, StatementToRun, read_only_error};
-use pontoon_engine::dependencies::Dependencies;
-use pontoon_engine::jobs::ImportJob;
-use pontoon_engine::run::Runner;
 
 /// What the description of a job keeps of the option JOB.
 const JOB_SOURCE_CHARS_MAX: usize = 200;

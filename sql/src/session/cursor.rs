@@ -10,6 +10,9 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::tree::OutputColumn;
+use pontoon_engine::cursor_keys::{CursorKey, no_cursor};
+use pontoon_engine::cursor_rows::CursorRows;
+use pontoon_engine::run::{ReadyRows, rows_of};
 use pontoon_parse::statement::{DeclareCursor, Fetch, FetchDirection};
 use pontoon_parse::{Parsed, Statement};
 use pontoon_plan::result::{CommandTag, Format, Outcome, ResultStream, RowSource, RowsTag};
@@ -19,9 +22,6 @@ use pontoon_types::context::backend::ListedCursor;
 use super::calls::with_cursor_calls;
 use super::prepared::is_query_or_dml;
 use super::state::{Session, StatementToRun};
-use pontoon_engine::cursor_keys::{CursorKey, no_cursor};
-use pontoon_engine::cursor_rows::CursorRows;
-use pontoon_engine::run::{ReadyRows, rows_of};
 
 /// A cursor.
 pub(crate) struct Cursor {

@@ -7,13 +7,13 @@
 use std::time::{Duration, Instant};
 
 use pontoon_base::error::{SqlError, SqlState};
+use pontoon_ddl::{authorize_database_command, template_name};
 use pontoon_exec::peers::{BackendsRequest, DatabaseSessionsRequest};
 use pontoon_parse::statement::DatabaseCommand;
 use tokio::time::sleep;
 
 use super::state::Session;
 use super::transaction::inside_block;
-use pontoon_ddl::{authorize_database_command, template_name};
 
 /// How long to wait for other sessions to exit, as in PostgreSQL.
 const SESSIONS_EXIT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -7,6 +7,7 @@ use pontoon_bind::tree::OutputColumn;
 use pontoon_catalog::settings::table::VARIABLES;
 use pontoon_catalog::settings::values::SettingValues;
 use pontoon_catalog::settings::variables::{Variable, option_flag};
+use pontoon_engine::run::{BoundExecutable, ReadyRows};
 use pontoon_exec::{self as exec, ExplainOptions};
 use pontoon_parse::Statement;
 use pontoon_parse::statement::Explain;
@@ -16,7 +17,6 @@ use pontoon_types::{Datum, Oid, PgType};
 use super::prepared::is_query_or_dml;
 use super::state::{Session, StatementToRun};
 use super::statement::text_column;
-use pontoon_engine::run::{BoundExecutable, ReadyRows};
 
 /// Variables outside the category "Query Tuning" that PostgreSQL's SETTINGS option shows.
 const OTHER_PLANNER_SETTINGS: [&str; 10] = [

@@ -7,6 +7,9 @@ use parking_lot::Mutex;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::scheduling;
 use pontoon_bind::tree::OutputColumn;
+use pontoon_engine::context::now_micros;
+use pontoon_engine::cursor_keys::CursorKey;
+use pontoon_engine::cursor_rows::CursorRows;
 use pontoon_parse::{Parsed, Statement};
 use pontoon_plan::result::{Format, Outcome, ResultStream, StatementDescription, WireValue};
 use pontoon_types::context::backend::ListedCursor;
@@ -17,9 +20,6 @@ use pontoon_types::{Datum, Oid, PgType, io};
 use super::prepared::{Prepared, explained_or_declared_statement, is_query_or_dml};
 use super::state::{Session, StatementToRun};
 use crate::session::prefetch::PipelinedStatement;
-use pontoon_engine::context::now_micros;
-use pontoon_engine::cursor_keys::CursorKey;
-use pontoon_engine::cursor_rows::CursorRows;
 
 /// The columns of a portal and the format of each.
 type PortalColumns = (Arc<[OutputColumn]>, Vec<Format>);

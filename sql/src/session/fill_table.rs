@@ -8,6 +8,7 @@ use std::sync::Arc;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::routines::variable::{VariableType, Variables};
 use pontoon_catalog::store::uncommitted::schema_conflict;
+use pontoon_ddl::rows_to_store;
 use pontoon_exec::{insert_in_batches, is_rerun};
 use pontoon_parse::Statement;
 use pontoon_parse::plpgsql::dynamic_statements;
@@ -18,7 +19,6 @@ use pontoon_types::{Oid, PgType};
 
 use super::calls::{table_in_use, with_cursor_calls};
 use super::state::{Session, StatementToRun};
-use pontoon_ddl::rows_to_store;
 
 impl Session {
     /// CREATE TABLE AS EXECUTE: the prepared query takes the place of EXECUTE, with its parameters as constants.

@@ -4,12 +4,20 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use pontoon_backup::options::BackupOptions;
+use pontoon_backup::restore::{self, RestoreRequest};
+use pontoon_backup::scope::Scope;
+use pontoon_backup::{BackupWork, schedule, single, timestamp_named, timestamp_to_restore};
 use pontoon_base::error::{Severity, SqlError, SqlState};
 use pontoon_bind::tree::OutputColumn;
 use pontoon_catalog::access::rights::denied;
 use pontoon_catalog::desc::{CatalogSnapshot, RelationKind};
 use pontoon_catalog::names;
 use pontoon_catalog::relations::temporary::TEMPORARY;
+use pontoon_ddl::alteration::online;
+use pontoon_ddl::{self as ddl, NewIndexBuild};
+use pontoon_engine::context::snapshot_named;
+use pontoon_engine::run::{ReadyRows, Runner};
 use pontoon_kv::Timestamp;
 use pontoon_parse::statement::{
     BackupAction, BackupObjects, BackupStatement, JobAction, SchemaChange,
@@ -22,14 +30,6 @@ use pontoon_types::{Datum, Oid, PgType};
 use super::past::{AHEAD_MAX_MS, as_of_time};
 use super::state::{Session, read_only_error};
 use super::statement::{done, text_column};
-use pontoon_backup::options::BackupOptions;
-use pontoon_backup::restore::{self, RestoreRequest};
-use pontoon_backup::scope::Scope;
-use pontoon_backup::{BackupWork, schedule, single, timestamp_named, timestamp_to_restore};
-use pontoon_ddl::alteration::online;
-use pontoon_ddl::{self as ddl, NewIndexBuild};
-use pontoon_engine::context::snapshot_named;
-use pontoon_engine::run::{ReadyRows, Runner};
 
 /// The columns of the row that a statement returns about its job.
 pub(super) fn job_columns() -> Arc<[OutputColumn]> {

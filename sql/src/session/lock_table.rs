@@ -14,6 +14,10 @@ use pontoon_catalog::desc::{CatalogSnapshot, Relation, RelationKind, TableDesc};
 use pontoon_catalog::locks::LockSet;
 use pontoon_catalog::names;
 use pontoon_catalog::relations::temporary::TEMPORARY;
+use pontoon_engine::advisory;
+use pontoon_engine::dependencies::Dependencies;
+use pontoon_engine::run::Runner;
+use pontoon_engine::table_lock::Queueing;
 use pontoon_kv::{LockMode, LockWait};
 use pontoon_parse::statement::{LockTable, Name};
 use pontoon_plan::result::Outcome;
@@ -21,10 +25,6 @@ use pontoon_types::context::advisory::{AdvisoryCall, AdvisoryLock};
 
 use super::state::Session;
 use super::statement::done;
-use pontoon_engine::advisory;
-use pontoon_engine::dependencies::Dependencies;
-use pontoon_engine::run::Runner;
-use pontoon_engine::table_lock::Queueing;
 
 fn not_available(table: &TableDesc) -> SqlError {
     let message = format!("could not obtain lock on relation \"{}\"", table.name);

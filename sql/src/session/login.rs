@@ -1,7 +1,7 @@
 //! Admits a client: finds what the host rules demand of it, and then opens its session.
 //!
-//! The server calls [`Engine::login`], obtains the client's proof, and passes the [`Login`] to
-//! [`Engine::open_session`]. Both steps use one snapshot of the roles.
+//! The server calls [`SessionSource::login`], obtains the client's proof, and passes the [`Login`] to
+//! [`SessionSource::open_session`]. Both steps use one snapshot of the roles.
 //!
 //! Invariant: until the proof is checked, a role that does not exist, has no password or has an expired one is
 //! treated as one with an unknown password.
@@ -23,15 +23,15 @@ use pontoon_catalog::relations::placement::default_replicas;
 use pontoon_catalog::settings::values::{SessionRoles, Settings};
 use pontoon_catalog::settings::variables::{DEFAULT_REPLICAS, check_settable};
 use pontoon_catalog::store::cache::SharedObjects;
+use pontoon_engine::context::{SharedSession, now_micros};
+use pontoon_engine::identity::is_role_variable;
+use pontoon_engine::node::{Engine, SessionStart};
 use pontoon_exec::peers::BackendsRequest;
 use pontoon_types::acl::POSTGRES_ROLE;
 use tokio::time::timeout;
 
 use super::operator::operator_session;
 use super::state::Session;
-use pontoon_engine::context::{SharedSession, now_micros};
-use pontoon_engine::identity::is_role_variable;
-use pontoon_engine::node::{Engine, SessionStart};
 
 /// How long a login that needs no proof waits for the current roles. After that it uses the cached ones, so that
 /// a partitioned node still accepts its operator.

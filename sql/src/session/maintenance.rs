@@ -8,6 +8,8 @@ use pontoon_catalog::access::rights::Rights;
 use pontoon_catalog::access::securable::Securable;
 use pontoon_catalog::desc::{RelationKind, TableDesc};
 use pontoon_catalog::settings::variables::option_flag;
+use pontoon_ddl as ddl;
+use pontoon_engine::analyze::{DEFAULT_TARGET, holds_rows};
 use pontoon_exec::analyze::sample;
 use pontoon_kv::RowChanges;
 use pontoon_parse::statement::Maintenance;
@@ -15,8 +17,6 @@ use pontoon_plan::result::Outcome;
 
 use super::state::Session;
 use super::statement::done;
-use pontoon_ddl as ddl;
-use pontoon_engine::analyze::{DEFAULT_TARGET, holds_rows};
 
 /// The largest value of the option PARALLEL.
 const WORKERS_MAX: i32 = 1_024;

@@ -9,20 +9,20 @@ use pontoon_base::memory_limit;
 use pontoon_bind::routines::variable::Variables;
 use pontoon_catalog::settings::modes::is_mode_variable;
 use pontoon_catalog::settings::values::{SavedSettings, SessionRoles, SettingValues};
+use pontoon_engine::binding::EmbeddedBinding;
+use pontoon_engine::cancel::{finish_blocking, wait_blocking};
+use pontoon_engine::context::{SharedSession, StatementContext};
+use pontoon_engine::run::rows_of;
 use pontoon_kv::Txn;
 use pontoon_parse::Statement;
 use pontoon_parse::statement::{DiscardWhat, Execute, Fetch};
 use pontoon_plan::result::Outcome;
+use pontoon_plpgsql::{CallSite, Environment, Host, StatementResult};
 use pontoon_types::{Datum, FunctionDesc};
 
 use super::calls::{CallEffects, Nesting};
 use super::prepared::is_query_or_dml;
 use super::state::{Session, StatementToRun};
-use pontoon_engine::binding::EmbeddedBinding;
-use pontoon_engine::cancel::{finish_blocking, wait_blocking};
-use pontoon_engine::context::{SharedSession, StatementContext};
-use pontoon_engine::run::rows_of;
-use pontoon_plpgsql::{CallSite, Environment, Host, StatementResult};
 
 /// The name of every savepoint of a block. The latest one hides the others.
 const BLOCK: &str = "block";

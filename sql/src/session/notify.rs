@@ -1,10 +1,10 @@
 //! LISTEN, UNLISTEN and NOTIFY, and the notifications that the server sends to the client.
 
 use pontoon_base::error::SqlError;
+use pontoon_engine::channels::ChannelChange;
 use pontoon_plan::result::Notification;
 
 use super::state::Session;
-use pontoon_engine::channels::ChannelChange;
 
 impl Session {
     pub(super) fn change_channels(&mut self, change: ChannelChange) {

@@ -10,6 +10,9 @@ use pontoon_catalog::database::POSTGRES_DATABASE;
 use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_catalog::names;
 use pontoon_catalog::settings::values::Settings;
+use pontoon_engine::context::SharedSession;
+use pontoon_engine::jobs::{AbandonedImport, JobKind};
+use pontoon_engine::node::Engine;
 use pontoon_kv::Span;
 use pontoon_parse::Statement;
 use pontoon_pg_catalog::{NamedSpan, name_spans};
@@ -17,9 +20,6 @@ use pontoon_plan::result::SideMessage;
 use pontoon_types::Oid;
 
 use super::state::Session;
-use pontoon_engine::context::SharedSession;
-use pontoon_engine::jobs::{AbandonedImport, JobKind};
-use pontoon_engine::node::Engine;
 
 /// Timeout for loading the catalog. An unhealthy cluster falls back to cached names.
 const CATALOG_TIME_MAX: Duration = Duration::from_secs(2);

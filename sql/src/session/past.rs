@@ -5,6 +5,8 @@ use std::sync::Arc;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::BindContext;
 use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_engine::context::snapshot_named;
+use pontoon_engine::run::{AS_OF_CLAUSE, Runner};
 use pontoon_kv::oracle::Timeline;
 use pontoon_kv::{IsolationLevel, Timestamp};
 use pontoon_parse::statement::SchemaChange;
@@ -17,8 +19,6 @@ use sqlparser::ast::Expr;
 
 use super::state::Session;
 use super::transaction::before_any_query;
-use pontoon_engine::context::snapshot_named;
-use pontoon_engine::run::{AS_OF_CLAUSE, Runner};
 
 /// Clock skew tolerance: a timestamp up to this far ahead of cluster time means now.
 pub(super) const AHEAD_MAX_MS: u64 = 1_000;

@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use pontoon_bind::routines::user_function::FunctionCalls;
+use pontoon_engine::run::Runner;
 use pontoon_exec::{self as exec, ExecContext, Executable};
 use pontoon_plan::result::WireValue;
 use pontoon_types::Datum;
 
 use super::prepared::{Prepared, is_query_or_dml};
 use super::state::Session;
-use pontoon_engine::run::Runner;
 
 /// A pipelined statement and its parameters.
 pub(super) type PipelinedStatement = (Arc<Prepared>, Arc<[Datum]>);

@@ -7,6 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use pontoon_base::error::{STALE_STATEMENT_ROUTINE, SqlError, SqlState};
 use pontoon_bind::tree::OutputColumn;
 use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_engine::binding::BindCache;
+use pontoon_engine::context::now_micros;
+use pontoon_engine::run::{BoundExecutable, Runner, output_of};
 use pontoon_parse::statement::StatementClass;
 use pontoon_parse::{Parsed, Statement};
 use pontoon_types::Oid;
@@ -15,9 +18,6 @@ use pontoon_types::context::backend::ListedStatement;
 use super::explain::is_generic;
 use super::recent::RecentStatement;
 use super::state::Session;
-use pontoon_engine::binding::BindCache;
-use pontoon_engine::context::now_micros;
-use pontoon_engine::run::{BoundExecutable, Runner, output_of};
 
 /// A prepared statement.
 pub(crate) struct Prepared {

@@ -12,6 +12,8 @@ use pontoon_catalog::desc::{CatalogSnapshot, IndexDesc, Relation, TableDesc};
 use pontoon_catalog::names;
 use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_catalog::table::key;
+use pontoon_engine::node::virtual_table;
+use pontoon_engine::run::{Runner, rows_of};
 use pontoon_exec as exec;
 use pontoon_kv::{Db, Key, Span};
 use pontoon_parse::Tree;
@@ -22,8 +24,6 @@ use sqlparser::ast::Query;
 
 use super::state::Session;
 use super::statement::done;
-use pontoon_engine::node::virtual_table;
-use pontoon_engine::run::{Runner, rows_of};
 
 /// Maximum split points per statement.
 const POINTS_MAX: usize = 10_000;

@@ -14,11 +14,11 @@ use pontoon_base::error::SqlError;
 use pontoon_base::scheduling;
 use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_catalog::settings::values::SettingValues;
+use pontoon_engine::run::{BoundExecutable, Runner};
 use pontoon_parse::{self as parse, Parsed};
 use pontoon_types::Oid;
 
 use super::prepared::is_query_or_dml;
-use pontoon_engine::run::{BoundExecutable, Runner};
 
 /// A text is kept if it recurs among this many others. At most as many are kept.
 const STATEMENTS_MAX: usize = 64;

@@ -9,9 +9,9 @@ use pontoon_base::privileges::Privileges;
 use pontoon_catalog::access::rights::Rights;
 use pontoon_catalog::access::securable::Securable;
 use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
+use pontoon_engine::dependencies::Dependencies;
 
 use super::state::Session;
-use pontoon_engine::dependencies::Dependencies;
 
 /// The statements of a transaction whose tables a conflict names.
 const NAMED_STATEMENTS_MAX: usize = 64;

@@ -24,6 +24,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::tree::OutputColumn;
+use pontoon_engine::state::SessionState;
 use pontoon_parse as parse;
 use pontoon_plan::result::{CommandTag, Outcome, RowBatch, RowSource};
 use pontoon_types::{Datum, arrow};
@@ -32,7 +33,6 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::prepared::{Prepared, is_query_or_dml};
 use super::state::{Session, StatementToRun};
-use pontoon_engine::state::SessionState;
 
 /// Maximum statements and savepoints logged per transaction.
 const STEPS_MAX: usize = 1_000;

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use pontoon_base::error::SqlError;
+use pontoon_ddl::salvage::{SalvageChecks, check};
+use pontoon_engine::node::Engine;
 use pontoon_kv::Span;
 use pontoon_pg_catalog::{NamedSpan, name_spans};
 
 use super::calls::Caller;
 use super::operator::{all_catalogs, operator_session};
-use pontoon_ddl::salvage::{SalvageChecks, check};
-use pontoon_engine::node::Engine;
 
 /// The checks and repairs of the databases in a salvaged store.
 pub trait SalvageCommands {

@@ -9,6 +9,10 @@ use pontoon_base::error::SqlError;
 use pontoon_bind::routines::user_function::FunctionCalls;
 use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
 use pontoon_catalog::store::uncommitted::schema_conflict;
+use pontoon_ddl as ddl;
+use pontoon_engine::catalog_view::is_ahead;
+use pontoon_engine::run::Runner;
+use pontoon_engine::state::SessionState;
 use pontoon_exec::write::fire_truncate_triggers;
 use pontoon_exec::{is_rerun, rerun};
 use pontoon_parse::ddl::trigger::TriggerTiming;
@@ -18,10 +22,6 @@ use pontoon_plan::result::{CommandTag, Outcome};
 use super::calls::Nesting;
 use super::catalog_choice::is_validated;
 use super::state::Session;
-use pontoon_ddl as ddl;
-use pontoon_engine::catalog_view::is_ahead;
-use pontoon_engine::run::Runner;
-use pontoon_engine::state::SessionState;
 
 /// Maximum runs of one statement in one attempt of its transaction.
 const RUNS_MAX: u32 = 64;

@@ -29,23 +29,6 @@ use pontoon_bind::tree::BoundStatement;
 use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_catalog::settings::modes::DeclaredModes;
-use pontoon_exec as exec;
-use pontoon_kv::Timestamp;
-use pontoon_parse::lexer;
-use pontoon_parse::statement::StatementClass;
-use pontoon_parse::{Parsed, Statement};
-use pontoon_plan::result::{Outcome, RowsTag, SideMessage, TransactionStatus};
-use pontoon_types::registry::EvalContext;
-use pontoon_types::{Datum, Oid};
-
-use super::calls::{Caller, Nesting};
-use super::extended::Portal;
-use super::named::NamedObjects;
-use super::prepared::Prepared;
-use super::recent::{RecentStatement, RecentStatements};
-use super::transaction::Transaction;
-use crate::session::prefetch::PipelinedStatement;
-use crate::session::replay::is_conflict;
 use pontoon_engine::binding::EmbeddedBinding;
 use pontoon_engine::catalog_view::{is_ahead, valid_at};
 use pontoon_engine::context::{SharedSession, StatementContext, now_micros};
@@ -57,7 +40,24 @@ use pontoon_engine::run::{BoundExecutable, BoundedRows, Runner};
 use pontoon_engine::set_config::SettingsChanged;
 use pontoon_engine::state::SessionState;
 use pontoon_engine::termination::Termination;
+use pontoon_exec as exec;
+use pontoon_kv::Timestamp;
+use pontoon_parse::lexer;
+use pontoon_parse::statement::StatementClass;
+use pontoon_parse::{Parsed, Statement};
+use pontoon_plan::result::{Outcome, RowsTag, SideMessage, TransactionStatus};
 use pontoon_plpgsql::CallSite;
+use pontoon_types::registry::EvalContext;
+use pontoon_types::{Datum, Oid};
+
+use super::calls::{Caller, Nesting};
+use super::extended::Portal;
+use super::named::NamedObjects;
+use super::prepared::Prepared;
+use super::recent::{RecentStatement, RecentStatements};
+use super::transaction::Transaction;
+use crate::session::prefetch::PipelinedStatement;
+use crate::session::replay::is_conflict;
 
 /// Maximum restarts of a statement that has sent no results yet, and maximum runs within each restart.
 const ATTEMPTS_MAX: u32 = 64;

@@ -12,6 +12,9 @@ use pontoon_catalog::desc::TableDesc;
 use pontoon_catalog::settings::modes::{is_mode_variable, transaction_mode};
 use pontoon_catalog::settings::table::VARIABLES;
 use pontoon_catalog::settings::variables::{self, join_set_values};
+use pontoon_engine::channels::ChannelChange;
+use pontoon_engine::identity::is_guarded_variable;
+use pontoon_engine::run::ReadyRows;
 use pontoon_parse::statement::{
     DiscardWhat, Execute, Name, Prepare, SchemaChange, Set, StatementClass,
 };
@@ -22,9 +25,6 @@ use pontoon_types::{Datum, Oid, PgType};
 use super::prepared::Prepared;
 use super::recent::RecentStatements;
 use super::state::{Session, StatementToRun, read_only_error};
-use pontoon_engine::channels::ChannelChange;
-use pontoon_engine::identity::is_guarded_variable;
-use pontoon_engine::run::ReadyRows;
 
 /// A text result column with no source table.
 pub(crate) fn text_column(name: &str) -> OutputColumn {

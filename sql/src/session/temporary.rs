@@ -4,10 +4,10 @@
 //! the session passes from each committed transaction to its next.
 
 use pontoon_base::error::SqlError;
+use pontoon_ddl::apply_on_commit;
 use pontoon_kv::PrivateRows;
 
 use super::state::Session;
-use pontoon_ddl::apply_on_commit;
 
 impl Session {
     /// Applies each temporary table's ON COMMIT action.

@@ -22,20 +22,24 @@ mod script;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 
-use crate::session::OperatorCommands;
-use crate::session::SessionSource;
 use bytes::Bytes;
 use pontoon_base::error::SqlError;
+use pontoon_engine::run::rows_of;
+use pontoon_engine::{Engine, EngineConfig, SessionStart};
 use pontoon_kv::{Db, DbConfig};
 use pontoon_plan::result::{Format, Outcome, RowsTag, SideMessage, WireValue};
 use pontoon_types::io;
 
 use super::Session;
-use pontoon_engine::run::rows_of;
-use pontoon_engine::{Engine, EngineConfig, SessionStart};
+use crate::session::{OperatorCommands, SessionSource};
+
+async fn open_engine(db: Db, config: EngineConfig) -> Result<Arc<Engine>, SqlError> {
+    pontoon_engine::scale::shrink();
+    Engine::open(db, config).await
+}
 
 async fn engine() -> Arc<Engine> {
-    let engine = Engine::open(Db::in_memory(), EngineConfig::default());
+    let engine = open_engine(Db::in_memory(), EngineConfig::default());
     let engine = engine.await.unwrap();
     engine.start_jobs();
     engine
@@ -451,7 +455,7 @@ async fn a_transaction_larger_than_its_memory_limit_stays_atomic() {
         ..DbConfig::default()
     };
     let db = Db::in_memory_with(config).unwrap();
-    let engine = Engine::open(db, EngineConfig::default()).await.unwrap();
+    let engine = open_engine(db, EngineConfig::default()).await.unwrap();
     let mut c = connect(&engine);
     c.sql("CREATE TABLE t (a int PRIMARY KEY)").await;
     let rows: String = (0..3_000).map(|n| format!("{n}\n")).collect();

@@ -17,11 +17,11 @@ use pontoon_catalog::desc::{CatalogSnapshot, IndexDesc, TableDesc};
 use pontoon_catalog::store::uncommitted::unique_version;
 use pontoon_catalog::table::key;
 use pontoon_catalog::types::function::functions_in;
+use pontoon_ddl::salvage::{described, is_violation};
+use pontoon_engine::analyze::holds_rows;
 use serde::{Deserialize, Serialize};
 
 use super::staging::Staging;
-use pontoon_ddl::salvage::{described, is_violation};
-use pontoon_engine::analyze::holds_rows;
 
 const BUILT_NOTES: &[u8] = b"index/";
 const INVALID_NOTES: &[u8] = b"invalid/";

@@ -7,6 +7,10 @@ use futures::future::BoxFuture;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_catalog::database::{DatabaseDesc, TEMPLATE0};
 use pontoon_catalog::desc::{CatalogSnapshot, RelationKind};
+use pontoon_ddl::{RestoredDatabase, restore_databases};
+use pontoon_engine::Engine;
+use pontoon_engine::jobs::{Job, JobKind};
+use pontoon_engine::table_lock::Queueing;
 use pontoon_kv::{Timestamp, Txn};
 use pontoon_types::Oid;
 
@@ -19,10 +23,6 @@ use crate::files::target::{Target, TargetAccess};
 use crate::history::note_restored;
 use crate::scope::with_partitions;
 use crate::timeline::with_timeline;
-use pontoon_ddl::{RestoredDatabase, restore_databases};
-use pontoon_engine::Engine;
-use pontoon_engine::jobs::{Job, JobKind};
-use pontoon_engine::table_lock::Queueing;
 
 pub(super) const KIND: &str = "restore";
 /// How long a restore waits for the cluster's time to pass that of the backup.

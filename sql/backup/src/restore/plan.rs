@@ -10,8 +10,11 @@ use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
 use pontoon_catalog::names;
 use pontoon_catalog::store::cache::SharedObjects;
 use pontoon_catalog::store::image::CatalogImage;
+use pontoon_ddl::check_restorable;
+use pontoon_engine::run::Runner;
 use pontoon_kv::{Timestamp, TxnOptions, WrittenVersion};
 use pontoon_parse::statement::{BackupObjects, Name};
+use pontoon_script::{SequencePositions, TableChoice, table_script};
 use pontoon_types::Oid;
 use serde::{Deserialize, Serialize};
 
@@ -25,9 +28,6 @@ use crate::files::versions;
 use crate::history::own_name;
 use crate::options::BackupOptions;
 use crate::scope::{Scope, with_partitions};
-use pontoon_ddl::check_restorable;
-use pontoon_engine::run::Runner;
-use pontoon_script::{SequencePositions, TableChoice, table_script};
 
 /// A RESTORE statement.
 pub struct RestoreRequest<'a> {

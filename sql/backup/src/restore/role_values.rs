@@ -13,14 +13,14 @@ use pontoon_catalog::store::descriptor::Descriptor;
 use pontoon_catalog::store::uncommitted::unique_version;
 use pontoon_catalog::stored_sql::constants::{ROLE_CAST, with_role_numbers};
 use pontoon_catalog::table::{Layout, key};
+use pontoon_ddl::{RoleValues, match_roles};
+use pontoon_engine::analyze::holds_rows;
 use pontoon_kv::{Key, ScanOptions, Txn};
 use pontoon_types::defined::catalog_text::scalar_of;
 use pontoon_types::{Datum, Oid, RecordValue};
 use serde_json::Value as Json;
 
 use super::staging::Staging;
-use pontoon_ddl::{RoleValues, match_roles};
-use pontoon_engine::analyze::holds_rows;
 
 const PLAN_NOTE: &[u8] = b"roles";
 const TABLE_NOTES: &[u8] = b"role values/";

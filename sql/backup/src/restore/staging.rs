@@ -12,6 +12,8 @@ use pontoon_catalog::desc::{CatalogSnapshot, RelationKind, SequenceDesc, TableDe
 use pontoon_catalog::store::rows;
 use pontoon_catalog::store::uncommitted::unique_version;
 use pontoon_catalog::table::key;
+use pontoon_engine::jobs::Job;
+use pontoon_engine::scale::Scaled;
 use pontoon_kv::{Key, Timestamp, Txn, Value, WrittenVersion, keys};
 use pontoon_types::Oid;
 use serde::{Deserialize, Serialize};
@@ -24,10 +26,9 @@ use crate::files::rows::{RowsCodec, read_batches};
 use crate::files::target::{Target, damaged};
 use crate::files::versions;
 use crate::full::parallel_files;
-use pontoon_engine::jobs::Job;
 
 /// A transaction applies about this many bytes of changes.
-const CHANGES_BYTES: usize = if cfg!(test) { 4 << 10 } else { 32 << 20 };
+const CHANGES_BYTES: Scaled<usize> = Scaled::new(32 << 20, 4 << 10);
 /// The files of changes that are fetched ahead.
 const PREFETCHED_PARTS: usize = 4;
 
@@ -292,7 +293,7 @@ impl Staging<'_> {
             }
             // A segment that is applied in part is applied again from its start, with the same result.
             applied = end.unwrap_or(applied);
-            if net.bytes >= memory_limit::scaled(CHANGES_BYTES) {
+            if net.bytes >= memory_limit::scaled(CHANGES_BYTES.get()) {
                 self.commit_changes(std::mem::take(&mut net), applied)
                     .await?;
             }

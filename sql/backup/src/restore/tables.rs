@@ -12,19 +12,19 @@ use pontoon_catalog::settings::values::Settings;
 use pontoon_catalog::store::rows;
 use pontoon_catalog::store::uncommitted::unique_version;
 use pontoon_catalog::table::{Layout, key};
-use pontoon_kv::{ScanOptions, Txn};
-use pontoon_parse::Statement;
-use pontoon_types::defined::catalog_text::{is_oid_alias, string_literal};
-use pontoon_types::{Datum, Oid, io};
-
-use super::indexes::is_fault_of_definition;
-use super::staging::{RestoreOutcome, Staging};
 use pontoon_ddl as ddl;
 use pontoon_ddl::alteration::rewrite::for_copied_rows;
 use pontoon_ddl::salvage::described;
 use pontoon_engine::run::Runner;
 use pontoon_engine::sequences::Position;
+use pontoon_kv::{ScanOptions, Txn};
+use pontoon_parse::Statement;
 use pontoon_script::{RowValidation, SequencePositions, TableChoice, table_script};
+use pontoon_types::defined::catalog_text::{is_oid_alias, string_literal};
+use pontoon_types::{Datum, Oid, io};
+
+use super::indexes::is_fault_of_definition;
+use super::staging::{RestoreOutcome, Staging};
 
 /// The transaction that creates the tables.
 struct TableCreation {

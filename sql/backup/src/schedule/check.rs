@@ -10,6 +10,7 @@ use std::ops::Bound;
 use std::time::{Duration, Instant};
 
 use pontoon_base::error::SqlError;
+use pontoon_engine::scale::Scaled;
 use pontoon_kv::Timestamp;
 use tokio::time::timeout;
 
@@ -24,7 +25,8 @@ use crate::inspect::first_fault;
 use crate::report;
 
 /// The interval of checks grows with the segments that each has to list.
-const INTERVAL_MIN: Duration = Duration::from_millis(if cfg!(test) { 200 } else { 10_000 });
+const INTERVAL_MIN: Scaled<Duration> =
+    Scaled::new(Duration::from_millis(10_000), Duration::from_millis(200));
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
 const INTERVAL_PER_SEGMENT: Duration = Duration::from_millis(50);
 /// The pace at which files are read again, and the most files of one check.
@@ -95,8 +97,8 @@ impl RunningSchedule<'_> {
             drop(Box::pin(self.history.note_directories()).await);
             let segments = memory.segments.try_into().unwrap_or(u32::MAX);
             let interval = match checked {
-                Ok(()) => (INTERVAL_PER_SEGMENT * segments).clamp(INTERVAL_MIN, INTERVAL_MAX),
-                Err(_) => RECORD_INTERVAL,
+                Ok(()) => (INTERVAL_PER_SEGMENT * segments).clamp(INTERVAL_MIN.get(), INTERVAL_MAX),
+                Err(_) => RECORD_INTERVAL.get(),
             };
             drop(timeout(interval, self.check_is_due.notified()).await);
         }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use pontoon_base::error::SqlError;
 use pontoon_catalog::store::image::described_database;
+use pontoon_engine::scale::Scaled;
 use pontoon_kv::Timestamp;
 use pontoon_types::Oid;
 use tokio::time::timeout;
@@ -29,7 +30,7 @@ use crate::{report, restore, single};
 /// The longest interval of expiries. One also follows each full backup, and each failure to write one.
 const INTERVAL_MAX: Duration = Duration::from_secs(3_600);
 /// A cluster that still runs its schedule writes at least one segment in this time.
-const SILENCE_MIN: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 300 });
+const SILENCE_MIN: Scaled<Duration> = Scaled::new(Duration::from_secs(300), Duration::from_secs(1));
 
 /// What expiry has read of a full backup.
 #[derive(Clone, Default)]
@@ -133,8 +134,8 @@ impl RunningSchedule<'_> {
     ) -> Result<Option<Series>, SqlError> {
         // Another cluster's backups stay until this one has had the time to write all that `keep` asks for.
         let silence = match *name == cluster_name(&self.job.engine) {
-            true => SILENCE_MIN,
-            false => SILENCE_MIN.max(self.work.keep),
+            true => SILENCE_MIN.get(),
+            false => SILENCE_MIN.get().max(self.work.keep),
         };
         if *until > self.job.engine.db.aged(silence).await? {
             return Ok(None);

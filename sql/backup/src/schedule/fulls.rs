@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use pontoon_base::error::SqlError;
+use pontoon_engine::jobs::is_transient;
 use pontoon_kv::Timestamp;
 use tokio::time::sleep;
 
@@ -14,7 +15,6 @@ use super::state::lasting;
 use crate::files::target::is_damage;
 use crate::full::FullBackup;
 use crate::single::is_history_gone;
-use pontoon_engine::jobs::is_transient;
 
 /// The longest wait after a full backup has failed.
 const RETRY_MAX: Duration = Duration::from_secs(1_800);
@@ -33,7 +33,7 @@ impl RunningSchedule<'_> {
         loop {
             if !self.is_full_due().await? {
                 self.state.lock().full_error = None;
-                sleep(RECORD_INTERVAL).await;
+                sleep(RECORD_INTERVAL.get()).await;
                 continue;
             }
             // A location that damages each backup would otherwise fill up with them.
@@ -54,7 +54,7 @@ impl RunningSchedule<'_> {
                     (state.full, state.written, failures) = (state.full.max(Some(at)), Some(at), 0);
                     self.check_is_due.notify_one();
                 }
-                Err(error) if is_transient(&error) => sleep(RECORD_INTERVAL).await,
+                Err(error) if is_transient(&error) => sleep(RECORD_INTERVAL.get()).await,
                 Err(error) => {
                     if is_history_gone(&error) || is_damage(&error) {
                         FullBackup::discard(self.job, &self.work.backup).await?;

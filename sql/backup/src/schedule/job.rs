@@ -11,6 +11,8 @@ use std::time::Duration;
 use futures::future::{BoxFuture, try_join4};
 use parking_lot::Mutex;
 use pontoon_base::error::SqlError;
+use pontoon_engine::jobs::{Job, JobKind, is_transient};
+use pontoon_engine::{BackupStatus, Engine};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
@@ -21,8 +23,6 @@ use crate::files::target::Target;
 use crate::full::{self, FullBackup};
 use crate::history::History;
 use crate::record::prepare_ranges;
-use pontoon_engine::jobs::{Job, JobKind, is_transient};
-use pontoon_engine::{BackupStatus, Engine};
 
 /// The wait before the schedule begins again after a transient error.
 const RESTART_DELAY: Duration = Duration::from_millis(500);

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use pontoon_base::error::SqlError;
+use pontoon_engine::scale::Scaled;
 use tokio::time::sleep;
 
 use super::job::RunningSchedule;
@@ -13,8 +14,8 @@ use crate::record::{Recorder, prepare_ranges};
 use crate::single::is_history_gone;
 
 /// Interval of segments. With the time to write one, it is what a restore of the latest state can lose.
-pub(super) const RECORD_INTERVAL: Duration =
-    Duration::from_millis(if cfg!(test) { 50 } else { 3_000 });
+pub(super) const RECORD_INTERVAL: Scaled<Duration> =
+    Scaled::new(Duration::from_millis(3_000), Duration::from_millis(50));
 /// Interval of empty segments, which show that nothing has changed.
 const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 /// A recorder that has failed for this long stops holding back garbage collection.
@@ -97,8 +98,8 @@ impl RunningSchedule<'_> {
                 }
             }
             self.publish_status().await?;
-            let rest = RECORD_INTERVAL.saturating_sub(began.elapsed());
-            sleep(rest.max(RECORD_INTERVAL / 6)).await;
+            let rest = RECORD_INTERVAL.get().saturating_sub(began.elapsed());
+            sleep(rest.max(RECORD_INTERVAL.get() / 6)).await;
         }
     }
 }

@@ -4,6 +4,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use pontoon_base::error::SqlError;
+use pontoon_engine::Engine;
+use pontoon_engine::jobs::is_transient;
 use pontoon_kv::{EventKind, Feature, Txn, TxnOptions};
 use pontoon_types::Oid;
 use pontoon_types::acl::POSTGRES_ROLE;
@@ -16,8 +18,6 @@ use crate::full::BackupWork;
 use crate::options::{BackupOptions, check_passphrase};
 use crate::questions::node_with_folder;
 use crate::scope::Scope;
-use pontoon_engine::Engine;
-use pontoon_engine::jobs::is_transient;
 
 pub(super) const KIND: &str = "backup schedule";
 /// The first wait after a failure.

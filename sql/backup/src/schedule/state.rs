@@ -4,6 +4,8 @@
 //! backup in it, and the segments from there on.
 
 use pontoon_base::error::SqlError;
+use pontoon_engine::jobs::{Job, is_transient};
+use pontoon_engine::{BackupStatus, ScheduleStatus};
 use pontoon_kv::Timestamp;
 use pontoon_kv::oracle::Timeline;
 use serde::{Deserialize, Serialize};
@@ -11,8 +13,6 @@ use serde::{Deserialize, Serialize};
 use super::job::RunningSchedule;
 use crate::files::names::real_time_text;
 use crate::report;
-use pontoon_engine::jobs::{Job, is_transient};
-use pontoon_engine::{BackupStatus, ScheduleStatus};
 
 const VERIFIED_NOTE: &[u8] = b"verified";
 

@@ -24,8 +24,7 @@ use crate::routines::operator::OperatorUse;
 use crate::scope::names::{Clause, Level};
 use crate::scope::system_column::check_age;
 use crate::state::columns::RecordFields;
-use crate::tree::Callee;
-use crate::tree::Expr;
+use crate::tree::{Callee, Expr};
 
 /// The syntax of a call, split into its name, arguments and clauses.
 pub(crate) struct CallParts<'q> {

@@ -14,10 +14,8 @@ use pontoon_parse::statement::{Insert, InsertTarget, Overriding};
 use pontoon_types::{Datum, Oid, PgType};
 use sqlparser::ast::{Expr as Ast, Query, SetExpr};
 
-use super::view_write::ViewDefault;
-use super::view_write::{Destination, Write};
-use super::write::RowTests;
-use super::write::{column, column_position};
+use super::view_write::{Destination, ViewDefault, Write};
+use super::write::{RowTests, column, column_position};
 use crate::context::Binder;
 use crate::expressions::coerce::Assignee;
 use crate::expressions::expansion::is_expansion;

@@ -14,8 +14,7 @@ use pontoon_types::Datum;
 use sqlparser::ast::{Expr as Ast, Ident, Query, TableWithJoins};
 
 use super::view_write::{Destination, Write};
-use super::write::RowTests;
-use super::write::{column, column_position, is_default};
+use super::write::{RowTests, column, column_position, is_default};
 use crate::context::Binder;
 use crate::expressions::coerce::Assignee;
 use crate::expressions::expr::row_items;

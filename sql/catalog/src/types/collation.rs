@@ -7,8 +7,9 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::keywords::quoted;
 use pontoon_parse::lexer::{Lexed, lex_beginning};
 use pontoon_types::Oid;
-use pontoon_types::collation::DEFAULT_COLLATION;
-use pontoon_types::collation::{BUILT_IN, COLLATION_SCHEMA, CollationDesc, check_locale};
+use pontoon_types::collation::{
+    BUILT_IN, COLLATION_SCHEMA, CollationDesc, DEFAULT_COLLATION, check_locale,
+};
 use pontoon_types::extension::citext::CITEXT;
 use pontoon_types::registry::registry;
 use sqlparser::ast::ObjectName;

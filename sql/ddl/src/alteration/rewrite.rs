@@ -10,13 +10,13 @@ use pontoon_bind::tree::{ColId, Expr};
 use pontoon_catalog::desc::{CatalogSnapshot, IndexDesc, TableDesc};
 use pontoon_catalog::names;
 use pontoon_catalog::relations::temporary::storage_id;
+use pontoon_engine::run::rows_of;
 use pontoon_exec::{self as exec, ExecContext};
 use pontoon_plan::eval::{Row, eval};
 use pontoon_types::{Datum, PgType, typmod};
 
 use crate::execute::Ddl;
 use crate::tables::constraint::{contains_nulls, violated_check};
-use pontoon_engine::run::rows_of;
 
 /// The expression that gives a column its values in a rewrite.
 pub(crate) enum ColumnSource {

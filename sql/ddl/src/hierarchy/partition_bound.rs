@@ -5,14 +5,14 @@ use pontoon_bind::analysis::walk::every_node_mut;
 use pontoon_bind::definitions::stored::StoredKind;
 use pontoon_bind::expressions::collation::is_collatable;
 use pontoon_bind::syntax::output_name::of_index_key;
-use pontoon_bind::tree::Expr;
-use pontoon_bind::tree::{CastKind, Derivation, Expr as BoundExpr};
+use pontoon_bind::tree::{CastKind, Derivation, Expr, Expr as BoundExpr};
 use pontoon_bind::{Assignee, BindContext, position_of};
 use pontoon_catalog::desc::{IndexColumn, TableDesc};
 use pontoon_catalog::relations::index::KeyExpression;
 use pontoon_catalog::relations::inheritance::{PartitionBound, PartitionKey, RangeLimit, Strategy};
 use pontoon_catalog::relations::partition_hash::is_hashable;
 use pontoon_catalog::relations::partition_map::PartitionMap;
+use pontoon_engine::node::virtual_table;
 use pontoon_parse::ddl::inheritance::{BoundClause, PartitionBy};
 use pontoon_parse::statement::IndexElement;
 use pontoon_plan::eval::{NoRow, eval};
@@ -24,7 +24,6 @@ use sqlparser::ast::Expr as Ast;
 
 use super::inherit::mismatch;
 use crate::execute::Ddl;
-use pontoon_engine::node::virtual_table;
 
 /// Maximum number of columns in a partition key, as in PostgreSQL.
 const KEYS_MAX: usize = 32;

@@ -17,6 +17,12 @@ use pontoon_catalog::desc::{CatalogSnapshot, IndexDesc, Relation, TableDesc};
 use pontoon_catalog::locks::LockSet;
 use pontoon_catalog::store::rows;
 use pontoon_catalog::table::key;
+use pontoon_engine::Engine;
+use pontoon_engine::dependencies::Dependencies;
+use pontoon_engine::jobs::{Job, JobClient, JobKind, NewJob, is_transient};
+use pontoon_engine::run::Runner;
+use pontoon_engine::scale::Scaled;
+use pontoon_engine::table_lock::Queueing;
 use pontoon_exec::write::{backfill_rows, rows_per_batch};
 use pontoon_kv::{
     IsolationLevel, Key, LockMode, LockStrength, LockWait, ScanOptions, Span, Txn, TxnOptions,
@@ -26,16 +32,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::change::CatalogChange;
 use crate::execute::Ddl;
-use pontoon_engine::Engine;
-use pontoon_engine::dependencies::Dependencies;
-use pontoon_engine::jobs::{Job, JobClient, JobKind, NewJob, is_transient};
-use pontoon_engine::run::Runner;
-use pontoon_engine::table_lock::Queueing;
 
 const KIND: &str = "index build";
 const POSITION_NOTE: &[u8] = b"position";
 /// Maximum rows in one transaction. Their writers wait until it commits.
-const BATCH_ROWS: usize = if cfg!(test) { 16 } else { 4_096 };
+const BATCH_ROWS: Scaled<usize> = Scaled::new(4_096, 16);
 /// Bytes of rows at which a batch is full.
 const BATCH_BYTES: usize = 8 << 20;
 /// Batches between two updates of the note.
@@ -202,7 +203,7 @@ impl<'a> IndexBuild<'a> {
             span.start = self.position.next_key.clone().into();
         }
         let options = ScanOptions {
-            limit: Some(BATCH_ROWS.min(rows_per_batch(&table)) as u64),
+            limit: Some(BATCH_ROWS.get().min(rows_per_batch(&table)) as u64),
             ..ScanOptions::default()
         };
         let (mut scan, mut keys, mut bytes) = (txn.scan(span, options), Vec::new(), 0);

@@ -5,6 +5,7 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::BindContext;
 use pontoon_catalog::desc::{IndexDesc, TableDesc};
 use pontoon_catalog::names;
+use pontoon_engine::node::virtual_table;
 use pontoon_parse::statement::{IndexDefinition, Name};
 use pontoon_types::order::opclass::{IndexMethod, OperatorClass};
 use pontoon_types::{Oid, PgType, UserTypes, format_type};
@@ -12,7 +13,6 @@ use sqlparser::ast::Expr;
 
 use crate::execute::Ddl;
 use crate::tables::options;
-use pontoon_engine::node::virtual_table;
 
 /// Maximum number of keys of a GIN or GiST index (both are inverted indexes here), as in PostgreSQL.
 const INVERTED_KEYS_MAX: usize = 32;

@@ -13,13 +13,13 @@ use pontoon_catalog::desc::{CatalogSnapshot, FIRST_USER_OID};
 use pontoon_catalog::relations::placement::{cluster_rule, default_replicas};
 use pontoon_catalog::store::cache::initial_schemas;
 use pontoon_catalog::store::rows;
+use pontoon_engine::Engine;
+use pontoon_engine::run::Runner;
 use pontoon_kv::Txn;
 use pontoon_kv::cluster::Rule;
 use pontoon_types::Oid;
 
 use crate::change::CatalogChange;
-use pontoon_engine::Engine;
-use pontoon_engine::run::Runner;
 
 /// A database of a backup.
 pub struct RestoredDatabase {

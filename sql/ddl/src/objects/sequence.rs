@@ -6,12 +6,12 @@ use pontoon_bind::resolve_type;
 use pontoon_catalog::desc::{CatalogSnapshot, ColumnDesc, Relation, SequenceDesc, TableDesc};
 use pontoon_catalog::relations::temporary::storage_id;
 use pontoon_catalog::stored_sql::named_relations::uses_sequence;
+use pontoon_engine::sequences::Position;
 use pontoon_parse::statement::{AlterSequence, CreateSequence, Name, SequenceOptions};
 use pontoon_types::{Oid, UserTypes};
 
 use crate::change::creation_target;
 use crate::execute::Ddl;
-use pontoon_engine::sequences::Position;
 
 fn invalid(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)

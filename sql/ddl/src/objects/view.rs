@@ -8,13 +8,13 @@ use pontoon_bind::ViewText;
 use pontoon_bind::expressions::collation::indeterminate;
 use pontoon_bind::rights::access::check_lookups;
 use pontoon_catalog::desc::{ColumnDesc, Relation, RelationKind, TableDesc};
+use pontoon_engine::run::output_of;
 use pontoon_parse::Statement;
 use pontoon_parse::statement::CreateView;
 use pontoon_types::{Oid, UserTypes, format_type};
 
 use crate::execute::Ddl;
 use crate::tables::create_table::query_columns;
-use pontoon_engine::run::output_of;
 
 impl Ddl {
     pub(crate) async fn create_view(

@@ -8,6 +8,7 @@ use pontoon_catalog::access::verifier::Verifier;
 use pontoon_catalog::desc::FIRST_USER_OID;
 use pontoon_catalog::relations::placement::default_replicas;
 use pontoon_catalog::settings::modes::is_mode_variable;
+use pontoon_engine::identity::is_role_variable;
 use pontoon_parse::ddl::access::{
     AccessChange, GrantMode, RoleChange, RoleFlag, RoleName, RoleOption,
 };
@@ -17,7 +18,6 @@ use pontoon_types::acl::POSTGRES_ROLE;
 use pontoon_types::datetime::parse_timestamptz;
 
 use crate::execute::Ddl;
-use pontoon_engine::identity::is_role_variable;
 
 /// The attributes that only a superuser gives or takes, and what messages call their holders.
 const SUPERUSER_FLAGS: [(RoleFlag, &str); 3] = [

@@ -11,13 +11,13 @@ use std::sync::Arc;
 
 use pontoon_base::error::SqlError;
 use pontoon_catalog::desc::{ColumnDesc, TableDesc};
+use pontoon_plpgsql::{Environment, Routine};
 use pontoon_types::defined::user_function::BoundBody;
 use pontoon_types::{FunctionDesc, Oid};
 
 use super::function_heading::invalid;
 use crate::drop::refuse_drop;
 use crate::execute::Ddl;
-use pontoon_plpgsql::{Environment, Routine};
 
 impl Ddl {
     /// The stored text of a function's body, and what it uses.

@@ -17,6 +17,7 @@ use pontoon_parse::ddl::function::{
 };
 use pontoon_parse::ddl::user_type::AlterType;
 use pontoon_parse::statement::Name;
+use pontoon_plpgsql::{Environment, Routine};
 use pontoon_types::defined::text_search::SearchObject;
 use pontoon_types::defined::user_function::{DEFAULT_COST, DEFAULT_ROWS, Language};
 use pontoon_types::registry::{FunctionBody, registry};
@@ -27,7 +28,6 @@ use crate::change::{check_user_schema, creation_target};
 use crate::definitions::temporary_function;
 use crate::execute::Ddl;
 use crate::objects::database::{set_variable, store_variable};
-use pontoon_plpgsql::{Environment, Routine};
 
 /// The OIDs that every session reuses for its temporary functions. Sequelize creates one for each row that
 /// `findOrCreate` inserts, and other OIDs are never used again.

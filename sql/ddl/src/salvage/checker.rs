@@ -5,15 +5,15 @@ use std::sync::Arc;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_catalog::desc::{CatalogSnapshot, RelationKind, TableDesc};
 use pontoon_catalog::names;
+use pontoon_engine::Engine;
+use pontoon_engine::context::{FunctionRunner, now_micros};
+use pontoon_engine::run::Runner;
+use pontoon_engine::table_lock::Queueing;
 use pontoon_exec::ExecContext;
 use pontoon_kv::{IsolationLevel, TxnOptions};
 use pontoon_types::Oid;
 
 use crate::change::CatalogChange;
-use pontoon_engine::Engine;
-use pontoon_engine::context::{FunctionRunner, now_micros};
-use pontoon_engine::run::Runner;
-use pontoon_engine::table_lock::Queueing;
 
 /// The result of the checks of a salvaged store.
 #[derive(Clone, Debug, Default)]

@@ -9,12 +9,12 @@ use pontoon_base::error::SqlError;
 use pontoon_catalog::desc::{CatalogSnapshot, RelationKind, SequenceDesc, TableDesc};
 use pontoon_catalog::relations::placement::{cluster_rule, default_replicas, stored_rule};
 use pontoon_catalog::{names, oids};
+use pontoon_engine::sequences::Position;
 use pontoon_kv::cluster::Rule;
 use pontoon_kv::{Key, ScanOptions, Span, TxnOptions, keys};
 use pontoon_types::{Datum, Oid};
 
 use super::checker::{Checker, Finding};
-use pontoon_engine::sequences::Position;
 
 impl Checker {
     /// For each storage id that has keys and is not dropped, its highest index id.

@@ -12,6 +12,7 @@ use pontoon_catalog::desc::{CatalogSnapshot, ColumnDesc, Relation, RelationKind,
 use pontoon_catalog::relations::temporary::storage_id;
 use pontoon_catalog::relations::tuning::TableTuning;
 use pontoon_catalog::stored_sql::defined_names::StoredQuery;
+use pontoon_engine::run::{Runner, output_of, rows_of};
 use pontoon_exec as exec;
 use pontoon_parse::Statement;
 use pontoon_parse::statement::{CreateTableAs, Refresh};
@@ -24,7 +25,6 @@ use super::options;
 use super::temporary::on_commit_in;
 use crate::change::creation_target;
 use crate::execute::Ddl;
-use pontoon_engine::run::{Runner, output_of, rows_of};
 
 /// The runner (transaction and settings) and catalog snapshot with which the filling query reads.
 type QuerySource = (Runner, Arc<CatalogSnapshot>);

@@ -13,13 +13,13 @@ use pontoon_bind::{BindContext, StoredKind, bind_stored_expression, canonical, d
 use pontoon_catalog::desc::{CatalogSnapshot, ColumnDesc, TableDesc};
 use pontoon_catalog::relations::index::IndexSql;
 use pontoon_catalog::stored_sql::syntax::has_syntax;
+use pontoon_engine::node::virtual_table;
 use pontoon_types::registry::EvalContext;
 use pontoon_types::{Oid, PgType};
 use sqlparser::ast;
 
 use crate::definitions::DefinitionForm;
 use crate::execute::Ddl;
-use pontoon_engine::node::virtual_table;
 
 /// The value that a column gets when none is given, bound: its default, or the next value of its
 /// identity sequence; `None` for NULL and for generated columns.

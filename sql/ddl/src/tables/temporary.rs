@@ -7,6 +7,7 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_catalog::desc::{CatalogSnapshot, Relation, TableDesc};
 use pontoon_catalog::names;
 use pontoon_catalog::relations::temporary::TEMPORARY;
+use pontoon_engine::run::Runner;
 use pontoon_parse::ddl::function::FunctionChange;
 use pontoon_parse::statement::{Name, ObjectKind, SchemaChange};
 use pontoon_parse::{OnCommit, TEMPORARY_SCHEMA_NAME};
@@ -14,7 +15,6 @@ use pontoon_types::Oid;
 
 use crate::change::creation_target;
 use crate::execute::Ddl;
-use pontoon_engine::run::Runner;
 
 fn invalid(message: &'static str) -> SqlError {
     SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)

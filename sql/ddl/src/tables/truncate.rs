@@ -8,6 +8,7 @@ use pontoon_base::privileges::Privileges;
 use pontoon_catalog::access::securable::Securable;
 use pontoon_catalog::desc::{Relation, SequenceDesc, TableDesc};
 use pontoon_catalog::relations::temporary::storage_id;
+use pontoon_engine::sequences::Position;
 use pontoon_exec::write::fire_truncate_triggers;
 use pontoon_parse::ddl::trigger::{TriggerEvent, TriggerTiming};
 use pontoon_parse::statement::Truncate;
@@ -15,7 +16,6 @@ use pontoon_parse::statement::Truncate;
 use crate::alteration::alter::not_a_table;
 use crate::execute::Ddl;
 use crate::hierarchy::inherit::wrong_type;
-use pontoon_engine::sequences::Position;
 
 impl Ddl {
     /// Returns the tables that have TRUNCATE triggers.

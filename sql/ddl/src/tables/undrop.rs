@@ -22,6 +22,7 @@ use pontoon_catalog::past::changed_since;
 use pontoon_catalog::relations::inheritance::Inheritance;
 use pontoon_catalog::store::rows::{self, DroppedName};
 use pontoon_catalog::types::type_scope::types_in;
+use pontoon_engine::run::Runner;
 use pontoon_kv::{Key, ScanOptions, Timestamp, Value, keys};
 use pontoon_parse::statement::Name;
 use pontoon_types::Oid;
@@ -30,7 +31,6 @@ use pontoon_types::acl::Grants;
 use crate::alteration::rewrite::{ColumnSource, ColumnSources};
 use crate::definitions::{DefinitionForm, converted};
 use crate::execute::Ddl;
-use pontoon_engine::run::Runner;
 
 const COPY_INSTEAD: &str = "Copy its rows with CREATE TABLE AS SELECT ... AS OF SYSTEM TIME.";
 

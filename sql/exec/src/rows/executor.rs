@@ -12,6 +12,7 @@ use pontoon_base::{memory_limit, scheduling};
 use pontoon_bind::tree::{Callee, Expr, SubqueryId};
 use pontoon_catalog::table::Layout;
 use pontoon_plan::all_hold;
+use pontoon_plan::demand::needs_pipeline;
 use pontoon_plan::eval::{Row, eval};
 use pontoon_plan::node::{Op, Plan};
 use pontoon_types::defined::user_function::CalleeKind;
@@ -27,8 +28,6 @@ use super::pipeline::Pipeline;
 use super::scan::{READ_AHEAD_RUNS, RowScan};
 use super::subquery::RunningSubquery;
 use crate::context::ExecContext;
-use pontoon_plan::demand::needs_pipeline;
-
 use crate::vector::store::BatchStore;
 use crate::vector::tasks::{TaskGroup, Workers};
 

@@ -9,6 +9,10 @@ use std::sync::atomic::Ordering;
 use pontoon_base::error::SqlError;
 use pontoon_base::memory_limit;
 use pontoon_bind::tree::{Expr, SortKey};
+use pontoon_plan::demand::{
+    any_streamed, calls_on_demand, defines_streamed_cte, is_always_streamed, is_reference,
+    limit_of_skip_locked, reads_on_demand, skips_locked, streamed_inputs, works_by_row,
+};
 use pontoon_plan::eval::Row;
 use pontoon_plan::node::{Op, Plan, TableScan};
 use pontoon_plan::result::{RowBatch, RowSource};
@@ -24,10 +28,6 @@ use super::row_filter::{RowFilter, row_key};
 use super::scan::ScanCursor;
 use crate::query::is_scan;
 use crate::vector;
-use pontoon_plan::demand::{
-    any_streamed, calls_on_demand, defines_streamed_cte, is_always_streamed, is_reference,
-    limit_of_skip_locked, reads_on_demand, skips_locked, streamed_inputs, works_by_row,
-};
 
 /// The most rows that an operator passes on at a time.
 const STEP_ROWS_MAX: usize = 1_024;

@@ -18,20 +18,18 @@ use pontoon_base::memory_limit;
 use pontoon_bind::analysis::comparable::share_sort_keys;
 use pontoon_bind::analysis::walk;
 use pontoon_bind::tree::{Expr, Subquery, SubqueryId, SubqueryKind};
+use pontoon_plan::demand::works_by_row;
 use pontoon_plan::eval::{Row, SubqueryRows};
 use pontoon_plan::node::{Plan, SubPlan};
 use pontoon_plan::plan_subquery;
 use pontoon_types::Datum;
 use pontoon_types::array::write_datum;
-
 use pontoon_types::registry::Comparison;
 
 use super::Values;
 use super::deep::Deep;
 use super::env::Env;
 use super::executor::Executor;
-use pontoon_plan::demand::works_by_row;
-
 use crate::query::collect_by_batches;
 
 /// Cached results per subquery at which the cache is cleared.

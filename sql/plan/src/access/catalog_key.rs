@@ -4,8 +4,7 @@
 use pontoon_bind::tree::{CastKind, ColId, Column, Expr};
 use pontoon_catalog::listing::KeyKind;
 use pontoon_catalog::virtual_tables::VirtualTable;
-use pontoon_types::registry::Comparison;
-use pontoon_types::registry::Meaning;
+use pontoon_types::registry::{Comparison, Meaning};
 use pontoon_types::{Datum, Oid, PgType};
 
 use crate::node::CatalogKey;

@@ -1,7 +1,6 @@
 //! Backups and restores with small files and short intervals, so that few rows take many files, parts and
 //! transactions.
 
-use crate::session::OperatorCommands;
 use std::path::Path;
 use std::time::Duration;
 
@@ -9,6 +8,7 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 use super::*;
+use crate::session::OperatorCommands;
 
 async fn node() -> (Arc<Engine>, Client) {
     let engine = engine().await;
@@ -242,7 +242,7 @@ async fn the_series_of_a_restored_cluster_expires_unless_its_cluster_goes_on() {
         let db = Db::open(directory.path(), DbConfig::default())
             .await
             .unwrap();
-        let engine = Engine::open(db, EngineConfig::default()).await.unwrap();
+        let engine = open_engine(db, EngineConfig::default()).await.unwrap();
         engine.start_jobs();
         let mut new = connect(&engine);
         new.first_row(&format!("RESTORE FROM '{url}'")).await;

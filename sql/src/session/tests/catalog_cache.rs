@@ -5,10 +5,10 @@ use std::sync::Arc;
 use pontoon_catalog::Catalogs;
 use pontoon_catalog::database::POSTGRES_DATABASE;
 use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_engine::Engine;
 use pontoon_kv::TxnOptions;
 
 use super::{connect, engine};
-use pontoon_engine::Engine;
 
 async fn load(catalogs: &Catalogs, engine: &Engine) -> Arc<CatalogSnapshot> {
     let txn = engine.db.begin(TxnOptions::default()).await.unwrap();

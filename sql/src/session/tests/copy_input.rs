@@ -2,11 +2,11 @@
 
 use std::slice::Chunks;
 
-use crate::session::SessionSource;
+use pontoon_engine::SessionStart;
 use pontoon_plan::result::Outcome;
 
 use super::{Client, connect, engine};
-use pontoon_engine::SessionStart;
+use crate::session::SessionSource;
 
 /// Loads `data` byte by byte into the emptied table. Returns its rows, or the error.
 async fn load(c: &mut Client, options: &str, data: &[u8]) -> String {

@@ -3,7 +3,6 @@
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use crate::session::SalvageCommands;
 use pontoon_catalog::store::rows::version_key;
 use pontoon_catalog::table::key;
 use pontoon_kv::{Key, LockMode, LockWait, ScanOptions, Span, TxnOptions};
@@ -13,6 +12,7 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::*;
+use crate::session::SalvageCommands;
 
 const ROWS: &str = "SELECT g, g, g % 7 || '' FROM generate_series(1, 600) g";
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, a int UNIQUE, b text)";

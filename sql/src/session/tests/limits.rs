@@ -3,11 +3,11 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
+use pontoon_engine::{Engine, EngineConfig};
 use pontoon_kv::Db;
 use tokio::runtime::Handle;
 
 use super::{Client, connect, engine};
-use pontoon_engine::{Engine, EngineConfig};
 
 async fn assert_key_too_long(c: &mut Client, sql: &str, copy_data: &str, index: &str) {
     let output = c.copy(sql, copy_data).await;
@@ -163,9 +163,11 @@ async fn overlong_identifiers_are_truncated_with_a_notice() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_without_a_key_never_replace_each_other() {
     let db = Db::in_memory();
-    let one = Engine::open(db.clone(), EngineConfig::default());
+    let one = super::open_engine(db.clone(), EngineConfig::default());
     let one = one.await.unwrap();
-    let two = Engine::open(db, EngineConfig::default()).await.unwrap();
+    let two = super::open_engine(db, EngineConfig::default())
+        .await
+        .unwrap();
     connect(&one).sql("CREATE TABLE t (a int)").await;
     let insert = |engine: &Arc<Engine>| {
         let (engine, runtime) = (Arc::clone(engine), Handle::current());

@@ -2,10 +2,10 @@
 //! checks that errors keep their SQLSTATE through joins.
 
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use pontoon_engine::{Engine, EngineConfig};
 use pontoon_kv::Db;
 
 use super::{Client, connect};
-use pontoon_engine::{Engine, EngineConfig};
 
 const MIB: usize = 1 << 20;
 
@@ -16,7 +16,7 @@ async fn with_memory(db: &Db, memory_bytes: usize) -> std::sync::Arc<Engine> {
         memory_bytes,
         ..EngineConfig::default()
     };
-    Engine::open(db.clone(), config).await.unwrap()
+    super::open_engine(db.clone(), config).await.unwrap()
 }
 
 /// `l(v)` from 0 to 599, `r(w, pad)` from 300 to 10,299 and `s(k)` from -600 to -1, with 3 MB in `r`.
@@ -161,7 +161,7 @@ async fn sorts_spill_into_the_data_directory() {
         disk_bytes: MIB as u64,
         ..EngineConfig::default()
     };
-    let mut client = connect(&Engine::open(db.clone(), config).await.unwrap());
+    let mut client = connect(&super::open_engine(db.clone(), config).await.unwrap());
     let refused = sorted_on_disk(&mut client).await;
     let expected = "53400 temporary file size exceeds the limit of this node (1024kB)";
     assert!(refused.starts_with(expected), "{refused}");
@@ -180,7 +180,7 @@ async fn joins_windows_set_operations_and_ctes_spill() {
     };
     let mut clients = [
         connect(&with_memory(&db, 2 * MIB).await),
-        connect(&Engine::open(db.clone(), without_disk).await.unwrap()),
+        connect(&super::open_engine(db.clone(), without_disk).await.unwrap()),
     ];
     let wide = "SELECT w, pad || w AS pad FROM r, (VALUES (1), (2)) twice";
     for (query, rows) in [

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use pontoon_catalog::database::POSTGRES_DATABASE;
 use pontoon_catalog::store::rows;
+use pontoon_engine::Engine;
 use pontoon_kv::TxnOptions;
 use pontoon_types::Oid;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::{Client, connect, engine};
-use pontoon_engine::Engine;
 
 const ROWS: u32 = 600;
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::session::SalvageCommands;
 use pontoon_kv::{Key, ScanOptions, Span, Timestamp, Txn, TxnOptions, Value, keys};
 
 use super::*;
+use crate::session::SalvageCommands;
 
 async fn read(txn: &Txn, span: &Span) -> BTreeMap<Key, Value> {
     let (mut scan, mut found) = (
@@ -127,7 +127,7 @@ async fn a_catalog_that_is_behind_reuses_no_id_and_reads_its_tables() {
     set_back(&db, Span::prefix(keys::SEQUENCE_POSITION), earlier).await;
     set_back(&db, Span::prefix(&keys::catalog_prefix()), earlier).await;
 
-    let engine = Engine::open(db.clone(), EngineConfig::default())
+    let engine = open_engine(db.clone(), EngineConfig::default())
         .await
         .unwrap();
     let (findings, _) = check(&engine).await;

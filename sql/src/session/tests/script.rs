@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use pontoon_base::error::SqlError;
 use pontoon_catalog::desc::{CatalogSnapshot, IndexDesc, TableDesc};
-use pontoon_types::Oid;
-
-use super::{Client, connect, connect_to, engine, error_line};
 use pontoon_engine::Engine;
 use pontoon_script::{
     SchemaScript, SequencePositions, TableChoice, TableScript, database_script, globals_script,
     table_script,
 };
+use pontoon_types::Oid;
+
+use super::{Client, connect, connect_to, engine, error_line};
 
 const ROLES: &str = "CREATE ROLE ann; CREATE ROLE \"Bob\"";
 

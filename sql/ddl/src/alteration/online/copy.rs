@@ -6,6 +6,8 @@ use pontoon_base::error::SqlError;
 use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
 use pontoon_catalog::store::uncommitted::unique_version;
 use pontoon_catalog::table::key;
+use pontoon_engine::run::Runner;
+use pontoon_engine::scale::Scaled;
 use pontoon_exec::ExecContext;
 use pontoon_exec::write::{ByPosition, RowChange, RowRules, apply, rows_per_batch};
 use pontoon_kv::{Key, ScanOptions, Span, Txn};
@@ -14,12 +16,11 @@ use pontoon_types::{Datum, typmod};
 
 use super::plan::{RewritePlan, TableRewrite};
 use crate::alteration::rewrite::{as_stored_row, for_copied_rows, with_storage};
-use pontoon_engine::run::Runner;
 
 /// A transaction copies about this many bytes of rows.
-const COPIED_BYTES: usize = if cfg!(test) { 2 << 10 } else { 8 << 20 };
+const COPIED_BYTES: Scaled<usize> = Scaled::new(8 << 20, 2 << 10);
 /// The rows that are converted at a time.
-const BATCH_ROWS: usize = if cfg!(test) { 32 } else { 2_048 };
+const BATCH_ROWS: Scaled<usize> = Scaled::new(2_048, 32);
 
 /// The old and the staged form of a table.
 pub(super) struct TableCopy<'a> {
@@ -122,7 +123,7 @@ impl<'a> TableCopy<'a> {
         span.start = span.start.max(Key::copy_from_slice(first));
         without_entries.indexes.retain(|own| key::is_primary(own));
         let options = ScanOptions {
-            batch_rows: BATCH_ROWS,
+            batch_rows: BATCH_ROWS.get(),
             ..ScanOptions::default()
         };
         let (table, mut scan) = (Arc::new(without_entries), reader.scan(span, options));
@@ -131,7 +132,7 @@ impl<'a> TableCopy<'a> {
             let rows = self.convert(batch.iter().map(|(_, row)| row), cx)?;
             self.insert(&table, rows, cx).await?;
             (count, bytes) = (count + batch.len() as u64, bytes + batch.bytes());
-            if let Some((last, _)) = batch.iter().last().filter(|_| bytes >= COPIED_BYTES) {
+            if let Some((last, _)) = batch.iter().last().filter(|_| bytes >= COPIED_BYTES.get()) {
                 return Ok((count, Some([last, &[0]].concat())));
             }
         }
@@ -154,7 +155,7 @@ impl<'a> TableCopy<'a> {
                 // The versions of one row may span pages.
                 keys.retain(|key| Some(key) != last.as_ref());
                 last = keys.last().cloned().or(last);
-                for keys in keys.chunks(BATCH_ROWS.min(rows_per_batch(&self.staged))) {
+                for keys in keys.chunks(BATCH_ROWS.get().min(rows_per_batch(&self.staged))) {
                     let stored = reader.multi_get(keys).await?;
                     let rows = self.convert(stored.iter().flatten().map(|row| &row[..]), cx)?;
                     match removes {

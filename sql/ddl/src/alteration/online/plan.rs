@@ -14,6 +14,8 @@ use pontoon_bind::tree::Expr;
 use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
 use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_catalog::table::key;
+use pontoon_engine::run::Runner;
+use pontoon_engine::scale::Scaled;
 use pontoon_kv::{ScanOptions, Txn, TxnOptions};
 use pontoon_parse::statement::{AlterAction, AlterTable, SchemaChange};
 use pontoon_types::Oid;
@@ -22,10 +24,9 @@ use pontoon_types::registry::Volatility;
 use crate::alteration::alter_passes::{ColumnChanges, Pass};
 use crate::alteration::rewrite::ColumnSource;
 use crate::execute::Ddl;
-use pontoon_engine::run::Runner;
 
 /// Fewer rows, of fewer bytes, are copied under the lock: that takes no longer than the last round of a job.
-const ROWS_MIN: usize = if cfg!(test) { 500 } else { 10_000 };
+const ROWS_MIN: Scaled<usize> = Scaled::new(10_000, 500);
 const BYTES_MIN: usize = 4 << 20;
 
 /// How ALTER TABLE gets the rows of its changed columns.
@@ -187,13 +188,13 @@ impl RewritePlan {
         let (mut rows, mut bytes) = (0, 0);
         for table in &self.tables {
             let options = ScanOptions {
-                limit: Some(ROWS_MIN as u64),
+                limit: Some(ROWS_MIN.get() as u64),
                 ..ScanOptions::default()
             };
             let mut scan = reader.scan(key::index_span(table.old.storage, key::PRIMARY), options);
             while let Some(batch) = scan.next_batch().await? {
                 (rows, bytes) = (rows + batch.len(), bytes + batch.bytes());
-                if rows >= ROWS_MIN || bytes >= BYTES_MIN {
+                if rows >= ROWS_MIN.get() || bytes >= BYTES_MIN {
                     return Ok(true);
                 }
             }

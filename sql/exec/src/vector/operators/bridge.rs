@@ -15,8 +15,7 @@ use futures::StreamExt;
 use futures::stream::try_unfold;
 use pontoon_base::error::SqlError;
 use pontoon_bind::tree::Column;
-use pontoon_plan::node::Engine;
-use pontoon_plan::node::{Op, Plan};
+use pontoon_plan::node::{Engine, Op, Plan};
 use pontoon_types::Datum;
 use pontoon_types::arrow::build_array;
 

@@ -1,8 +1,7 @@
 //! Translates the operators that the row engine runs: whole subplans, or one operator over DataFusion's batches.
 
 use pontoon_base::error::SqlError;
-use pontoon_plan::node::Engine;
-use pontoon_plan::node::Plan;
+use pontoon_plan::node::{Engine, Plan};
 use pontoon_plan::prune::children_mut;
 
 use super::descent::Translator;

@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use futures::{FutureExt, StreamExt, TryFutureExt};
 use pontoon_base::error::SqlError;
-use pontoon_plan::node::Engine;
-use pontoon_plan::node::{Op, Plan};
+use pontoon_plan::node::{Engine, Op, Plan};
 
 use super::descent::{Order, Translator, on_ample_stack, unexpected};
 use super::relation::Relation;
