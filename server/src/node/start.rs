@@ -62,6 +62,9 @@ pub(crate) struct Node {
     shutdown_peers: watch::Sender<bool>,
     /// Receives SIGHUP from the start on: by default it would end the process.
     hangup: Signal,
+    /// Receive SIGTERM and SIGINT from before the first client on.
+    terminate: Signal,
+    interrupt: Signal,
     _data_dir: DataDir,
 }
 
@@ -139,6 +142,8 @@ impl Node {
         let signed = tls.finish(config, monitor.db()).await;
         signed.map_err(Failure::Certificates)?;
         https.send_replace(tls.files.clone());
+        let terminate = listen_for(SignalKind::terminate())?;
+        let interrupt = listen_for(SignalKind::interrupt())?;
         let metrics = Arc::new(Metrics::new());
         let serve = |sql| {
             Clients::serve(
@@ -172,6 +177,8 @@ impl Node {
             shutdown,
             shutdown_peers,
             hangup,
+            terminate,
+            interrupt,
             _data_dir: dir_lock,
         })
     }
@@ -225,15 +232,13 @@ impl Node {
             RunMode::Service => (true, None),
             RunMode::Demo(members) => (false, members),
         };
-        let mut terminate = listen_for(SignalKind::terminate())?;
-        let mut interrupt = listen_for(SignalKind::interrupt())?;
         if self.needs_password {
             tokio::spawn(first_password::ask(Arc::clone(&self.engine)));
         }
         loop {
             tokio::select! {
-                _ = terminate.recv() => tracing::info!(signal = "SIGTERM", "shutting down"),
-                _ = interrupt.recv() => tracing::info!(signal = "SIGINT", "shutting down"),
+                _ = self.terminate.recv() => tracing::info!(signal = "SIGTERM", "shutting down"),
+                _ = self.interrupt.recv() => tracing::info!(signal = "SIGINT", "shutting down"),
                 Some(()) = self.hangup.recv() => {
                     if is_service {
                         self.reload();
@@ -248,6 +253,8 @@ impl Node {
             }
             break;
         }
+        let mut terminate = listen_for(SignalKind::terminate())?;
+        let mut interrupt = listen_for(SignalKind::interrupt())?;
         let stopped = async {
             // The nodes of the demo stop together, so none can take over leadership.
             let others = OptionFuture::from(members.map(DemoMembers::stop));
