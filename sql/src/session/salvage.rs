@@ -14,7 +14,7 @@ use super::operator::{all_catalogs, operator_session};
 
 /// The checks and repairs of the databases in a salvaged store.
 pub trait SalvageCommands {
-    /// [`Self::name_spans`] without a timeout, so that no table is missing.
+    /// [`super::operator::OperatorCommands::name_spans`] without a timeout, so that no table is missing.
     fn name_salvaged_spans<'a>(
         self: &'a Arc<Self>,
         spans: &'a [Span],
