@@ -1,6 +1,7 @@
-//! Row locks: holders and fair queues.
+//! Row locks: holders and their queues.
 //!
-//! A request is granted when it conflicts with no holder and no earlier waiter. A transaction never conflicts
+//! A request is granted when it conflicts with no holder and no earlier waiter. On a table's row, a new request
+//! that no holder blocks passes the waiters, as in PostgreSQL. A transaction never conflicts
 //! with itself, and an upgrade goes to the front of the queue. The table only reports wait-for edges
 //! ([`LockTable::blockers`]). A cycle can span ranges, so the waiters' nodes detect deadlocks
 //! ([`crate::txn::TxnContext::detect_deadlock`]).
@@ -29,6 +30,7 @@ use tokio::sync::oneshot;
 use crate::concurrency::LockStrength;
 use crate::concurrency::compressed::{CompressedLocks, RUN_MIN};
 use crate::error::Error;
+use crate::keys::TABLE;
 use crate::timestamp::Timestamp;
 
 /// A transaction, named by its start timestamp.
@@ -345,7 +347,8 @@ impl LockTable {
             None if held.is_some() => 0,
             None => row.queue.len(),
         };
-        if row.admits(txn, strength, ahead) {
+        let passes_waiters = position.is_none() && key.first() == Some(&TABLE);
+        if row.admits(txn, strength, if passes_waiters { 0 } else { ahead }) {
             row.hold(owner, strength);
             if position.is_some() {
                 row.queue.remove(ahead);

@@ -284,6 +284,23 @@ fn the_queue_is_fair_and_upgrades_go_first() {
 }
 
 #[test]
+fn a_request_that_no_holder_of_a_tables_row_blocks_passes_the_waiters() {
+    let table = Arc::new(LockTable::default());
+    let key = Bytes::from_static(&[crate::keys::TABLE, 1]);
+    let ask = |txn, strength| table.acquire(owner(txn), &key, strength, true).unwrap();
+    ask(1, LockStrength::Share);
+    let mut delete = granted(ask(2, LockStrength::Update));
+    assert!(matches!(ask(3, LockStrength::Share), LockOutcome::Granted));
+    let mut update = granted(ask(4, LockStrength::NoKeyUpdate));
+    table.check().unwrap();
+    table.release(Timestamp(1), [&key]);
+    assert!(ready(&mut delete).is_none());
+    table.release(Timestamp(3), [&key]);
+    assert_eq!(ready(&mut delete), Some(true), "waiters keep their order");
+    assert!(ready(&mut update).is_none());
+}
+
+#[test]
 fn a_dropped_ticket_leaves_the_queue() {
     let table = Arc::new(LockTable::default());
     let key = Bytes::from("k");

@@ -1,6 +1,12 @@
 //! Row locks end with the answer to a rollback or a commit, whichever node leads their range.
 
+use pontoon_sqllogictest::wire::Client;
+
 use super::Cluster;
+
+fn value(client: &mut Client, sql: &str) -> String {
+    client.query(sql).unwrap().rows[0][0].clone().unwrap()
+}
 
 #[test]
 fn a_rollback_and_a_commit_have_released_their_locks_when_they_answer() {
@@ -63,5 +69,31 @@ fn a_rollback_to_a_savepoint_takes_back_the_upgrade_of_a_lock() {
             assert!(before[0] && !before[3]);
             holder.query("ROLLBACK").unwrap();
         }
+    }
+}
+
+#[test]
+fn a_waiting_delete_holds_up_no_insert_of_a_child() {
+    let cluster = Cluster::start(2);
+    let tables = "CREATE TABLE p (id int PRIMARY KEY); INSERT INTO p VALUES (0), (1);
+        CREATE TABLE c (p int REFERENCES p ON DELETE CASCADE)";
+    cluster.client(0).query_all(tables).unwrap();
+    for node in 0..2 {
+        let [mut first, mut deleter, mut second] = [(); 3].map(|()| cluster.client(node));
+        let insert = format!("BEGIN; SET lock_timeout = '30s'; INSERT INTO c VALUES ({node})");
+        let pid = value(&mut deleter, "SELECT pg_backend_pid()");
+        first.query_all(&insert).unwrap();
+        std::thread::scope(|scope| {
+            let delete = scope.spawn(|| deleter.query(&format!("DELETE FROM p WHERE id = {node}")));
+            let blockers = format!("SELECT cardinality(pg_blocking_pids({pid}))");
+            while value(&mut second, &blockers) == "0" {
+                assert!(!delete.is_finished());
+            }
+            let passed = second.query_all(&format!("{insert}; COMMIT"));
+            first.query("COMMIT").unwrap();
+            passed.unwrap();
+            delete.join().unwrap().unwrap();
+        });
+        assert_eq!(value(&mut first, "SELECT count(*) FROM c"), "0");
     }
 }
