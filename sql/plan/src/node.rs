@@ -398,6 +398,8 @@ pub struct KeyAccess {
     pub range: Option<KeyRange>,
     /// Each combination of terms matches at most one row.
     pub unique: bool,
+    /// The one term, or the bounds, are those of `ctid` instead.
+    pub is_by_ctid: bool,
     /// If there are any, the keys are those of all these accesses to the same index instead.
     pub alternatives: Vec<KeyAccess>,
     /// The conditions that the keys come from, for EXPLAIN.

@@ -113,3 +113,53 @@ fn lookups_on_another_node_share_their_requests() {
         "{plan}"
     );
 }
+
+#[test]
+fn a_condition_on_ctid_reads_only_its_rows() {
+    let node = PontoonNode::start_fresh().unwrap();
+    let mut client = connect(&node);
+    for (key, value) in [
+        ("int PRIMARY KEY", "i - 9"),
+        ("int8 PRIMARY KEY", "(i - 9) * 100"),
+        ("uuid PRIMARY KEY", "md5(i::text)::uuid"),
+        ("text PRIMARY KEY", "CASE i WHEN 2 THEN '' ELSE i::text END"),
+        ("text, PRIMARY KEY (n, k)", "i % 99"),
+        ("int", "i"),
+    ] {
+        let table = format!(
+            "DROP TABLE IF EXISTS t; CREATE TABLE t (n int, k {key});
+             INSERT INTO t SELECT i, {value} FROM generate_series(2, 3001) i; ANALYZE t"
+        );
+        text(&mut client, &table);
+        let mut rows = 0;
+        for pages in [0, 1, 2, 5, 70_000, u32::MAX].windows(2) {
+            let (low, high) = (pages[0], pages[1]);
+            let query =
+                format!("SELECT count(*) FROM t WHERE ctid BETWEEN '({low},0)' AND '({high},0)'");
+            let found: u64 = text(&mut client, &query).parse().unwrap();
+            let plan = text(
+                &mut client,
+                &format!("EXPLAIN (ANALYZE, FORMAT JSON) {query}"),
+            );
+            let read = rows_below(&plan.parse::<Value>().unwrap()[0]["Plan"]);
+            // The rows of the page that ends the range are read too.
+            assert!(read <= found + 330, "{key}: {query} reads {read} rows");
+            rows += found;
+        }
+        assert_eq!(rows, 3000, "{key}");
+        let one = text(&mut client, "SELECT ctid FROM t WHERE n = 77");
+        for condition in [
+            format!("ctid = '{one}'"),
+            format!("ctid IN ('{one}', '(0,9)', NULL)"),
+            format!("ctid = ANY ('{{\"{one}\", \"{one}\"}}')"),
+            format!("ctid = '{one}' OR ctid = '(0,9)'"),
+        ] {
+            let query = format!("SELECT n FROM t WHERE {condition}");
+            assert_eq!(text(&mut client, &query), "77", "{key}: {query}");
+            assert_reads(&mut client, &query, 1);
+        }
+        let batch = "DELETE FROM t WHERE ctid IN (SELECT ctid FROM t LIMIT 10)";
+        assert_reads(&mut client, batch, 20);
+        assert_eq!(text(&mut client, "SELECT count(*) FROM t"), "2990");
+    }
+}

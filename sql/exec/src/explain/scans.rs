@@ -45,6 +45,10 @@ fn search_node(scan: &TableScan, search: &TermQuery<IndexSearch>) -> ShownNode {
 fn access_node(scan: &TableScan) -> (ShownNode, &[Expr]) {
     let (index, conditions) = match &scan.access {
         Access::Search(access) => return (search_node(scan, &access.search), &access.conditions),
+        Access::Key(keys) if keys.is_by_ctid => {
+            let kind = keys.range.as_ref().map_or("Tid Scan", |_| "Tid Range Scan");
+            return (ShownNode::new(kind), &keys.conditions);
+        }
         Access::Key(keys) => (keys.index.as_deref(), keys.conditions.as_slice()),
         _ if scan.is_ordered => (None, &[][..]),
         _ => return (ShownNode::new("Seq Scan"), &[]),

@@ -15,6 +15,7 @@ use pontoon_types::registry::EvalContext;
 use pontoon_types::terms::TermQuery;
 use pontoon_types::{Datum, Oid};
 
+use super::ctid;
 use super::enclose::enclose;
 use crate::eval::{Row, eval};
 use crate::node::{IndexSearch, KeyAccess, KeyRange, KeyTerm, SearchAccess};
@@ -31,8 +32,28 @@ pub struct Operands<'a> {
 }
 
 impl Operands<'_> {
-    fn value(self, operand: &Expr) -> Result<Datum, SqlError> {
+    pub(super) fn value(self, operand: &Expr) -> Result<Datum, SqlError> {
         eval(operand, self.row, self.cx, self.params)
+    }
+
+    /// The values that a term lists.
+    pub(super) fn values(self, term: &KeyTerm) -> Result<Vec<Datum>, SqlError> {
+        match term {
+            KeyTerm::Equal(_) | KeyTerm::AnyOf(_) | KeyTerm::IsNull => {
+                let items = term.operands().iter();
+                items.map(|item| self.value(item)).collect()
+            }
+            KeyTerm::AnyElement(array) => Ok(match self.value(array)? {
+                Datum::Array(array) => array.items.clone(),
+                _ => Vec::new(),
+            }),
+            KeyTerm::AnyRow(Expr::Subquery(query))
+                if let Some(found) = self.row.subquery(query) =>
+            {
+                Ok(found.rows.concat())
+            }
+            KeyTerm::AnyRow(_) => Err(SqlError::internal("the subquery of a key has not run")),
+        }
     }
 
     /// Whether one of `conditions` is not true whatever the table's row, so that the `error` of a key is void.
@@ -99,6 +120,19 @@ fn spans_of(
     })
 }
 
+/// Sorts spans, and joins those that touch.
+fn merged(mut spans: Vec<Span>) -> Vec<Span> {
+    spans.sort_by(|a, b| a.start.cmp(&b.start));
+    spans.dedup_by(|next, kept| {
+        let touches = next.start <= kept.end;
+        if touches && next.end > kept.end {
+            kept.end = next.end.clone();
+        }
+        touches
+    });
+    spans
+}
+
 fn union_of(
     table: &TableDesc,
     alternatives: &[KeyAccess],
@@ -108,14 +142,7 @@ fn union_of(
     for alternative in alternatives {
         spans.append(&mut spans_of(table, alternative, operands)?);
     }
-    spans.sort_by(|a, b| a.start.cmp(&b.start));
-    spans.dedup_by(|next, kept| {
-        let touches = next.start <= kept.end;
-        if touches && next.end > kept.end {
-            kept.end = next.end.clone();
-        }
-        touches
-    });
+    let spans = merged(spans);
     Ok(
         match alternatives.iter().all(|alternative| alternative.unique) {
             true => Keys::Points(spans.into_iter().map(|span| span.start).collect()),
@@ -156,6 +183,9 @@ pub fn resolve(
 ) -> Result<Keys, SqlError> {
     if !access.alternatives.is_empty() {
         return union_of(table, &access.alternatives, operands);
+    }
+    if access.is_by_ctid {
+        return Ok(Keys::Spans(merged(ctid::spans(table, access, operands)?)));
     }
     let index_id = access.index.as_ref().map_or(key::PRIMARY, |i| i.id);
     let mut prefixes = vec![key::prefix(table.storage, index_id)];
@@ -288,26 +318,10 @@ impl KeyColumn {
         term: &KeyTerm,
         operands: Operands<'_>,
     ) -> Result<Vec<Vec<u8>>, SqlError> {
-        let values = match term {
-            KeyTerm::IsNull => return Ok(vec![self.encoded(&Datum::Null)]),
-            KeyTerm::Equal(_) | KeyTerm::AnyOf(_) => term
-                .operands()
-                .iter()
-                .map(|item| operands.value(item))
-                .collect::<Result<_, _>>()?,
-            KeyTerm::AnyElement(array) => match operands.value(array)? {
-                Datum::Array(array) => array.items.clone(),
-                _ => Vec::new(),
-            },
-            KeyTerm::AnyRow(Expr::Subquery(query))
-                if let Some(found) = operands.row.subquery(query) =>
-            {
-                found.rows.concat()
-            }
-            KeyTerm::AnyRow(_) => {
-                return Err(SqlError::internal("the subquery of a key has not run"));
-            }
-        };
+        if matches!(term, KeyTerm::IsNull) {
+            return Ok(vec![self.encoded(&Datum::Null)]);
+        }
+        let values = operands.values(term)?;
         let encode = |value| match fit(value, self.oid) {
             Fit::Value(value) => Some(self.encoded(&value)),
             _ => None,

@@ -9,6 +9,7 @@
 
 pub mod catalog_key;
 mod combined;
+mod ctid;
 mod enclose;
 mod index;
 mod inverted;

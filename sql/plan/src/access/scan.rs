@@ -326,8 +326,14 @@ impl Planner<'_> {
         (restrictions, shares): (&[Restriction<'_>], &[f64]),
         is_useful: bool,
     ) -> Option<Path> {
-        let matched =
-            Some(index.matched(restrictions)).filter(|matched| is_useful || !matched.is_empty())?;
+        let matched = index.matched(restrictions);
+        if matched.is_empty()
+            && index.desc.is_none()
+            && let Some(path) = self.ctid_path(choice, index, restrictions)
+        {
+            return Some(path);
+        }
+        let matched = Some(matched).filter(|matched| is_useful || !matched.is_empty())?;
         let (access, used) = (
             index.access(restrictions, &matched),
             conditions_of(restrictions, &matched),

@@ -106,6 +106,60 @@ pub fn key_of(bytes: &[u8]) -> Option<Vec<u8>> {
     })
 }
 
+/// The least length of a key with columns of these types, and whether all keys have it. A shorter key consists of
+/// zeros.
+fn key_length(types: &[Oid]) -> (usize, bool) {
+    let of_column = |ty: &Oid| match *ty {
+        Oid::BOOL => (1, true),
+        Oid::INT2 => (2, true),
+        Oid::INT4 | Oid::DATE | Oid::OID => (4, true),
+        Oid::INT8 | Oid::TIMESTAMP | Oid::TIMESTAMPTZ => (8, true),
+        Oid::UUID => (16, true),
+        Oid::TEXT | Oid::VARCHAR | Oid::BPCHAR | Oid::BYTEA => {
+            (if types.len() == 1 { 3 } else { 2 }, false)
+        }
+        _ => (1, false),
+    };
+    let columns = types.iter().map(of_column);
+    columns.fold((0, true), |all, own| (all.0 + own.0, all.1 && own.1))
+}
+
+/// Ranges that hold each key with columns of `types` whose `ctid` lies between two stored values. A range is its
+/// first key, and the bytes that its last keys begin with. Ranges may overlap and hold other keys too.
+pub fn key_ranges(low: Option<&[u8]>, high: Option<&[u8]>, types: &[Oid]) -> Vec<[Vec<u8>; 2]> {
+    const SHORT_LAST: u64 = BIGINT_ZERO + (1 << 32) * SHORT as u64 - 1;
+    let (length, is_fixed) = key_length(types);
+    let low = low.and_then(decode).map_or(&[][..], |(block, _)| block);
+    let high = high.and_then(decode).map(|(block, _)| block);
+    let last = match high {
+        Some(high) if high.len() <= length => padded(high, length),
+        _ => vec![u8::MAX; length],
+    };
+    let key = |number: u64| number.to_be_bytes().to_vec();
+    let mut ranges = match is_fixed {
+        false => vec![[Vec::new(), last]],
+        true if low.len() > length => Vec::new(),
+        true if length == size_of::<u64>() => vec![
+            [padded(low, length), last.clone().min(key(BIGINT_ZERO - 1))],
+            [padded(low, length).max(key(SHORT_LAST + 1)), last],
+        ],
+        true => vec![[padded(low, length), last]],
+    };
+    let first_short = |block: &[u8]| {
+        let block = u32::from_be_bytes(padded(block, BLOCK_BYTES_MIN).try_into().ok()?);
+        Some(BIGINT_ZERO + u64::from(block) * u64::from(SHORT))
+    };
+    if let Some(first) = first_short(low)
+        && (length == size_of::<u64>() || (length < size_of::<u64>() && !is_fixed))
+    {
+        let last = high.and_then(first_short);
+        let last = last.map_or(SHORT_LAST, |first| first + u64::from(SHORT - 1));
+        ranges.push([key(first), key(last)]);
+    }
+    ranges.retain(|[first, last]| first <= last);
+    ranges
+}
+
 /// The block and the offset of a stored value.
 fn decode(bytes: &[u8]) -> Option<(&[u8], u16)> {
     let (block, offset) = bytes.get(2..)?.split_last_chunk()?;
@@ -128,4 +182,67 @@ fn parse(text: &str) -> Option<Datum> {
     }
     let block: BigUint = block.parse().ok()?;
     tid(&block.to_bytes_be(), offset.trim_start().parse().ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::order::sort_key;
+
+    fn stored(value: Option<Datum>) -> Vec<u8> {
+        match value {
+            Some(Datum::Other(value)) => value.bytes().to_vec(),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn column() -> impl Strategy<Value = (Oid, Datum)> {
+        let int8 = prop_oneof![
+            any::<i64>(),
+            -9..99_999_i64,
+            (1_i64 << 47) - 2..(1 << 47) + 2
+        ];
+        prop_oneof![
+            any::<bool>().prop_map(|v| (Oid::BOOL, Datum::Bool(v))),
+            any::<i16>().prop_map(|v| (Oid::INT2, Datum::Int2(v))),
+            prop_oneof![any::<i32>(), -2..3, i32::MIN..i32::MIN + 999]
+                .prop_map(|v| (Oid::INT4, Datum::Int4(v))),
+            int8.prop_map(|v| (Oid::INT8, Datum::Int8(v))),
+            (any::<u128>(), 0..128_u32)
+                .prop_map(|(v, shift)| (Oid::UUID, Datum::Uuid((v >> shift).to_be_bytes()))),
+            "[\\x01a]{0,3}".prop_map(|v| (Oid::TEXT, Datum::text(v))),
+        ]
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(5000))]
+        #[test]
+        fn the_ranges_of_keys_hold_each_row_between_the_bounds(
+            columns in prop::collection::vec(column(), 1..3),
+            blocks in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..6), 2),
+        ) {
+            let (mut key, types) = (Vec::new(), Vec::from_iter(columns.iter().map(|(ty, _)| *ty)));
+            for (ty, value) in &columns {
+                sort_key::append(value, *ty, &mut key);
+            }
+            let own = stored(of_key(&key));
+            let others = Vec::from_iter(blocks.iter().map(|block| stored(tid(block, 0))));
+            let bounds = |is_low: bool| {
+                let others = others.iter().filter(|other| (**other <= own) == is_low);
+                let all = others.chain([&own]).map(|bound| Some(bound.as_slice()));
+                Vec::from_iter(all.chain([None]))
+            };
+            for low in bounds(true) {
+                for high in bounds(false) {
+                    let ranges = key_ranges(low, high, &types);
+                    let holds = |[first, last]: &[Vec<u8>; 2]| {
+                        *first <= key && (key <= *last || key.starts_with(last))
+                    };
+                    prop_assert!(ranges.iter().any(holds), "{:?} {:?} {:?}", low, high, ranges);
+                }
+            }
+        }
+    }
 }
