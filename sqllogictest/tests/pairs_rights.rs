@@ -138,7 +138,17 @@ fn every_place_checks_every_privilege_as_postgresql_does() {
         denied: 0,
         allowed: 0,
     };
-    let expressions = entries(EXPRESSIONS);
+    let mut expressions = entries(EXPRESSIONS);
+    // Before 15.19, PostgreSQL stores an expression without USAGE on its types.
+    let version = "SELECT WHERE current_setting('server_version_num')::int >= 150019";
+    if both
+        .postgres
+        .answer("postgres", version)
+        .unwrap()
+        .is_empty()
+    {
+        expressions.retain(|expression| !expression.contains("private_number"));
+    }
     for place in entries(PLACES) {
         let held = Vec::from_iter(
             (0..HELD_PER_PLACE).map(|_| ("holder", expressions.choose(&mut random).unwrap())),

@@ -75,7 +75,8 @@ pub fn stored_statement(
     binder.recording = Recording::Edits(edits);
     binder.statement(&parsed.statement)?;
     let requirements = binder.requirements.take();
-    check_lookups(&requirements, &cx.catalog.rights(cx.eval.current_role()))?;
+    let rights = cx.catalog.rights(cx.eval.current_role());
+    check_lookups(&requirements, &rights)?;
     for requirement in requirements.iter().filter(|own| own.depth == 0) {
         if let Protected::Relation(oid, _, columns) = &requirement.on {
             if cx
@@ -101,5 +102,6 @@ pub fn stored_statement(
         return Err(SqlError::unsupported("an operator outside pg_catalog that has its own precedence, in a function body that is not a string")
             .with_hint("Write it as OPERATOR(schema.symbol)."));
     }
-    Ok(edits.text.apply())
+    let text = edits.text.apply();
+    rights.check_types_in(&text).map(|()| text)
 }

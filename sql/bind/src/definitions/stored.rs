@@ -207,6 +207,10 @@ pub fn canonical(
     };
     let text = deparse_spelled(printed, &name, &binder.spellings, cx.eval)?;
     binder.check_lookups()?;
+    if !matches!(kind, StoredKind::Transform(..)) {
+        let rights = cx.catalog.rights(cx.eval.current_role());
+        rights.check_types_in(&text)?;
+    }
     Ok((bound, text))
 }
 

@@ -355,7 +355,9 @@ pub(crate) fn stored_uses(
 
 /// Validates the query of a view and returns its stored form.
 pub fn view_text(cx: &BindContext<'_>, sql: &str) -> Result<ViewText, SqlError> {
-    analyzed(cx, StoredQuery { sql, names: None }, false)
+    let text = analyzed(cx, StoredQuery { sql, names: None }, false)?;
+    let rights = cx.catalog.rights(cx.eval.current_role());
+    rights.check_types_in(&text.sql).map(|()| text)
 }
 
 /// [`view_text`] of a stored query. One that has its names keeps them and its text.

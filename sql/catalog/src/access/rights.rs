@@ -17,9 +17,10 @@ use super::role::{
     MONITOR, READ_ALL_DATA, READ_ALL_STATS, RoleDesc, Roles, SIGNAL_BACKEND, WRITE_ALL_DATA,
 };
 use super::securable::Securable;
-use crate::desc::{CatalogSnapshot, SequenceDesc, TableDesc};
+use crate::desc::{CatalogSnapshot, PONTOON_INTERNAL, SequenceDesc, TableDesc};
 use crate::names;
 use crate::relations::temporary::TEMPORARY;
+use crate::types::type_scope::user_types_in;
 use crate::virtual_tables::VirtualTable;
 
 /// The catalogs that PUBLIC may not read, as in PostgreSQL.
@@ -36,6 +37,11 @@ const RESTRICTED_CATALOGS: [&str; 11] = [
     "pg_largeobject",
     "pg_replication_origin_status",
 ];
+
+/// Whether every role may read a virtual table.
+pub fn is_public_catalog(table: &VirtualTable) -> bool {
+    table.schema_oid() != PONTOON_INTERNAL && !RESTRICTED_CATALOGS.contains(&table.name)
+}
 
 /// `42501`.
 pub fn denied(message: impl Into<String>) -> SqlError {
@@ -276,6 +282,24 @@ impl<'a> Rights<'a> {
         })
     }
 
+    /// Fails unless it has USAGE on a type, if that is user-defined.
+    pub fn check_type(&self, ty: Oid) -> Result<(), SqlError> {
+        match self.catalog.securable_of_type(ty) {
+            // The row type of a table has no list of its own.
+            Some(Securable::Relation(table)) if !table.is_composite() => Ok(()),
+            Some(ty) => self.check(&ty, Privileges::USAGE),
+            None => Ok(()),
+        }
+    }
+
+    /// Fails unless it may store SQL, which then keeps the types that it names from being changed or dropped.
+    pub fn check_types_in(&self, sql: &str) -> Result<(), SqlError> {
+        match self.is_superuser() {
+            true => Ok(()),
+            false => user_types_in(sql).try_for_each(|ty| self.check_type(ty)),
+        }
+    }
+
     /// Whether it has the privileges of `pg_monitor`.
     pub fn is_monitor(&self) -> bool {
         self.has_privileges_of(MONITOR)
@@ -283,10 +307,8 @@ impl<'a> Rights<'a> {
 
     /// Fails unless it may read a virtual table. Those of `pontoon_internal` show keys of all tables.
     pub fn check_catalog(&self, table: &VirtualTable) -> Result<(), SqlError> {
-        let is_allowed = match table.schema {
-            "pontoon_internal" => self.is_monitor(),
-            _ => !RESTRICTED_CATALOGS.contains(&table.name),
-        };
+        let is_allowed = is_public_catalog(table)
+            || (table.schema_oid() == PONTOON_INTERNAL && self.is_monitor());
         if is_allowed || self.has_privileges_of(READ_ALL_DATA) {
             return Ok(());
         }

@@ -346,15 +346,19 @@ fn member_references(sql: &str) -> Vec<MemberReference> {
     (0..tokens.len()).filter_map(reference_at).collect()
 }
 
+/// The user-defined types that stored SQL names.
+pub fn user_types_in(sql: &str) -> impl Iterator<Item = Oid> + use<> {
+    let named = references(sql).into_iter();
+    named.filter_map(|found| found.ty.underlying_user_type())
+}
+
 /// The user-defined types, collations and functions, and the extensions, that stored SQL uses, and the relations of
 /// its `regclass` constants.
 pub fn types_in(sql: &str) -> impl Iterator<Item = Oid> + use<> {
     let extensions = member_references(sql)
         .into_iter()
         .map(|found| found.extension);
-    references(sql)
-        .into_iter()
-        .filter_map(|found| found.ty.underlying_user_type())
+    user_types_in(sql)
         .chain(extensions)
         .chain(objects_in(sql))
         .chain(collations_in(sql).into_iter().map(|(oid, _)| oid))

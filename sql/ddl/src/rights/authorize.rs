@@ -371,12 +371,7 @@ impl Ddl {
 
     /// Fails unless the role has USAGE on a type, if that is user-defined.
     pub(crate) fn check_uses_type(&self, ty: Oid) -> Result<(), SqlError> {
-        match self.catalog().securable_of_type(ty) {
-            // The row type of a table has no list of its own.
-            Some(Securable::Relation(table)) if !table.is_composite() => Ok(()),
-            Some(ty) => self.rights().check(&ty, Privileges::USAGE),
-            None => Ok(()),
-        }
+        self.rights().check_type(ty)
     }
 
     /// Fails unless the role may use the types of the columns that a relation has gained.

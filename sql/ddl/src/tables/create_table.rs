@@ -585,6 +585,9 @@ impl Ddl {
             if !like.generated {
                 copy.generated = None;
             }
+            for sql in copy.default.iter().chain(&copy.generated) {
+                self.rights().check_types_in(sql)?;
+            }
             if !like.comments {
                 copy.comment = None;
             }
