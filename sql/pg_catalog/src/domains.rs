@@ -3,9 +3,11 @@
 use pontoon_base::error::SqlError;
 use pontoon_catalog::access::rights::Rights;
 use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_catalog::types::standard_domains::STANDARD_DOMAINS;
 use pontoon_catalog::types::type_scope::shown_sql;
+use pontoon_types::defined::domain::DomainDesc;
 use pontoon_types::registry::EvalContext;
-use pontoon_types::{Datum, Oid};
+use pontoon_types::{Datum, Oid, TypeDesc};
 
 use crate::information_schema::{catalog, is_accessible, type_schema_and_name};
 use crate::row::*;
@@ -17,6 +19,13 @@ pub(crate) fn full_name(s: &CatalogSnapshot, ty: Oid) -> [Datum; 3] {
     [catalog(s), schema, name]
 }
 
+/// The domains of information_schema, and those of a database.
+pub(crate) fn all_domains(s: &CatalogSnapshot) -> impl Iterator<Item = (&TypeDesc, &DomainDesc)> {
+    let standard = STANDARD_DOMAINS.iter();
+    let standard = standard.filter_map(|ty| Some((ty, ty.as_domain()?)));
+    standard.chain(s.domains())
+}
+
 fn is_usable(s: &CatalogSnapshot, rights: &Rights<'_>, ty: Oid) -> bool {
     s.securable_of_type(ty)
         .is_none_or(|ty| is_accessible(rights, &ty))
@@ -24,8 +33,7 @@ fn is_usable(s: &CatalogSnapshot, rights: &Rights<'_>, ty: Oid) -> bool {
 
 pub(crate) fn domains(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Result<Vec<Row>, SqlError> {
     let rights = s.rights(cx.current_role());
-    let rows = s
-        .domains()
+    let rows = all_domains(s)
         .filter(|(ty, _)| is_usable(s, &rights, ty.oid))
         .map(|(ty, domain)| {
             let (mut row, base) = (
@@ -58,7 +66,7 @@ pub(crate) fn domain_constraints(
 ) -> Result<Vec<Row>, SqlError> {
     let rights = s.rights(cx.current_role());
     let mut rows = Vec::new();
-    for (ty, domain) in s.domains().filter(|(ty, _)| is_usable(s, &rights, ty.oid)) {
+    for (ty, domain) in all_domains(s).filter(|(ty, _)| is_usable(s, &rights, ty.oid)) {
         for check in &domain.checks {
             let [database, schema, _] = full_name(s, ty.oid);
             let mut row = vec![database, schema, Datum::text(&*check.name)];

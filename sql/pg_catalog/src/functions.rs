@@ -193,19 +193,23 @@ fn described_built_in(f: &'static Function, schema: Oid) -> FunctionDesc {
     }
 }
 
+/// The built-in functions, and the routines of a database.
+pub(crate) fn all_routines(s: &CatalogSnapshot) -> impl Iterator<Item = Arc<FunctionDesc>> {
+    let built_in = listed_functions(s).map(|(f, schema)| Arc::new(described_built_in(f, schema)));
+    built_in.chain(s.functions.values().filter(|f| f.is_routine()).cloned())
+}
+
 /// The functions that the current role owns or may call.
 fn accessible<'a>(
     s: &'a CatalogSnapshot,
     cx: &dyn EvalContext,
 ) -> impl Iterator<Item = Arc<FunctionDesc>> + 'a {
     let rights = s.rights(cx.current_role());
-    let defined = s.functions.values().filter(move |f| {
-        f.is_routine()
-            && (rights.has_privileges_of(f.owner)
-                || rights.has(&Securable::Function(Arc::clone(f)), Privileges::EXECUTE))
-    });
-    let built_in = listed_functions(s).map(|(f, schema)| Arc::new(described_built_in(f, schema)));
-    built_in.chain(defined.cloned())
+    all_routines(s).filter(move |f| {
+        !s.functions.contains_key(&f.oid)
+            || rights.has_privileges_of(f.owner)
+            || rights.has(&Securable::Function(Arc::clone(f)), Privileges::EXECUTE)
+    })
 }
 
 /// `routine_type`, which is NULL for an aggregate or a window function.

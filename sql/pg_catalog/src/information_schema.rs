@@ -28,7 +28,7 @@ use crate::definitions::{
 };
 use crate::rights::{grants, roles};
 use crate::row::*;
-use crate::system::system_tables::system_table;
+use crate::system::system_tables::{all_relations, system_table};
 use crate::tables::TABLES;
 use crate::type_shape::shape;
 use crate::{collations, domains, usage};
@@ -110,7 +110,7 @@ fn changeable_tables<'a>(s: &'a CatalogSnapshot, rights: &Rights<'_>) -> Vec<&'a
         rights.has_privileges_of(table.owner)
             || ![Privileges::NONE, Privileges::SELECT].contains(&held)
     };
-    s.tables.values().filter(is_shown).collect()
+    all_relations(s).filter(is_shown).collect()
 }
 
 /// Whether a role owns an object or has a privilege on it.
@@ -529,7 +529,7 @@ fn column_names(table: &TableDesc, attnums: &[i16]) -> Vec<String> {
 fn key_column_usage(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let rights = s.rights(cx.current_role());
     let mut rows = Vec::new();
-    for table in s.tables.values() {
+    for table in all_relations(s) {
         let is_whole = is_accessible(&rights, &Securable::Relation(Arc::clone(table)));
         let is_shown = |name: &str| {
             let mut named = table.columns.iter().filter(|column| column.name == name);
@@ -570,7 +570,7 @@ fn key_column_usage(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
 fn constraint_column_usage(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let rights = s.rights(cx.current_role());
     let mut rows = Vec::new();
-    for table in s.tables.values() {
+    for table in all_relations(s) {
         let keys = key_constraints(table).map(|(i, _)| (i.name.as_str(), key_attnums(table, i)));
         let checks = table.checks.iter().map(|c| {
             (
@@ -612,7 +612,7 @@ fn constraint_column_usage(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
 fn constraint_table_usage(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let rights = s.rights(cx.current_role());
     let mut rows = Vec::new();
-    for table in s.tables.values() {
+    for table in all_relations(s) {
         for (index, _) in key_constraints(table).filter(|_| rights.has_privileges_of(table.owner)) {
             let mut row = constraint_and_table_names(s, table, &index.name);
             row.rotate_left(3);
@@ -656,9 +656,7 @@ fn check_constraints(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
         check_constraint(check, no_inherit, false, cx).replacen("CHECK ", "", 1)
     };
     let mut rows = Vec::new();
-    for (ty, domain) in s
-        .domains()
-        .filter(|(ty, _)| rights.has_privileges_of(ty.owner))
+    for (ty, domain) in domains::all_domains(s).filter(|(ty, _)| rights.has_privileges_of(ty.owner))
     {
         for check in &domain.checks {
             let [database, schema, _] = domains::full_name(s, ty.oid);
@@ -671,11 +669,7 @@ fn check_constraints(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
             ]);
         }
     }
-    for table in s
-        .tables
-        .values()
-        .filter(|table| rights.has_privileges_of(table.owner))
-    {
+    for table in all_relations(s).filter(|table| rights.has_privileges_of(table.owner)) {
         let schema = table.schema_name.as_str();
         for check in &table.checks {
             let clause = check_clause(check, !table.passes_on_check(&check.name));

@@ -14,10 +14,11 @@ use pontoon_types::registry::{EvalContext, registry};
 use pontoon_types::{Datum, Oid, PgType};
 
 use crate::definitions::with_bind_context;
-use crate::domains::full_name;
+use crate::domains::{all_domains, full_name};
 use crate::functions::specific_name;
 use crate::information_schema::{catalog, qualified_name, standard_tables};
 use crate::row::*;
+use crate::system::system_tables::all_relations;
 use crate::tables::sparse_row;
 use crate::type_shape::shape;
 
@@ -119,10 +120,7 @@ fn owned_type(s: &CatalogSnapshot, cx: &dyn EvalContext, ty: Oid) -> Option<[Dat
 
 pub(crate) fn column_udt_usage(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let mut rows = Vec::new();
-    for table in s
-        .tables
-        .values()
-        .filter(|table| !table.is_materialized() && !table.is_composite())
+    for table in all_relations(s).filter(|table| !table.is_materialized() && !table.is_composite())
     {
         let name = qualified_name(s, table, &table.name);
         for (_, column) in table.live_columns() {
@@ -134,8 +132,7 @@ pub(crate) fn column_udt_usage(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Row
 }
 
 pub(crate) fn domain_udt_usage(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
-    let rows = s
-        .domains()
+    let rows = all_domains(s)
         .filter_map(|(ty, _)| Some([owned_type(s, cx, ty.oid)?, full_name(s, ty.oid)].concat()));
     Ok(rows.collect())
 }

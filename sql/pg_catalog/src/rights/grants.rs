@@ -5,12 +5,14 @@ use pontoon_base::error::SqlError;
 use pontoon_base::privileges::{AclClass, Privileges};
 use pontoon_catalog::access::securable::Securable;
 use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
+use pontoon_catalog::types::standard_domains::STANDARD_DOMAINS;
 use pontoon_types::acl::{Acl, AclItem, PUBLIC_ROLE};
 use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, Oid};
 
 use crate::information_schema::catalog;
 use crate::row::*;
+use crate::system::system_tables::all_relations;
 
 type Rows = Result<Vec<Row>, SqlError>;
 
@@ -118,10 +120,8 @@ impl ShownGrant {
 }
 
 fn tables_and_views(s: &CatalogSnapshot) -> impl Iterator<Item = (&TableDesc, Securable)> {
-    let standard = s
-        .tables
-        .values()
-        .filter(|table| !table.is_materialized() && !table.is_composite());
+    let standard =
+        all_relations(s).filter(|table| !table.is_materialized() && !table.is_composite());
     standard.map(|table| (&**table, Securable::Relation(std::sync::Arc::clone(table))))
 }
 
@@ -164,7 +164,8 @@ pub(crate) fn usage_privileges<const OF_PUBLIC: bool>(
     cx: &dyn EvalContext,
 ) -> Rows {
     let mut rows = Vec::new();
-    for object in s.securables() {
+    let standard = STANDARD_DOMAINS.iter().cloned().map(std::sync::Arc::new);
+    for object in standard.map(Securable::Type).chain(s.securables()) {
         let kind = match &object {
             Securable::Sequence(_) => "SEQUENCE",
             Securable::Type(ty) if s.domain(ty.oid).is_some() => "DOMAIN",
@@ -186,7 +187,7 @@ pub(crate) fn routine_privileges<const OF_PUBLIC: bool>(
     cx: &dyn EvalContext,
 ) -> Rows {
     let mut rows = Vec::new();
-    for function in s.functions.values().filter(|own| own.is_routine()) {
+    for function in &Vec::from_iter(crate::functions::all_routines(s)) {
         let object = Securable::Function(std::sync::Arc::clone(function));
         for grant in shown(s, cx, &object, None, OF_PUBLIC) {
             // The function is named twice: by its specific name, and then by its own.

@@ -3,10 +3,14 @@
 
 use std::sync::{Arc, LazyLock};
 
-use pontoon_catalog::desc::{ColumnDesc, IndexColumn, IndexDesc, IndexKind, PG_CATALOG, TableDesc};
+use pontoon_base::privileges::{AclClass, Privileges};
+use pontoon_catalog::access::rights::is_public_catalog;
+use pontoon_catalog::desc::{
+    CatalogSnapshot, ColumnDesc, IndexColumn, IndexDesc, IndexKind, PG_CATALOG, TableDesc,
+};
 use pontoon_catalog::listing::Listing;
-use pontoon_catalog::virtual_tables::VirtualTable;
-use pontoon_types::acl::POSTGRES_ROLE;
+use pontoon_catalog::virtual_tables::{VIRTUAL_RELATIONS, VirtualTable};
+use pontoon_types::acl::{Acl, POSTGRES_ROLE, PUBLIC_ROLE};
 use pontoon_types::load::{number, rows};
 use pontoon_types::{Oid, PgType};
 
@@ -23,6 +27,29 @@ const C_COLLATION: Oid = Oid(950);
 
 pub(crate) static SYSTEM_TABLES: LazyLock<Vec<Arc<TableDesc>>> =
     LazyLock::new(|| TABLES.iter().filter_map(described).map(Arc::new).collect());
+
+/// Each virtual table, with a descriptor that has its keys and grants.
+static GRANTED: LazyLock<Vec<(&VirtualTable, Arc<TableDesc>)>> = LazyLock::new(|| {
+    let granted = |table: &'static VirtualTable| {
+        let plain = || VIRTUAL_RELATIONS.get(&table.oid).map(AsRef::as_ref);
+        let mut desc = system_table(table.oid).or_else(plain)?.clone();
+        let public = match is_public_catalog(table) {
+            true => Privileges::SELECT,
+            false => Privileges::NONE,
+        };
+        let own = AclClass::Relation.privileges();
+        let grants = [(POSTGRES_ROLE, own), (PUBLIC_ROLE, public)];
+        desc.grants = Some(Acl::granted_by(POSTGRES_ROLE, grants)).into();
+        Some((table, Arc::new(desc)))
+    };
+    TABLES.iter().filter_map(granted).collect()
+});
+
+/// The relations of a database, and before them the virtual ones that it lists.
+pub(crate) fn all_relations(s: &CatalogSnapshot) -> impl Iterator<Item = &Arc<TableDesc>> {
+    let listed = GRANTED.iter().filter(|(table, _)| s.lists_virtual(table));
+    listed.map(|(_, desc)| desc).chain(s.tables.values())
+}
 
 fn described(table: &VirtualTable) -> Option<TableDesc> {
     let [_, not_null] = rows(NOT_NULL).find(|[oid, _]| number(oid) == table.oid)?;
