@@ -9,6 +9,7 @@ import ipaddress
 import os
 import socket
 import struct
+import struct
 import sys
 import traceback
 import uuid
@@ -457,6 +458,18 @@ def a_simple_query_drops_the_unnamed_statement(connection: psycopg.Connection) -
     connection.pgconn.prepare(b"", b"SELECT 1")
     connection.pgconn.exec_(b"SELECT 2")
     assert connection.pgconn.exec_prepared(b"", []).error_field(psycopg.pq.DiagnosticField.SQLSTATE) == b"26000"
+
+
+@check
+def the_ctid_of_any_key_fits_the_binary_format(connection: psycopg.Connection) -> None:
+    for key in ("", "PRIMARY KEY"):
+        connection.execute(f"CREATE TABLE py_t (name text {key})")
+        connection.execute("INSERT INTO py_t VALUES ('a long key'), ('another long key')")
+        (place,) = connection.execute("SELECT ctid FROM py_t WHERE name = 'a long key'", binary=True).fetchone()
+        block, offset = struct.unpack("!IH", place)
+        deleted = connection.execute("DELETE FROM py_t WHERE ctid = %s RETURNING name", [f"({block},{offset})"])
+        assert deleted.fetchall() == [("a long key",)]
+        connection.execute("DROP TABLE py_t")
 
 
 def clean(connection):

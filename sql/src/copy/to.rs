@@ -10,7 +10,7 @@ use pontoon_engine::run::rows_of;
 use pontoon_exec::vector::batch_size::{BATCH_ROWS, next_batch_length};
 use pontoon_plan::result::{CopySource, RowSource};
 use pontoon_types::registry::EvalContext;
-use pontoon_types::{Datum, io};
+use pontoon_types::{Datum, PgType, io};
 
 use super::binary::SIGNATURE;
 use super::encode::{csv_field, text_field};
@@ -113,7 +113,16 @@ impl CopyOut {
                     continue;
                 }
                 bytes.clear();
-                io::send(value, column.ty.oid, self.eval.types(), &mut bytes);
+                // A copy of a stored column must outlast an alias.
+                match column.origin.is_some_and(|(_, attnum)| attnum > 0) {
+                    true => io::send(value, column.ty.oid, self.eval.types(), &mut bytes),
+                    false => io::wire_binary(
+                        value,
+                        PgType::new(column.ty.oid),
+                        self.eval.types(),
+                        &mut bytes,
+                    ),
+                }
                 let length = i32::try_from(bytes.len()).map_err(|_| {
                     SqlError::new(
                         SqlState::PROGRAM_LIMIT_EXCEEDED,

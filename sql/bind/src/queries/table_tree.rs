@@ -252,6 +252,21 @@ impl Binder<'_> {
         )
     }
 
+    /// New columns for the parts of the members' keys that a tree row lacks, such as a hidden row id.
+    pub(crate) fn lacking_key_columns(
+        &mut self,
+        tree: &TableTree,
+        row: &[(usize, Column)],
+    ) -> Vec<(usize, Column)> {
+        let extra = (tree.oid_position() + 1..).zip(&tree.extra_columns);
+        let all = tree.root.columns.iter().enumerate().chain(extra);
+        all.filter(|(at, _)| {
+            tree.key_positions.contains(at) && row.iter().all(|(own, _)| own != at)
+        })
+        .map(|(at, column)| (at, self.table_column(column)))
+        .collect()
+    }
+
     /// Adds `tableoid` to the columns of a tree's root and, `with_hidden`, the rest of a tree row.
     pub(crate) fn add_tree_columns(
         &mut self,

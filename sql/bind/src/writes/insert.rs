@@ -242,15 +242,30 @@ impl Binder<'_> {
             insert.existed = Some(existed.clone());
             version = RowVersion::Upserted(existed);
         }
-        // A partition may have another key than its table.
-        let has_own_key = !t.is_partitioned() && !returning.is_empty();
-        insert.row_id = has_own_key.then(|| self.row_id_column(&t)).flatten();
-        let stored = Vec::from_iter(insert.columns.iter().chain(&insert.row_id).cloned());
-        let key = TableKey::within(&t, None, &stored).filter(|_| has_own_key);
+        let key = match returning.is_empty() {
+            true => None,
+            false => self.inserted_key(&mut insert)?,
+        };
         let row = row.with_system_columns(version, key);
         insert.returning = self.returning(returning, Namespace::of_table(row))?;
         self.apply_insert_policies(&to, &mut insert)?;
         Ok(insert)
+    }
+
+    /// The key of a new row. Gives the insert the column of a hidden row id, if a row may get one.
+    fn inserted_key(&mut self, insert: &mut BoundInsert) -> Result<Option<TableKey>, SqlError> {
+        let (table, mut row) = (&insert.table, insert.columns.clone());
+        let tree = self.tree_below(table, !table.is_partitioned())?;
+        insert.row_id = match &tree {
+            None => self.row_id_column(table),
+            Some(tree) => {
+                let table_oid = insert.table_oid.clone();
+                row.extend(table_oid.map(|column| (tree.oid_position(), column)));
+                self.lacking_key_columns(tree, &row).pop()
+            }
+        };
+        row.extend(insert.row_id.clone());
+        Ok(TableKey::within(table, tree.as_ref(), &row))
     }
 
     fn apply_insert_policies(

@@ -246,8 +246,9 @@ impl Binder<'_> {
             returning_row.push(self.new_oid_column(t));
         }
         let new_row = self.scope_of(&to, alias, &returning_row)?;
-        if target.tree.is_none() {
-            returning_row.extend(self.row_id_column(t));
+        match &target.tree {
+            None => returning_row.extend(self.row_id_column(t)),
+            Some(tree) => returning_row.extend(self.lacking_key_columns(tree, &returning_row)),
         }
         let key = target.key_within(&returning_row);
         let mut ns = Namespace::of_table(new_row.with_system_columns(RowVersion::Written, key));

@@ -385,9 +385,12 @@ impl RowWriter {
             }],
         );
         self.store(&from, &mut deletion).await?;
-        let moved = self
+        let mut moved = self
             .prepare_insert(self.completer.widened(&from.desc, new)?, tests)
             .await?;
+        if let Some((to, row)) = &mut moved {
+            RowIds::take(&to.desc, 1, &self.cx.txn).await?.assign(row)?;
+        }
         // Foreign keys see an update, to the values that the triggers of the new partition have left.
         if let Some(((to, row), tree)) = moved.as_ref().zip(self.tree.as_ref()) {
             let as_before = tree

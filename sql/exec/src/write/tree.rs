@@ -54,6 +54,10 @@ pub(super) fn insert_into(
     };
     move_positions(&mut own.columns, partition)?;
     move_positions(&mut own.tests.row, partition)?;
+    // A partition with a primary key has no row id. Any position serves, since its `ctid` does not read it.
+    if let Some((position, _)) = &mut own.row_id {
+        *position = partition.position_of(*position).unwrap_or(usize::MAX);
+    }
     if let Some(conflict) = &mut own.on_conflict {
         for arbiter in &mut conflict.arbiters {
             let index = cx.catalog.index_in_partition(table, arbiter.oid);
@@ -146,21 +150,9 @@ impl MemberChanges {
             .push(RowChange { old, new });
     }
 
-    async fn apply(
-        self,
-        tree: &TableTree,
-        batches: &mut BatchedWrite<'_>,
-        cx: &ExecContext,
-    ) -> Result<(), SqlError> {
-        for (number, mut changes) in self.0 {
+    async fn apply(self, tree: &TableTree, batches: &mut BatchedWrite<'_>) -> Result<(), SqlError> {
+        for (number, changes) in self.0 {
             let member = tree.members.get(number).ok_or_else(no_member)?;
-            let moved_in = changes.iter().filter(|change| change.old.is_none()).count();
-            let mut ids = RowIds::take(&member.table, moved_in, &cx.txn).await?;
-            for change in &mut changes {
-                if let (None, Some(new)) = (&change.old, &mut change.new) {
-                    ids.assign(new)?;
-                }
-            }
             batches.apply(&member.table, &changes).await?;
         }
         Ok(())
@@ -203,6 +195,11 @@ pub(super) async fn update(
             completer
                 .finish(rules, replaced, &mut new, &update.tests, cx)
                 .await?;
+            if to != from {
+                RowIds::take(&target.table, 1, &cx.txn)
+                    .await?
+                    .assign(&mut new)?;
+            }
             if update.returning.is_some() {
                 let change = RowChange::insert(completer.widened(&target.table, &new)?);
                 return_updated(
@@ -227,7 +224,7 @@ pub(super) async fn update(
             }
             returned.count += 1;
         }
-        changes.apply(tree, &mut batches, cx).await?;
+        changes.apply(tree, &mut batches).await?;
         batches.check_returning_memory(returned.rows.len(), tree.width())?;
     }
     batches.apply_postponed().await?;
@@ -263,7 +260,7 @@ pub(super) async fn delete(
             changes.push(number, Some(old), None);
             returned.count += 1;
         }
-        changes.apply(tree, &mut batches, cx).await?;
+        changes.apply(tree, &mut batches).await?;
         batches.check_returning_memory(returned.rows.len(), tree.width())?;
     }
     batches.end()?;

@@ -61,6 +61,9 @@ pub fn wire_text(value: &Datum, ty: PgType, cx: &dyn EvalContext, out: &mut Vec<
 pub fn wire_binary(value: &Datum, ty: PgType, types: &dyn UserTypes, out: &mut Vec<u8>) {
     match ty.padded_width() {
         Some(width) => binary::send(&with_blanks(value, width), ty.oid, types, out),
+        None if matches!(ty.oid, Oid::TID | Oid::TID_ARRAY) => {
+            binary::send(&crate::kinds::tid::for_driver(value), ty.oid, types, out);
+        }
         None => binary::send(value, ty.oid, types, out),
     }
 }

@@ -8,4 +8,5 @@ pub mod lsn;
 pub mod macaddr;
 pub mod money;
 pub mod tid;
+mod tid_alias;
 pub mod xid8;

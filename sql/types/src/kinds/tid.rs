@@ -3,6 +3,7 @@
 //! In PostgreSQL the pair is a row's place on disk. Here a row is identified by its key in the store, so the
 //! block is that key read as a number, and the offset is its length in bytes. The block may therefore exceed
 //! PostgreSQL's 32 bits. A `bigint` below 2^47 is spread over block and offset instead, so that clients can decode it.
+//! Other long blocks reach a driver as an [alias](super::tid_alias).
 //! A value is stored in a form that sorts by block, then offset:
 //!
 //! ```text
@@ -14,6 +15,8 @@ use std::sync::LazyLock;
 use num_bigint::BigUint;
 use pontoon_base::error::{SqlError, SqlState};
 
+use super::tid_alias;
+use crate::ArrayValue;
 use crate::datum::Datum;
 use crate::errors::invalid_input;
 use crate::oid::Oid;
@@ -26,14 +29,14 @@ const BLOCK_DIGITS_MAX: usize = 157_825;
 
 pub(crate) const TID: TypeOps = TypeOps {
     oid: Oid::TID,
-    input: |text| parse(text).ok_or_else(|| invalid_input("tid", text)),
+    input: |text| without_alias(parse(text).ok_or_else(|| invalid_input("tid", text))?),
     receive: |bytes| {
         let parts = bytes.split_last_chunk();
         let value = parts
             .filter(|(block, _)| block.len() >= BLOCK_BYTES_MIN)
             .and_then(|(block, offset)| tid(block, u16::from_be_bytes(*offset)));
         let message = "insufficient data left in message";
-        value.ok_or_else(|| SqlError::new(SqlState::PROTOCOL_VIOLATION, message))
+        without_alias(value.ok_or_else(|| SqlError::new(SqlState::PROTOCOL_VIOLATION, message))?)
     },
     output: |bytes| {
         let (block, offset) = decode(bytes)?;
@@ -52,6 +55,39 @@ fn tid(block: &[u8], offset: u16) -> Option<Datum> {
     let length = u16::try_from(block.len()).ok()?.to_be_bytes();
     let bytes = [&length[..], block, &offset.to_be_bytes()].concat();
     Some(OtherValue::datum(Oid::TID, &bytes))
+}
+
+/// What a client means by a value.
+fn without_alias(value: Datum) -> Result<Datum, SqlError> {
+    let Datum::Other(stored) = &value else {
+        return Ok(value);
+    };
+    let alias = decode(stored.bytes()).and_then(|(block, offset)| {
+        let block = u32::from_be_bytes(padded(block, BLOCK_BYTES_MIN).try_into().ok()?);
+        Some((block, offset)).filter(tid_alias::is_alias)
+    });
+    match alias {
+        Some(alias) => Ok(OtherValue::datum(Oid::TID, &tid_alias::value_of(alias)?)),
+        None => Ok(value),
+    }
+}
+
+/// A `tid`, or an array of them, with an alias in place of each value that a driver could not decode.
+pub fn for_driver(value: &Datum) -> Datum {
+    match value {
+        Datum::Other(stored)
+            if decode(stored.bytes()).is_some_and(|(block, _)| block.len() > BLOCK_BYTES_MIN) =>
+        {
+            let (block, offset) = tid_alias::alias_of(stored.bytes());
+            tid(&block.to_be_bytes(), offset).unwrap_or_default()
+        }
+        Datum::Array(array) => {
+            let mut array = ArrayValue::clone(array);
+            array.items = array.items.iter().map(for_driver).collect();
+            Datum::Array(array.into())
+        }
+        other => other.clone(),
+    }
 }
 
 /// The key of a `bigint` of 0. Keys of 8 bytes from there on have the short form.
