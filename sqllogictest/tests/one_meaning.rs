@@ -147,3 +147,35 @@ fn a_setting_without_effect_says_so() {
     let silent = "SET work_mem = '4MB'; RESET work_mem; SET enable_seqscan = off; SET app.key = 1";
     assert_eq!(notices(&mut client, silent), [""; 0]);
 }
+
+const CYCLE: &str = "WITH RECURSIVE r (n) AS (SELECT 1 UNION ALL SELECT n % 3 + 1 FROM r)";
+
+#[test]
+fn an_endless_recursion_ends_with_its_reader_or_the_timeout() {
+    let (_server, [mut client]) = start(&format!(
+        "CREATE FUNCTION third() RETURNS int LANGUAGE plpgsql AS
+         'DECLARE x int; BEGIN {CYCLE} SELECT n INTO x FROM r WHERE n = 3; RETURN x; END'"
+    ));
+    assert_eq!(value(&mut client, "SELECT third()"), "3");
+    let cursor = format!("BEGIN; DECLARE c CURSOR FOR {CYCLE} TABLE r; MOVE 4 IN c; FETCH c");
+    assert_eq!(value(&mut client, &cursor), "2");
+    client
+        .query("ROLLBACK; SET statement_timeout = 200")
+        .unwrap();
+    let held = format!("DECLARE c CURSOR WITH HOLD FOR {CYCLE} SELECT FROM r WHERE n = 0");
+    assert_eq!(code(&mut client, &held), "57014");
+}
+
+#[test]
+fn a_conflict_names_the_table_that_a_function_has_read() {
+    let (_server, [mut reader, mut other]) = start(
+        "CREATE TABLE stock (n int); CREATE TABLE orders (n int); INSERT INTO stock VALUES (1);
+         CREATE FUNCTION in_stock() RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN (TABLE stock); END'",
+    );
+    let order = "BEGIN; SELECT in_stock(); INSERT INTO orders VALUES (1)";
+    reader.query(order).unwrap();
+    other.query("UPDATE stock SET n = 0").unwrap();
+    let error = reader.query("COMMIT").unwrap_err();
+    assert_eq!(error.code(), Some("40001"));
+    assert!(format!("{error:?}").contains("stock"), "{error:?}");
+}

@@ -7,6 +7,7 @@
 use std::thread;
 
 use pontoon_sqllogictest::server::{Engine, Server};
+use pontoon_sqllogictest::wire::Client;
 
 const TABLES: &str = "
 CREATE TABLE jobs (id int PRIMARY KEY, worker int);
@@ -258,4 +259,86 @@ fn do_nothing_waits_for_the_removal_of_the_row_that_it_finds() {
             assert_eq!(inserted.join().unwrap(), 1, "{removal}");
         });
     }
+}
+
+/// The number of jobs that another session holds.
+fn locked_jobs(other: &mut Client) -> usize {
+    let count = |client: &mut Client, sql| client.query(sql).unwrap().rows.len();
+    count(other, "SELECT FROM jobs") - count(other, "SELECT FROM jobs FOR UPDATE SKIP LOCKED")
+}
+
+/// The rows of a statement, as in `1 a, 2 b`.
+fn rows(client: &mut Client, sql: &str) -> String {
+    let row = |row: Vec<Option<String>>| Vec::from_iter(row.into_iter().flatten()).join(" ");
+    let rows = client.query(sql).unwrap().rows;
+    Vec::from_iter(rows.into_iter().map(row)).join(", ")
+}
+
+#[test]
+fn cursors_and_loops_lock_only_the_rows_that_they_reach() {
+    let server = with_jobs();
+    let [mut worker, mut other] = [(); 2].map(|()| server.session().unwrap());
+    let query = "SELECT id FROM jobs ORDER BY id FOR UPDATE SKIP LOCKED";
+    let plpgsql = |body: &str| {
+        format!("plpgsql AS 'DECLARE n int; c refcursor; BEGIN {body}; RETURN n; END'")
+    };
+    let functions = [
+        (plpgsql("FOR n IN @ LOOP EXIT; END LOOP"), 10),
+        (plpgsql("FOR n IN @ LOOP EXIT WHEN n = 11; END LOOP"), 60),
+        (plpgsql("FOR n IN EXECUTE $$@$$ LOOP EXIT; END LOOP"), 10),
+        (plpgsql("OPEN c FOR @; MOVE c; FETCH c INTO n"), 2),
+        (plpgsql("@ INTO n"), 1),
+        ("sql AS '@'".to_owned(), 1),
+    ];
+    let calls = functions.map(|(body, locked)| {
+        let function = "CREATE FUNCTION pg_temp.f() RETURNS int LANGUAGE";
+        (format!("{function} {body}; SELECT pg_temp.f()"), locked)
+    });
+    let cursors = [("", 0), ("FETCH 2 FROM c", 2), ("MOVE ALL IN c", 1000)];
+    let cursors =
+        cursors.map(|(moves, locked)| (format!("DECLARE c CURSOR FOR @; {moves}"), locked));
+    for level in ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"] {
+        for (script, locked) in calls.iter().chain(&cursors) {
+            let script = script.replace('@', query);
+            let begun = format!("BEGIN ISOLATION LEVEL {level}; {script}");
+            worker.query_all(&begun).unwrap();
+            assert_eq!(locked_jobs(&mut other), *locked, "{begun}");
+            worker.query("ROLLBACK").unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_locking_cursor_returns_what_its_rows_are_when_they_are_fetched() {
+    let server = with_jobs();
+    let [mut worker, mut other] = [(); 2].map(|()| server.session().unwrap());
+    other.query("INSERT INTO log VALUES (4)").unwrap();
+    let declare = "DECLARE c CURSOR FOR SELECT id, worker FROM jobs JOIN log USING (id)
+        WHERE worker IS DISTINCT FROM 9 ORDER BY id FOR UPDATE OF jobs";
+    worker.query(&format!("{BEGIN}; {declare}")).unwrap();
+    assert_eq!(rows(&mut worker, "FETCH c"), "1");
+    let changes = "UPDATE jobs SET worker = 9 WHERE id = 2; DELETE FROM jobs WHERE id = 3;
+        UPDATE jobs SET worker = 7 WHERE id = 4";
+    other.query(changes).unwrap();
+    worker
+        .query("UPDATE jobs SET worker = 1 WHERE id = 5")
+        .unwrap();
+    assert_eq!(rows(&mut worker, "FETCH 3 FROM c"), "4 7, 4 7, 6");
+
+    let again = format!("ROLLBACK; BEGIN ISOLATION LEVEL REPEATABLE READ; {declare}");
+    worker.query(&again).unwrap();
+    other
+        .query("UPDATE jobs SET worker = 8 WHERE id = 1")
+        .unwrap();
+    assert_eq!(worker.query("FETCH c").unwrap_err().code(), Some("40001"));
+}
+
+#[test]
+fn a_loop_over_a_locking_query_goes_on_after_a_commit() {
+    let server = with_jobs();
+    let mut worker = server.session().unwrap();
+    let claim_all = "DO $$ DECLARE n int; BEGIN FOR n IN SELECT id FROM jobs FOR UPDATE SKIP LOCKED LOOP
+        UPDATE jobs SET worker = 1 WHERE id = n; IF n % 300 = 0 THEN COMMIT; END IF; END LOOP; END $$";
+    worker.query(claim_all).unwrap();
+    assert_eq!(rows(&mut worker, "SELECT count(worker) FROM jobs"), "1000");
 }

@@ -13,6 +13,7 @@ use crate::range::Refusal;
 use crate::routing::Deadline;
 use crate::routing::{Route, unexpected_response};
 use crate::timestamp::Timestamp;
+use crate::txn::private::private_index;
 use crate::txn::transaction::Txn;
 
 /// Maximum keys per request.
@@ -84,6 +85,22 @@ impl Txn {
     pub async fn written_at(&self, key: &Key) -> Result<Option<Timestamp>, Error> {
         let written = self.last_written(std::slice::from_ref(key)).await?;
         Ok(written.into_iter().next().flatten())
+    }
+
+    /// Those of `keys` that a commit has written after what the handle `snapshot` reads, in key order. They do not
+    /// count as read.
+    pub async fn written_after(
+        &self,
+        snapshot: &Self,
+        mut keys: Vec<Key>,
+    ) -> Result<Vec<Key>, Error> {
+        let read = snapshot.read_at(&snapshot.inner.state.lock());
+        keys.retain(|key| private_index(key).is_none());
+        keys.sort_unstable();
+        keys.dedup();
+        let mut written = self.last_written(&keys).await?.into_iter();
+        keys.retain(|_| written.next().flatten() > Some(read));
+        Ok(keys)
     }
 
     /// When keys were last written, once every commit that is under way on them is applied.

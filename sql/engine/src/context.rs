@@ -46,6 +46,7 @@ use super::set_config::SettingsChanged;
 use super::state::{RetryFlags, SessionState};
 use super::table_lock::MarkedTables;
 use super::termination::Termination;
+use crate::dependencies::UsedTables;
 use crate::node::Engine;
 use crate::temporary::TemporaryObjects;
 
@@ -77,6 +78,8 @@ pub struct SharedSession {
     pub(crate) marked_tables: MarkedTables,
     pub temporary: TemporaryObjects,
     pub cursor_keys: CursorKeys,
+    /// What the open or the last transaction has used, also in its functions, for the detail of a conflict.
+    pub used_tables: Mutex<UsedTables>,
     /// The rows of `pg_prepared_statements`, by name.
     pub listed_statements: Mutex<BTreeMap<String, ListedStatement>>,
     pub channels: Channels,
@@ -101,6 +104,7 @@ impl SharedSession {
             connection: None,
             encryption: None,
             activity: Mutex::default(),
+            used_tables: Mutex::default(),
             query: Mutex::default(),
             engine,
             user,

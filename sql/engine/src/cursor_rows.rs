@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::tree::OutputColumn;
+use pontoon_exec::unlocked::UnlockedRows;
 use pontoon_parse::statement::FetchDirection;
 use pontoon_types::context::backend::ListedCursor;
 use pontoon_types::{Datum, Oid};
@@ -24,6 +25,8 @@ pub struct CursorRows {
     forgotten: i64,
     /// The number of the row that it is on, from 1; 0 before the first.
     at: i64,
+    /// The rows that follow, under a locking clause.
+    pub unlocked: Option<UnlockedRows>,
 }
 
 impl CursorRows {
@@ -38,6 +41,7 @@ impl CursorRows {
             rows: Arc::default(),
             forgotten: 0,
             at: 0,
+            unlocked: None,
         }
     }
 
@@ -53,6 +57,13 @@ impl CursorRows {
     /// Appends the next rows of the query.
     pub fn extend(&mut self, rows: Vec<Vec<Datum>>) {
         Arc::make_mut(&mut self.rows).extend(rows);
+    }
+
+    /// The rows that follow, and how many of them must be locked to reach a [`Self::count`]; `None` if none must.
+    pub fn locks_due(&self, count: i64) -> Option<(UnlockedRows, usize)> {
+        let rest = self.unlocked.as_ref().filter(|_| count > self.count())?;
+        let missing = usize::try_from(count - self.count()).unwrap_or(usize::MAX);
+        Some((rest.clone(), missing))
     }
 
     /// The number of rows so far.

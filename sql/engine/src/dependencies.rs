@@ -1,6 +1,7 @@
 //! [`Dependencies`]: the descriptors that a query or a write relies on, and the table locks that it needs.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use pontoon_base::privileges::Privileges;
 use pontoon_bind::rights::access::{Protected, Requirement};
@@ -176,4 +177,38 @@ fn lock_mode(
     } else {
         LockMode::RowShare
     })
+}
+
+/// The statements that [`UsedTables`] keeps whole, which costs less than listing their tables.
+const KEPT_STATEMENTS_MAX: usize = 64;
+
+/// The tables that a series of statements has used.
+#[derive(Default)]
+pub struct UsedTables {
+    earlier: BTreeSet<Oid>,
+    latest: Vec<Arc<Dependencies>>,
+}
+
+impl UsedTables {
+    pub fn add(&mut self, used: &Arc<Dependencies>) {
+        if self.latest.iter().any(|known| Arc::ptr_eq(known, used)) {
+            return;
+        }
+        if self.latest.len() == KEPT_STATEMENTS_MAX {
+            for known in self.latest.drain(..) {
+                self.earlier.extend(known.tables());
+            }
+        }
+        self.latest.push(Arc::clone(used));
+    }
+
+    pub fn clear(&mut self) {
+        self.earlier.clear();
+        self.latest.clear();
+    }
+
+    pub fn all(&self) -> BTreeSet<Oid> {
+        let latest = self.latest.iter().flat_map(|used| used.tables());
+        latest.chain(self.earlier.iter().copied()).collect()
+    }
 }

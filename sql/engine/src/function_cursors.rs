@@ -1,5 +1,5 @@
-//! [`FunctionCursors`]: the cursors that functions have opened. Each holds all its rows, so that it is a plain value
-//! in the session's state, which the retry of a statement rewinds.
+//! [`FunctionCursors`]: the cursors that functions have opened. Each holds all its rows, locked or not, so that it is a
+//! plain value in the session's state, which the retry of a statement rewinds.
 
 use pontoon_types::context::backend::ListedCursor;
 
@@ -31,6 +31,12 @@ impl FunctionCursors {
         self.open
             .iter()
             .map(|own| ListedCursor::clone(&own.rows.listed))
+    }
+
+    /// The names of those that running loops read.
+    pub fn pinned(&self) -> Vec<String> {
+        let pinned = self.open.iter().filter(|cursor| cursor.is_pinned);
+        Vec::from_iter(pinned.map(|cursor| cursor.rows.listed.name.clone()))
     }
 
     pub fn find(&self, name: &str) -> Option<&CursorRows> {

@@ -89,6 +89,7 @@ impl Runner {
             },
             forces_datafusion: self.values.forces_datafusion,
             measurements: None,
+            enough_rows: None,
             distribute: self.values.distribute,
             broadcast_max_bytes: self.values.broadcast_max_bytes,
             deferred: Arc::clone(&self.shared.deferred),

@@ -177,6 +177,8 @@ impl SharedSession {
             query: _,
             // Reset before each use.
             was_consulted: _,
+            // Only the detail of an error shows it.
+            used_tables: _,
             // Constant, or not the session's own.
             engine: _,
             catalog: _,

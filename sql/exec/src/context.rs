@@ -61,6 +61,8 @@ pub struct ExecContext {
     pub forces_datafusion: bool,
     /// Collects the rows and times of operators for EXPLAIN ANALYZE.
     pub measurements: Option<Arc<crate::measure::Measurements>>,
+    /// A query with locks, volatile calls or recursion stops after this many rows.
+    pub enough_rows: Option<u64>,
     /// Whether plan fragments may run on other nodes.
     pub distribute: bool,
     /// Maximum size of a broadcast join input, in bytes.

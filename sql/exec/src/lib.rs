@@ -54,6 +54,7 @@ pub mod stages;
 pub mod steps;
 #[cfg(test)]
 mod tests;
+pub mod unlocked;
 pub mod vector;
 pub mod write;
 

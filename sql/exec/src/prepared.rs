@@ -18,6 +18,7 @@ use pontoon_types::registry::EvalContext;
 
 use crate::context::ExecContext;
 use crate::point::PointPlan;
+use crate::unlocked::UnlockedQuery;
 
 /// List length from which a custom plan for the parameter values is cheaper than comparing each row with
 /// every element.
@@ -37,6 +38,7 @@ pub struct Executable {
     /// It may fire triggers.
     pub has_triggers: bool,
     point: OnceLock<Option<PointPlan>>,
+    without_locks: OnceLock<Option<Arc<UnlockedQuery>>>,
     /// The last used one first.
     plans: Mutex<Vec<GuardedPlan>>,
     /// Whether the statement searches arrays built from parameters ([`is_parameter_array`]).
@@ -66,6 +68,7 @@ impl Executable {
             constant_error: None,
             has_triggers: false,
             point: OnceLock::new(),
+            without_locks: OnceLock::new(),
             plans: Mutex::default(),
             has_arrays: OnceLock::new(),
         }
@@ -94,6 +97,12 @@ impl Executable {
     pub fn point(&self) -> Option<&PointPlan> {
         let compiled = || (!self.has_triggers).then(|| crate::point::compile(&self.statement))?;
         self.point.get_or_init(compiled).as_ref()
+    }
+
+    /// The query without its outermost locks; `None` if it has none that can wait for a fetch.
+    pub(crate) fn without_locks(&self) -> Option<&Arc<UnlockedQuery>> {
+        let split = || UnlockedQuery::of(&self.statement).map(Arc::new);
+        self.without_locks.get_or_init(split).as_ref()
     }
 
     /// The plan for the statement's source relation, given this execution's parameters.

@@ -9,6 +9,7 @@ use pontoon_base::admission::{self, Admission};
 use pontoon_base::error::SqlError;
 use pontoon_base::scheduling;
 use pontoon_bind::tree::{BoundQuery, Column, Expr};
+use pontoon_plan::demand::calls_on_demand;
 use pontoon_plan::node::{Access, Op, Plan};
 use pontoon_plan::prune::children;
 use pontoon_plan::result::{Outcome, RowBatch, RowSource, RowsTag};
@@ -88,7 +89,13 @@ pub async fn run(
             tag,
         });
     }
-    let rows = collect(plan, &wanted, &cx).await?;
+    let rows = match cx
+        .enough_rows
+        .filter(|_| query.takes_locks || calls_on_demand(&plan))
+    {
+        None => collect(plan, &wanted, &cx).await?,
+        enough => first_rows(&plan, &wanted, &cx, enough).await?,
+    };
     Ok(Outcome::Rows {
         columns,
         source: Box::new(Materialised::new(rows)),

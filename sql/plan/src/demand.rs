@@ -13,6 +13,8 @@ use crate::prune::{children, for_each_expr};
 
 /// The largest constant LIMIT that starts a pipeline. The row engine holds the result in memory.
 const LIMIT_MAX: i64 = 100_000;
+/// The most estimated rows that a pipeline joins with those of a recursion.
+const JOINED_ROWS_MAX: f64 = 6_000.0;
 /// A shorter series does not repay the setup of DataFusion.
 const LONG_SERIES_ROWS_MIN: f64 = 20_000.0;
 
@@ -101,7 +103,9 @@ pub fn defines_streamed_cte(plan: &Plan) -> bool {
         return false;
     };
     // The other side of a join may be too large for the row engine.
-    let may_stop = || !any_streamed(body, &|own| matches!(own.op, Op::Join { .. }));
+    let joins_many =
+        |own: &Plan| matches!(&own.op, Op::Join { right, .. } if right.rows > JOINED_ROWS_MAX);
+    let may_stop = || !any_streamed(body, &joins_many);
     (has_volatile_call(query)
         || recursive
             .iter()

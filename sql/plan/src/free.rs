@@ -140,7 +140,7 @@ pub(crate) fn add_used(rel: &Rel, used: &mut BTreeSet<ColId>) {
 }
 
 /// Whether `test` holds for an operator of `rel`, outside of its subqueries.
-pub(crate) fn any_operator(rel: &Rel, test: &dyn Fn(&Rel) -> bool) -> bool {
+pub fn any_operator(rel: &Rel, test: &dyn Fn(&Rel) -> bool) -> bool {
     let mut found = test(rel);
     parts(rel, &mut |_| {}, &mut |input| {
         found = found || with_stack(|| any_operator(input, test))

@@ -8,6 +8,7 @@ use pontoon_bind::routines::variable::DeclaredType;
 use pontoon_bind::tree::OutputColumn;
 use pontoon_engine::binding::EmbeddedBinding;
 use pontoon_engine::run::{BoundExecutable, output_of};
+use pontoon_exec::unlocked::RowDemand;
 use pontoon_parse::Statement;
 use pontoon_parse::plpgsql::dynamic_statements;
 use pontoon_parse::plpgsql::settings::ExtraCheck;
@@ -79,7 +80,7 @@ impl Frame<'_> {
         sql: &Embedded,
         binding: &EmbeddedBinding,
         mut values: Vec<Datum>,
-        rows_max: usize,
+        wanted: (usize, RowDemand),
     ) -> Result<StatementResult, SqlError> {
         values.extend_from_slice(&self.tables);
         let site = self.site_of(sql);
@@ -87,7 +88,7 @@ impl Frame<'_> {
             (&sql.parsed.statement, binding),
             site,
             values.into(),
-            rows_max,
+            wanted,
         );
         let result = result.map_err(|error| self.failure_of(sql, error))?;
         let keeps_transaction = matches!(
@@ -109,13 +110,10 @@ impl Frame<'_> {
         &mut self,
         sql: &Embedded,
         rows_max: usize,
+        demand: RowDemand,
     ) -> Result<StatementResult, SqlError> {
-        self.run_with(
-            sql,
-            &*self.binding(sql)?,
-            values(sql, &self.variables),
-            rows_max,
-        )
+        let values = values(sql, &self.variables);
+        self.run_with(sql, &*self.binding(sql)?, values, (rows_max, demand))
     }
 
     pub(super) fn value(&mut self, sql: &Embedded) -> Result<TypedValue, SqlError> {
@@ -144,7 +142,8 @@ impl Frame<'_> {
             columns,
             rows,
             count,
-        } = self.query(sql, 1)?;
+            ..
+        } = self.query(sql, 1, RowDemand::All)?;
         match columns.as_deref().unwrap_or_default() {
             [_] if count > 1 => Err(SqlError::new(
                 SqlState::CARDINALITY_VIOLATION,
@@ -192,9 +191,10 @@ impl Frame<'_> {
         &mut self,
         command: &Command,
         rows_max: usize,
+        demand: RowDemand,
     ) -> Result<StatementResult, SqlError> {
         let (text, using) = match command {
-            Command::Static(sql) => return self.query(sql, rows_max),
+            Command::Static(sql) => return self.query(sql, rows_max, demand),
             Command::Dynamic(text, using) => (self.text(text)?, using),
         };
         let text = text.ok_or_else(|| {
@@ -208,12 +208,17 @@ impl Frame<'_> {
             let (value, base) = self.value(sql)?;
             given.push(Variable::new(DeclaredType::of_base(base), value, &self.env));
         }
-        for sql in &dynamic_statements(&text, given.len())? {
+        let statements = dynamic_statements(&text, given.len())?;
+        for (position, sql) in statements.iter().enumerate() {
             let types = parameters(sql, &given)
                 .map(|own| own.actual.clone())
                 .collect();
             let binding = EmbeddedBinding::new(self.routine.variables(sql, types));
-            result = self.run_with(sql, &binding, values(sql, &given), rows_max)?;
+            let demand = match position + 1 == statements.len() {
+                true => demand,
+                false => RowDemand::All,
+            };
+            result = self.run_with(sql, &binding, values(sql, &given), (rows_max, demand))?;
         }
         self.using = given;
         Ok(result)
@@ -243,7 +248,7 @@ impl Frame<'_> {
             slots.push(slot);
         }
         let values = self
-            .query(sql, 1)?
+            .query(sql, 1, RowDemand::All)?
             .rows
             .into_iter()
             .flatten()
@@ -292,6 +297,19 @@ impl Frame<'_> {
         self.with_parameters(command, error)
     }
 
+    /// SELECT INTO reads a second row only to refuse it. EXECUTE reads all.
+    fn demand_of(&self, command: &Command, into: Option<&IntoClause>) -> RowDemand {
+        let (Command::Static(_), Some(into)) = (command, into) else {
+            return RowDemand::All;
+        };
+        let check = self
+            .routine
+            .program
+            .settings
+            .severity(ExtraCheck::TooManyRows);
+        RowDemand::First(1 + u64::from(into.is_strict || check.is_some()))
+    }
+
     /// A step that is an SQL statement or EXECUTE.
     pub(super) fn run_command(
         &mut self,
@@ -307,7 +325,8 @@ impl Frame<'_> {
             columns,
             mut rows,
             count,
-        } = self.command(command, 1)?;
+            ..
+        } = self.command(command, 1, self.demand_of(command, into))?;
         let written = match command {
             Command::Static(sql) => Some(&sql.parsed.statement),
             Command::Dynamic(..) => None,

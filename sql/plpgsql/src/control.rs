@@ -6,6 +6,7 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::stack::with_stack;
 use pontoon_bind::element_of;
 use pontoon_bind::routines::variable::DeclaredType;
+use pontoon_exec::unlocked::RowDemand;
 use pontoon_parse::plpgsql::tree::{
     Choice, Embedded, Flow, Iteration, ScopeDepth, Step, StepKind, Target,
 };
@@ -68,7 +69,7 @@ impl Frame<'_> {
                 self.value(sql).and_then(|value| self.assign(target, value))
             }
             StepKind::Perform(sql) => self
-                .query(sql, 0)
+                .query(sql, 0, RowDemand::All)
                 .and_then(|result| self.note_rows(result.count)),
             StepKind::Run(command, into) => self.run_command(command, into.as_ref()),
             StepKind::Raise(raise) => self.raise(raise),
@@ -169,7 +170,10 @@ impl Frame<'_> {
                 })
             }
             Iteration::Rows(targets, command) => {
-                let result = self.command(command, usize::MAX)?;
+                let result = self.command(command, usize::MAX, RowDemand::Fetched)?;
+                if result.unlocked.is_some() {
+                    return self.locking_loop(targets, (command, result), body);
+                }
                 let columns = result.columns.ok_or_else(no_rows)?;
                 let assign = |frame: &mut Self, row| frame.assign_result(targets, &columns, row);
                 if result.rows.is_empty() {

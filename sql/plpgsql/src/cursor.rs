@@ -6,6 +6,7 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::routines::variable::DeclaredType;
 use pontoon_engine::cursor_keys::no_cursor;
 use pontoon_engine::cursor_rows::CursorRows;
+use pontoon_exec::unlocked::RowDemand;
 use pontoon_parse::plpgsql::tree::{
     Command, FetchCursor, Flow, OpenCursor, Slot, Target, TypeOfVariable,
 };
@@ -16,6 +17,9 @@ use pontoon_types::{Datum, Oid};
 use super::control::{LoopBody, no_rows};
 use super::frame::Frame;
 use super::host::StatementResult;
+
+/// The rows that a loop over a query locks ahead at its start, and later, as in PostgreSQL.
+const ROWS_AHEAD: [i64; 2] = [10, 50];
 
 impl Frame<'_> {
     fn cursor_name(&self, slot: Slot) -> Result<Option<String>, SqlError> {
@@ -46,6 +50,28 @@ impl Frame<'_> {
         }
     }
 
+    /// A new cursor over the result of a command.
+    fn cursor_rows(
+        &self,
+        name: &str,
+        (command, result): (&Command, StatementResult),
+        is_scrollable: bool,
+    ) -> Result<CursorRows, SqlError> {
+        let (Command::Static(sql) | Command::Dynamic(sql, _)) = command;
+        let listed = ListedCursor {
+            name: name.to_owned(),
+            text: Arc::clone(&sql.parsed.text),
+            created: self.env.runner.statement_time,
+            is_holdable: false,
+            is_binary: false,
+            is_scrollable,
+        };
+        let mut rows = CursorRows::new(listed, &result.columns.ok_or_else(no_rows)?);
+        rows.extend(result.rows);
+        rows.unlocked = result.unlocked;
+        Ok(rows)
+    }
+
     /// Returns the name of the cursor.
     pub(super) fn open(&mut self, open: &OpenCursor, is_pinned: bool) -> Result<String, SqlError> {
         let shared = Arc::clone(&self.env.runner.shared);
@@ -70,21 +96,56 @@ impl Frame<'_> {
         for (slot, value) in &open.arguments {
             self.declare(*slot, Some(value))?;
         }
-        let result = self.command(&query.command, usize::MAX)?;
-        let (Command::Static(sql) | Command::Dynamic(sql, _)) = &query.command;
-        let listed = ListedCursor {
-            name: name.clone(),
-            text: Arc::clone(&sql.parsed.text),
-            created: self.env.runner.statement_time,
-            is_holdable: false,
-            is_binary: false,
-            is_scrollable: query.scroll,
-        };
-        let mut rows = CursorRows::new(listed, &result.columns.ok_or_else(no_rows)?);
-        rows.extend(result.rows);
+        let result = self.command(&query.command, usize::MAX, RowDemand::Fetched)?;
+        let rows = self.cursor_rows(&name, (&query.command, result), query.scroll)?;
         shared.state().cursors.open(rows, is_pinned);
         self.variable_mut(open.slot)?.value = Datum::text(&*name);
         Ok(name)
+    }
+
+    /// Moves a cursor, and returns the rows that it passes. With `is_move`, only their number counts.
+    fn moved(
+        &mut self,
+        name: &str,
+        direction: FetchDirection,
+        is_move: bool,
+    ) -> Result<StatementResult, SqlError> {
+        let shared = &self.env.runner.shared;
+        if shared.cursor_keys.contains(name) {
+            return self.host.fetch(&Fetch {
+                cursor: name.to_owned(),
+                direction,
+                is_move,
+            });
+        }
+        let has_unlocked = |rows: &CursorRows| rows.unlocked.is_some();
+        if shared.state().cursors.find(name).is_some_and(has_unlocked) {
+            self.host.lock_for_move(name, direction)?;
+        }
+        let mut state = shared.state();
+        let cursor = state.cursors.find_mut(name);
+        let cursor = cursor.ok_or_else(|| no_cursor(name))?;
+        let rows = cursor.move_by(direction)?;
+        Ok(StatementResult {
+            columns: Some(Arc::clone(&cursor.columns)),
+            count: rows.len(),
+            rows,
+            unlocked: None,
+        })
+    }
+
+    /// Assigns the last row of a move, or a row of NULLs.
+    fn assign_last(
+        &mut self,
+        targets: &[Target],
+        mut moved: StatementResult,
+    ) -> Result<(), SqlError> {
+        match moved.columns.filter(|_| !targets.is_empty()) {
+            Some(columns) => {
+                self.assign_result(targets, &columns, moved.rows.pop().unwrap_or_default())
+            }
+            None => Ok(()),
+        }
     }
 
     /// Moves a cursor. Assigns the last row or a row of NULLs, and returns the number of rows.
@@ -94,27 +155,9 @@ impl Frame<'_> {
         direction: FetchDirection,
         targets: &[Target],
     ) -> Result<usize, SqlError> {
-        let mut result = if self.env.runner.shared.cursor_keys.contains(name) {
-            self.host.fetch(&Fetch {
-                cursor: name.to_owned(),
-                direction,
-                is_move: targets.is_empty(),
-            })?
-        } else {
-            let mut state = self.env.runner.shared.state();
-            let cursor = state.cursors.find_mut(name);
-            let cursor = cursor.ok_or_else(|| no_cursor(name))?;
-            let rows = cursor.move_by(direction)?;
-            StatementResult {
-                columns: Some(Arc::clone(&cursor.columns)),
-                count: rows.len(),
-                rows,
-            }
-        };
-        if let Some(columns) = result.columns.filter(|_| !targets.is_empty()) {
-            self.assign_result(targets, &columns, result.rows.pop().unwrap_or_default())?;
-        }
-        Ok(result.count)
+        let moved = self.moved(name, direction, targets.is_empty())?;
+        let count = moved.count;
+        self.assign_last(targets, moved).map(|()| count)
     }
 
     pub(super) fn fetch(&mut self, fetch: &FetchCursor) -> Result<(), SqlError> {
@@ -147,6 +190,43 @@ impl Frame<'_> {
             .close(&name)
             .then_some(())
             .ok_or_else(|| no_cursor(&name))
+    }
+
+    /// FOR over a query with locks. It reads through a cursor, so that a COMMIT in the loop finds the remaining rows.
+    pub(super) fn locking_loop(
+        &mut self,
+        targets: &[Target],
+        query: (&Command, StatementResult),
+        body: LoopBody<'_>,
+    ) -> Result<Flow, SqlError> {
+        let shared = Arc::clone(&self.env.runner.shared);
+        let name = shared.state().cursors.new_name();
+        let rows = self.cursor_rows(&name, query, false)?;
+        shared.state().cursors.open(rows, true);
+        let ([first, later], next) = (ROWS_AHEAD, FetchDirection::Forward(1));
+        let (reads_ahead, mut rounds) = (!self.host.may_end_transaction(), 0);
+        let flow = self.repeat(body, |frame| {
+            let ahead = match rounds {
+                0 => first,
+                _ if (rounds - first) % later == 0 => later,
+                _ => 0,
+            };
+            if reads_ahead && ahead > 0 {
+                frame
+                    .host
+                    .lock_for_move(&name, FetchDirection::Forward(ahead))?;
+            }
+            // The targets keep the last row, unless there is none.
+            let result = frame.moved(&name, next, false)?;
+            let has_row = result.count > 0;
+            if has_row || rounds == 0 {
+                frame.assign_last(targets, result)?;
+            }
+            rounds += i64::from(has_row);
+            Ok(has_row)
+        });
+        shared.state().cursors.close(&name);
+        self.set_found(rounds > 0).and(flow)
     }
 
     pub(super) fn cursor_loop(

@@ -10,8 +10,9 @@ use pontoon_catalog::settings::values::SettingValues;
 use pontoon_engine::binding::EmbeddedBinding;
 use pontoon_engine::node::virtual_table;
 use pontoon_engine::run::Runner;
+use pontoon_exec::unlocked::{RowDemand, UnlockedRows};
 use pontoon_parse::Statement;
-use pontoon_parse::statement::Fetch;
+use pontoon_parse::statement::{Fetch, FetchDirection};
 use pontoon_types::Datum;
 use pontoon_types::registry::EvalContext;
 
@@ -67,6 +68,8 @@ pub struct StatementResult {
     pub rows: Vec<Vec<Datum>>,
     /// The number of rows that it has returned or written.
     pub count: usize,
+    /// Under [`RowDemand::Fetched`], the rows of a query with locks, in place of `rows`.
+    pub unlocked: Option<UnlockedRows>,
 }
 
 /// Runs the statements of one call, in the transaction of the calling statement. Each method blocks.
@@ -76,14 +79,20 @@ pub trait Host {
     /// Whether an environment of the current transaction is still valid.
     fn is_current(&self, environment: &Environment) -> bool;
 
-    /// Runs a statement to its end, and keeps its first `rows_max` rows.
+    /// Runs a statement, and keeps as many rows as `wanted` says first. A query locks those of the demand.
     fn run(
         &mut self,
         statement: (&Statement, &EmbeddedBinding),
         site: CallSite,
         values: Arc<[Datum]>,
-        rows_max: usize,
+        wanted: (usize, RowDemand),
     ) -> Result<StatementResult, SqlError>;
+
+    /// Locks the rows that a move of a cursor reaches.
+    fn lock_for_move(&mut self, cursor: &str, direction: FetchDirection) -> Result<(), SqlError>;
+
+    /// Whether COMMIT is allowed.
+    fn may_end_transaction(&self) -> bool;
 
     /// The statement of another function that has made this call.
     fn caller(&self) -> Option<Arc<CallSite>>;

@@ -6,6 +6,7 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::memory_limit;
 use pontoon_bind::routines::variable::DeclaredType;
 use pontoon_bind::tree::OutputColumn;
+use pontoon_exec::unlocked::RowDemand;
 use pontoon_parse::plpgsql::tree::{Command, Embedded};
 use pontoon_types::defined::user_function::Language;
 use pontoon_types::format_type::without_typmod;
@@ -221,7 +222,8 @@ impl Frame<'_> {
             columns,
             rows,
             count,
-        } = self.command(command, usize::MAX)?;
+            ..
+        } = self.command(command, usize::MAX, RowDemand::All)?;
         let (columns, message) = (
             columns.ok_or_else(|| {
                 SqlError::new(SqlState::SYNTAX_ERROR, "query does not return tuples")
@@ -238,12 +240,11 @@ impl Frame<'_> {
     }
 
     pub(super) fn final_statement(&mut self, sql: &Embedded) -> Result<(), SqlError> {
-        let rows_max = if self.routine.function.returns_set {
-            usize::MAX
-        } else {
-            1
+        let (rows_max, demand) = match self.routine.function.returns_set {
+            true => (usize::MAX, RowDemand::All),
+            false => (1, RowDemand::First(1)),
         };
-        let StatementResult { columns, rows, .. } = self.query(sql, rows_max)?;
+        let StatementResult { columns, rows, .. } = self.query(sql, rows_max, demand)?;
         let are_fields = self
             .result_type
             .check_final(columns.as_deref(), &self.env)?;

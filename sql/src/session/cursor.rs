@@ -9,12 +9,17 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pontoon_base::error::{SqlError, SqlState};
-use pontoon_bind::tree::OutputColumn;
+use pontoon_bind::analysis::walk::is_volatile_rel;
+use pontoon_bind::routines::user_function::FunctionCalls;
+use pontoon_bind::tree::{BoundStatement, OutputColumn, Rel};
+use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_engine::cursor_keys::{CursorKey, no_cursor};
 use pontoon_engine::cursor_rows::CursorRows;
-use pontoon_engine::run::{ReadyRows, rows_of};
+use pontoon_engine::run::{BoundExecutable, ReadyRows, Runner, rows_of};
+use pontoon_exec::unlocked::{RowDemand, UnlockedRows};
 use pontoon_parse::statement::{DeclareCursor, Fetch, FetchDirection};
 use pontoon_parse::{Parsed, Statement};
+use pontoon_plan::any_operator;
 use pontoon_plan::result::{CommandTag, Format, Outcome, ResultStream, RowSource, RowsTag};
 use pontoon_types::Datum;
 use pontoon_types::context::backend::ListedCursor;
@@ -104,6 +109,19 @@ fn fetched(fetch: &Fetch, rows: Vec<Vec<Datum>>, columns: &Arc<[OutputColumn]>) 
     }
 }
 
+/// Whether a query has a recursive CTE, which may end only because its reader stops.
+fn has_recursion(rel: &Rel) -> bool {
+    any_operator(rel, &|own| {
+        matches!(
+            own,
+            Rel::With {
+                recursive: Some(_),
+                ..
+            }
+        )
+    })
+}
+
 impl Session {
     /// DECLARE CURSOR. `work` is the same statement, in its prepared form if it has one.
     pub(crate) async fn declare(
@@ -125,13 +143,17 @@ impl Session {
             ));
         }
         let statement = Statement::CursorQuery(declare.query.clone());
+        let bounded = self.interrupts();
         self.clear_deadline();
-        let outcome = self
-            .run_bound(&work.inner(&statement), params, false)
-            .await?;
+        let (work, demand) = (work.inner(&statement), RowDemand::Fetched);
+        self.demand = if declare.hold { RowDemand::All } else { demand };
+        let outcome = bounded
+            .run(Box::pin(self.run_bound(&work, params, false)))
+            .await;
+        let unlocked = self.take_unlocked();
         let Outcome::Rows {
             columns, source, ..
-        } = outcome
+        } = outcome?
         else {
             return Err(SqlError::internal("a query without rows"));
         };
@@ -147,7 +169,8 @@ impl Session {
             is_binary: declare.binary,
             is_scrollable: declare.scroll != Some(false),
         };
-        let rows = CursorRows::new(listed, &columns);
+        let mut rows = CursorRows::new(listed, &columns);
+        rows.unlocked = unlocked;
         let mut cursor = Cursor {
             formats: vec![Format::Text; rows.columns.len()],
             source_columns: columns,
@@ -160,12 +183,91 @@ impl Session {
             has_failed: false,
         };
         if declare.hold && !self.in_block() {
-            with_cursor_calls(self.transaction.as_mut(), cursor.read_to(i64::MAX)).await?;
+            let reading = with_cursor_calls(self.transaction.as_mut(), cursor.read_to(i64::MAX));
+            bounded.run(reading).await?;
             cursor.commit();
         }
         let name = declare.name.clone();
         self.named.cursors.lock().insert(name, cursor);
         Ok(Outcome::Done("DECLARE CURSOR".into()))
+    }
+
+    /// The outcome of a query whose locks, volatile calls or recursion wait for its fetches; `None` for any other.
+    pub(super) async fn open_cursor_query(
+        &mut self,
+        (work, bound): (&StatementToRun<'_>, &BoundExecutable),
+        (runner, catalog): (&Runner, &Arc<CatalogSnapshot>),
+        params: &Arc<[Datum]>,
+    ) -> Result<Option<Outcome>, SqlError> {
+        let is_declared = matches!(work.statement(), Statement::CursorQuery(_));
+        let BoundStatement::Query(query) = &bound.statement.statement else {
+            return Ok(None);
+        };
+        let source: Box<dyn RowSource> = if !query.takes_locks {
+            if !is_declared || !(is_volatile_rel(&query.rel) || has_recursion(&query.rel)) {
+                return Ok(None);
+            }
+            let params = Arc::clone(params);
+            self.open_on_demand(&bound.statement, runner.clone(), catalog, params)?
+        } else {
+            // A client's other queries belong to a replay before DECLARE.
+            let is_fetched =
+                self.demand == RowDemand::Fetched && (is_declared || !self.is_client());
+            let context = runner.context(catalog, Arc::clone(params));
+            let opening = (is_fetched && bound.calls != FunctionCalls::Volatile)
+                .then(|| UnlockedRows::open(&bound.statement, context));
+            let Some(opening) = opening.flatten() else {
+                return Ok(None);
+            };
+            self.unlocked = Some(Box::new(runner.interrupts.run(opening).await?));
+            Box::new(ReadyRows(None))
+        };
+        Ok(Some(Outcome::Rows {
+            columns: Arc::clone(&query.output),
+            source,
+            tag: RowsTag::Counted("SELECT"),
+        }))
+    }
+
+    /// Ends the demand of a query, and returns the rows that it has left unlocked.
+    pub(super) fn take_unlocked(&mut self) -> Option<UnlockedRows> {
+        self.demand = RowDemand::All;
+        self.unlocked.take().map(|rows| *rows)
+    }
+
+    /// Applies `change` to the rows of a function's or the client's cursor, if there is one of that name.
+    fn with_cursor_rows<T>(
+        &self,
+        name: &str,
+        change: impl FnOnce(&mut CursorRows) -> T,
+    ) -> Option<T> {
+        if let Some(rows) = self.shared.state().cursors.find_mut(name) {
+            return Some(change(rows));
+        }
+        let mut cursors = self.named.cursors.lock();
+        cursors.get_mut(name).map(|cursor| change(&mut cursor.rows))
+    }
+
+    /// Locks the rows that a move of a cursor reaches, as a statement of its own.
+    pub(super) async fn lock_for_move(
+        &mut self,
+        name: &str,
+        direction: FetchDirection,
+    ) -> Result<(), SqlError> {
+        let due = self.with_cursor_rows(name, |rows| rows.locks_due(rows.count_for(direction)));
+        let Some((mut rest, wanted)) = due.flatten() else {
+            return Ok(());
+        };
+        self.caller.nesting.check_access("SELECT FOR UPDATE")?;
+        let (txn, catalog) = Box::pin(self.begin_kv_statement()).await?;
+        let runner = self.runner(txn);
+        let locking = rest.lock_next(wanted, runner.context(&catalog, Arc::default()));
+        let locked = runner.interrupts.run(locking).await?;
+        self.with_cursor_rows(name, |rows| {
+            rows.extend(locked);
+            rows.unlocked = Some(rest).filter(|rest| !rest.is_exhausted());
+        });
+        Ok(())
     }
 
     /// Materializes WITH HOLD cursors before the transaction commits.
@@ -253,10 +355,11 @@ impl Session {
         Box::pin(async move {
             self.begin_command();
             self.check_not_failed(&Statement::Empty)?;
+            let forward = FetchDirection::Forward(i64::try_from(rows_max).unwrap_or(i64::MAX));
+            self.lock_for_move(name, forward).await?;
             let interrupts = self.interrupts();
             let mut taken = self.named.take_cursor(name);
             let cursor = taken.get().ok_or_else(|| no_cursor(name))?;
-            let forward = FetchDirection::Forward(i64::try_from(rows_max).unwrap_or(i64::MAX));
             let moving = with_cursor_calls(self.transaction.as_mut(), cursor.move_by(forward));
             let rows = ReadyRows(Some(interrupts.run(moving).await?));
             Ok(Box::new(ResultStream::new(
@@ -280,6 +383,7 @@ impl Session {
 
     /// FETCH and MOVE.
     pub(crate) async fn fetch(&mut self, fetch: &Fetch) -> Result<Outcome, SqlError> {
+        Box::pin(self.lock_for_move(&fetch.cursor, fetch.direction)).await?;
         if let Some(cursor) = self.shared.state().cursors.find_mut(&fetch.cursor) {
             self.shared.prevent_replay();
             return Ok(fetched(

@@ -13,9 +13,10 @@ use pontoon_engine::binding::EmbeddedBinding;
 use pontoon_engine::cancel::{finish_blocking, wait_blocking};
 use pontoon_engine::context::{SharedSession, StatementContext};
 use pontoon_engine::run::rows_of;
+use pontoon_exec::unlocked::RowDemand;
 use pontoon_kv::Txn;
 use pontoon_parse::Statement;
-use pontoon_parse::statement::{DiscardWhat, Execute, Fetch};
+use pontoon_parse::statement::{DiscardWhat, Execute, Fetch, FetchDirection};
 use pontoon_plan::result::Outcome;
 use pontoon_plpgsql::{CallSite, Environment, Host, StatementResult};
 use pontoon_types::{Datum, FunctionDesc};
@@ -207,7 +208,7 @@ impl Host for NestedSession {
         (statement, binding): (&Statement, &EmbeddedBinding),
         site: CallSite,
         values: Arc<[Datum]>,
-        rows_max: usize,
+        (rows_max, demand): (usize, RowDemand),
     ) -> Result<StatementResult, SqlError> {
         if std::mem::take(&mut self.is_transaction_new)
             && let Statement::SetTransaction {
@@ -227,6 +228,7 @@ impl Host for NestedSession {
         session.transaction().statements = 1;
         session.call_site = Some(Arc::new(site));
         let running = if is_query_or_dml(statement) {
+            session.demand = demand;
             session.run_with_retries(&work, values, false).boxed()
         } else {
             check_utility(statement, &session.caller.nesting)?;
@@ -271,8 +273,19 @@ impl Host for NestedSession {
         let result =
             finish_blocking(interrupts.run(async { collected(running.await?, rows_max).await }));
         session.variables = None;
+        let unlocked = session.take_unlocked();
         // A handler can read the error's detail.
-        result.map_err(|error| session.redacted(error))
+        let result = result.map_err(|error| session.redacted(error))?;
+        Ok(StatementResult { unlocked, ..result })
+    }
+
+    fn lock_for_move(&mut self, cursor: &str, direction: FetchDirection) -> Result<(), SqlError> {
+        self.is_transaction_new = false;
+        finish_blocking(self.session.lock_for_move(cursor, direction).boxed())
+    }
+
+    fn may_end_transaction(&self) -> bool {
+        self.session.caller.nesting.control.is_some()
     }
 
     fn fetch(&mut self, fetch: &Fetch) -> Result<StatementResult, SqlError> {

@@ -10,7 +10,7 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_catalog::settings::modes::DeclaredModes;
 use pontoon_catalog::settings::values::SavedSettings;
 use pontoon_kv::Txn;
-use pontoon_parse::statement::Statement;
+use pontoon_parse::statement::{FetchDirection, Statement};
 use pontoon_plan::result::{Outcome, RowsTag};
 
 use super::Session;
@@ -118,6 +118,13 @@ impl Session {
             ));
         }
         let chained = chain.then_some((tx.modes, tx.read_only));
+        // The loops go on after the transaction, so their remaining rows are computed within it.
+        let loops = self.shared.state().cursors.pinned();
+        for name in loops {
+            self.lock_for_move(&name, FetchDirection::Absolute(-1))
+                .await?;
+        }
+        let tx = self.transaction();
         {
             let mut current = control.0.lock();
             (current.is_continued, current.begun, tx.settings) =

@@ -9,12 +9,8 @@ use pontoon_base::privileges::Privileges;
 use pontoon_catalog::access::rights::Rights;
 use pontoon_catalog::access::securable::Securable;
 use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
-use pontoon_engine::dependencies::Dependencies;
 
 use super::state::Session;
-
-/// The statements of a transaction whose tables a conflict names.
-const NAMED_STATEMENTS_MAX: usize = 64;
 
 /// Whether a role may read all rows and columns of a table, directly or through a parent.
 fn may_read(rights: &Rights<'_>, table: &Arc<TableDesc>) -> bool {
@@ -48,21 +44,10 @@ fn shown_table<'a>(error: &SqlError, catalog: &'a CatalogSnapshot) -> Option<&'a
 }
 
 impl Session {
-    /// Remembers the tables of a statement.
-    pub(super) fn note_use(&mut self, used: &Arc<Dependencies>) {
-        if self.recent_uses.len() == NAMED_STATEMENTS_MAX {
-            self.recent_uses.remove(0);
-        }
-        self.recent_uses.push(Arc::clone(used));
-    }
-
     fn conflict_detail(&self) -> Option<String> {
         let catalog = self.shared.catalog.latest();
-        let tables = self
-            .recent_uses
-            .iter()
-            .flat_map(|used| used.tables())
-            .filter_map(|oid| catalog.tables.get(&oid));
+        let used = self.shared.used_tables.lock().all();
+        let tables = used.iter().filter_map(|oid| catalog.tables.get(oid));
         let names = BTreeSet::from_iter(
             tables
                 .filter(|own| own.view.is_none())

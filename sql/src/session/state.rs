@@ -22,7 +22,6 @@ use pontoon_base::admission::{Admission, admit};
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::interrupt::{CancelHandle, Interrupts};
 use pontoon_base::scheduling;
-use pontoon_bind::analysis::walk::is_volatile_rel;
 use pontoon_bind::routines::user_function::FunctionCalls;
 use pontoon_bind::routines::variable::Variables;
 use pontoon_bind::tree::BoundStatement;
@@ -32,7 +31,6 @@ use pontoon_catalog::settings::modes::DeclaredModes;
 use pontoon_engine::binding::EmbeddedBinding;
 use pontoon_engine::catalog_view::{is_ahead, valid_at};
 use pontoon_engine::context::{SharedSession, StatementContext, now_micros};
-use pontoon_engine::dependencies::Dependencies;
 use pontoon_engine::identity::with_usable_path;
 use pontoon_engine::lock_log::LockLog;
 use pontoon_engine::registry::Registration;
@@ -41,11 +39,12 @@ use pontoon_engine::set_config::SettingsChanged;
 use pontoon_engine::state::SessionState;
 use pontoon_engine::termination::Termination;
 use pontoon_exec as exec;
+use pontoon_exec::unlocked::{RowDemand, UnlockedRows};
 use pontoon_kv::Timestamp;
 use pontoon_parse::lexer;
 use pontoon_parse::statement::StatementClass;
 use pontoon_parse::{Parsed, Statement};
-use pontoon_plan::result::{Outcome, RowsTag, SideMessage, TransactionStatus};
+use pontoon_plan::result::{Outcome, SideMessage, TransactionStatus};
 use pontoon_plpgsql::CallSite;
 use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, Oid};
@@ -128,6 +127,10 @@ pub struct Session {
     pub(crate) portals: HashMap<String, Portal>,
     /// In a function, the place of the running statement.
     pub(super) call_site: Option<Arc<CallSite>>,
+    /// Which rows of the running query its caller takes.
+    pub(super) demand: RowDemand,
+    /// The result of a query with locks under [`RowDemand::Fetched`], until its caller takes it.
+    pub(super) unlocked: Option<Box<UnlockedRows>>,
     /// The text of the latest statement that is not a prepared query or write. A replay parses it again.
     pub(super) text: Arc<str>,
     /// An earlier statement of the transaction may still stream rows to the client.
@@ -138,8 +141,6 @@ pub struct Session {
     /// The role of the last statement and, unless that is a superuser, its catalog. They decide what its error
     /// shows, after the transaction has rolled back.
     pub(super) last_rights: (Oid, Option<Arc<CatalogSnapshot>>),
-    /// What the last statements of the open or the last transaction have used, for the detail of a conflict.
-    pub(super) recent_uses: Vec<Arc<Dependencies>>,
     /// Set while a statement that has lost too many conflicts runs.
     excludes_writers: bool,
     /// Start of the current statement, in microseconds since 1970.
@@ -197,13 +198,14 @@ impl Session {
             caller: Arc::new(Caller::within(nesting)),
             variables: None,
             last_rights: (shared.login_role, None),
-            recent_uses: Vec::new(),
             excludes_writers: false,
             shared,
             transaction: None,
             recent: RecentStatements::default(),
             portals: HashMap::new(),
             call_site: None,
+            demand: RowDemand::All,
+            unlocked: None,
             text: Arc::from(""),
             has_open_readers: false,
             result_catalog: None,
@@ -688,7 +690,7 @@ impl Session {
         if runner.read_only {
             check_read_only(&bound.statement)?;
         }
-        self.note_use(&bound.dependencies);
+        self.shared.used_tables.lock().add(&bound.dependencies);
         if self.excludes_writers
             && interrupts
                 .run(
@@ -739,24 +741,24 @@ impl Session {
         is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
         let catalog_at = valid_at(&runner.txn, catalog);
-        // A lock may rerun the statement, so a cursor takes all its locks at once.
-        if let (Statement::CursorQuery(_), BoundStatement::Query(query)) =
-            (work.statement(), &bound.statement.statement)
-            && !query.takes_locks
-            && is_volatile_rel(&query.rel)
+        if (self.demand == RowDemand::Fetched
+            || matches!(work.statement(), Statement::CursorQuery(_)))
+            && let Some(outcome) = self
+                .open_cursor_query((work, bound), (runner, catalog), &params)
+                .boxed()
+                .await?
         {
             bound
                 .dependencies
                 .require_unchanged(&runner.txn, catalog_at);
             self.transaction().statements += 1;
-            return Ok(Outcome::Rows {
-                columns: Arc::clone(&query.output),
-                source: self.open_on_demand(&bound.statement, runner.clone(), catalog, params)?,
-                tag: RowsTag::Counted("SELECT"),
-            });
+            return Ok(outcome);
         }
         let running = if bound.calls == FunctionCalls::None || self.shares_snapshot() {
-            let context = runner.context(catalog, Arc::clone(&params));
+            let mut context = runner.context(catalog, Arc::clone(&params));
+            if let RowDemand::First(rows) = self.demand {
+                context.enough_rows = Some(rows);
+            }
             if self.shared.engine.db.has_peers()
                 && bound.calls == FunctionCalls::None
                 && let Some(prefetch) = self.prefetch(&bound.statement, &context, runner)

@@ -189,7 +189,9 @@ impl Session {
     pub(crate) fn transaction(&mut self) -> &mut Transaction {
         let shared = &self.shared;
         self.transaction.get_or_insert_with(|| {
-            self.recent_uses.clear();
+            if self.caller.nesting.depth == 0 {
+                shared.used_tables.lock().clear();
+            }
             let settings = shared.settings();
             let values = settings.current();
             Transaction {

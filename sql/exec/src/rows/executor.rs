@@ -180,7 +180,7 @@ impl Executor {
     }
 
     /// Evaluates an expression whose subqueries have been run.
-    pub(super) fn eval(&self, expr: &Expr, env: &Env<'_>) -> Result<Datum, SqlError> {
+    pub(crate) fn eval(&self, expr: &Expr, env: &Env<'_>) -> Result<Datum, SqlError> {
         eval(expr, env, self.cx.eval.as_ref(), &self.cx.params)
     }
 

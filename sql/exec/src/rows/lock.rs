@@ -41,7 +41,7 @@ impl Executor {
     }
 
     /// Takes each of `locks`, one per table, for each row. Returns the rows that SKIP LOCKED does not skip.
-    pub(super) async fn lock_rows(
+    pub(crate) async fn lock_rows(
         &self,
         mut rows: Vec<Values>,
         locks: &[RowLock],
@@ -96,7 +96,11 @@ impl Executor {
     }
 
     /// The key that `lock` locks for a row; `None` where an outer join has found no row of the table.
-    fn locked_key(&self, lock: &RowLock, row: &Env<'_>) -> Result<Option<Key>, SqlError> {
+    pub(crate) fn locked_key(
+        &self,
+        lock: &RowLock,
+        row: &Env<'_>,
+    ) -> Result<Option<Key>, SqlError> {
         let (mut table, mut columns) = (&lock.table, Vec::from_iter(&lock.key));
         if let (Some(tree), Some(table_oid)) = (&lock.tree, lock.key.first()) {
             let Datum::Oid(oid) = self.eval(table_oid, row)? else {

@@ -139,6 +139,7 @@ impl Database {
             fast_path: true,
             distribute: true,
             broadcast_max_bytes: 8 << 20,
+            enough_rows: None,
 
             allows_full_scans: true,
             workers: 0,

@@ -1,0 +1,273 @@
+//! [`UnlockedRows`]: the rows of a cursor with a locking clause, each of which is locked when it is fetched.
+//!
+//! The query runs once without its locks, so one snapshot decides the candidates and their order. A candidate that its
+//! own transaction has written since is left out. One that another has written is computed again at READ COMMITTED;
+//! at the other levels its lock fails. PostgreSQL does the same.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use pontoon_base::error::SqlError;
+use pontoon_bind::tree::{BoundQuery, BoundStatement, CastKind, Column, Expr, Rel, RowLock};
+use pontoon_kv::{IsolationLevel, Key, LockWait, Txn};
+use pontoon_types::registry::registry;
+use pontoon_types::{Datum, Oid, PgType};
+
+use crate::context::ExecContext;
+use crate::error::is_rerun;
+use crate::prepared::Executable;
+use crate::query::run_to_end;
+use crate::rows::{Env, Executor, Slots, Values};
+
+/// The most rows that are locked by one step.
+const STEP_ROWS_MAX: usize = 4_096;
+
+/// Which rows of a query its caller takes. A locking clause locks only those.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum RowDemand {
+    #[default]
+    All,
+    /// At most this many.
+    First(u64),
+    /// Those that are fetched later, from [`UnlockedRows`].
+    Fetched,
+}
+
+/// A query without its outermost locks.
+pub(crate) struct UnlockedQuery {
+    /// Also returns the keys of `locks`, after the first `width` columns.
+    candidates: Executable,
+    width: usize,
+    slots: Slots,
+    locks: Vec<RowLock>,
+}
+
+/// The operator below the CTEs of a query.
+fn body_of(rel: &mut Rel) -> &mut Rel {
+    match rel {
+        Rel::With { body, .. } => body_of(body),
+        other => other,
+    }
+}
+
+/// The condition that a column has a value, if its type has a built-in `=`.
+fn has_value(column: &Expr, value: &Datum) -> Option<Expr> {
+    let mut column = column.clone();
+    if column.ty().oid == Oid::VARCHAR {
+        column = Expr::Cast {
+            arg: Box::new(column),
+            kind: CastKind::Binary,
+            ty: PgType::new(Oid::TEXT),
+            explicit: false,
+        };
+    }
+    let ty = column.ty();
+    let mut operators = registry().operators_named("=").iter();
+    let equals = operators.find(|equals| (equals.left, equals.right) == (ty.oid, ty.oid))?;
+    (!value.is_null()).then(|| Expr::Call {
+        function: equals.function,
+        args: vec![column, Expr::Const(value.clone(), ty)],
+        ty: PgType::new(Oid::BOOL),
+        comparison: equals.comparison,
+    })
+}
+
+impl UnlockedQuery {
+    /// `None` unless the statement ends in a lock. A LIMIT counts locked rows, so its rows are locked at once.
+    pub(crate) fn of(statement: &BoundStatement) -> Option<Self> {
+        let mut query = match statement {
+            BoundStatement::Query(query) if query.takes_locks => query.clone(),
+            _ => return None,
+        };
+        let body = body_of(&mut query.rel);
+        let Rel::Lock { input, locks } = std::mem::replace(body, Rel::Unit) else {
+            return None;
+        };
+        if matches!(*input, Rel::Limit { .. }) {
+            return None;
+        }
+        let is_key = |column: &Column| {
+            let mut keys = locks.iter().flat_map(|lock| &lock.key);
+            keys.any(|key| key.columns().contains(&column.id))
+        };
+        let width = query.columns.len();
+        query
+            .columns
+            .extend(input.output().into_iter().filter(is_key));
+        *body = *input;
+        Some(Self {
+            width,
+            slots: Slots::new(&query.columns),
+            locks,
+            candidates: Executable::of_step(BoundStatement::Query(query)),
+        })
+    }
+
+    /// The key that each lock takes for a candidate.
+    fn keys_of(&self, executor: &Executor, row: &[Datum]) -> Result<Vec<Key>, SqlError> {
+        let env = Env::new(&self.slots, row, None);
+        let keys = self.locks.iter();
+        keys.filter_map(|lock| executor.locked_key(lock, &env).transpose())
+            .collect()
+    }
+
+    /// What the query returns now for the locked rows of a candidate.
+    async fn present_rows(
+        &self,
+        executor: &Executor,
+        row: &[Datum],
+    ) -> Result<Vec<Values>, SqlError> {
+        let BoundStatement::Query(query) = &self.candidates.statement else {
+            return Err(SqlError::internal(
+                "the candidates of a cursor have no query",
+            ));
+        };
+        let (mut query, env): (BoundQuery, _) = (query.clone(), Env::new(&self.slots, row, None));
+        let body = body_of(&mut query.rel);
+        for column in self.locks.iter().flat_map(|lock| &lock.key) {
+            if let Some(predicate) = has_value(column, &executor.eval(column, &env)?) {
+                let input = Box::new(std::mem::replace(body, Rel::Unit));
+                *body = Rel::Filter { input, predicate };
+            }
+        }
+        let narrowed = Executable::of_step(BoundStatement::Query(query));
+        let (keys, mut rows) = (self.keys_of(executor, row)?, Vec::new());
+        for present in run_to_end(&narrowed, &executor.cx).await?.rows {
+            if self.keys_of(executor, &present)? == keys {
+                rows.push(present);
+            }
+        }
+        Ok(rows)
+    }
+}
+
+/// A copy shares the candidates, and has a position of its own.
+#[derive(Clone)]
+pub struct UnlockedRows {
+    query: Arc<UnlockedQuery>,
+    params: Arc<[Datum]>,
+    /// What the query has read.
+    snapshot: Txn,
+    candidates: Arc<[Values]>,
+    /// How many candidates have been passed.
+    passed: usize,
+    /// The keys whose rows were computed again. A join can have several candidates with the same keys.
+    recomputed: Arc<HashSet<Vec<Key>>>,
+}
+
+impl UnlockedRows {
+    /// Runs a query without its outermost locks. `None`: they cannot wait, and nothing has run.
+    ///
+    /// At SERIALIZABLE a change of any candidate aborts the transaction. So locks that wait are all taken now, while
+    /// the statement can still run again.
+    pub fn open(
+        executable: &Executable,
+        cx: ExecContext,
+    ) -> Option<BoxFuture<'_, Result<Self, SqlError>>> {
+        let query = Arc::clone(executable.without_locks()?);
+        let opening = async move {
+            executable.check_runnable(&cx.catalog, &*cx.eval)?;
+            let mut candidates = run_to_end(&query.candidates, &cx).await?.rows;
+            let waits = |lock: &RowLock| matches!(lock.wait, LockWait::Wait(_));
+            let is_serializable = cx.txn.options().isolation == IsolationLevel::Serializable;
+            if is_serializable && query.locks.iter().all(waits) {
+                candidates = Executor::new(cx.clone())
+                    .lock_rows(candidates, &query.locks, &query.slots)
+                    .await?;
+            }
+            Ok(Self {
+                snapshot: cx.snapshot(),
+                params: cx.params,
+                query,
+                candidates: candidates.into(),
+                passed: 0,
+                recomputed: Arc::default(),
+            })
+        };
+        Some(opening.boxed())
+    }
+
+    pub fn is_exhausted(&self) -> bool {
+        self.passed == self.candidates.len()
+    }
+
+    /// Locks and returns the next `wanted` rows, or all that remain. `cx` is that of a new statement.
+    pub fn lock_next(
+        &mut self,
+        wanted: usize,
+        cx: ExecContext,
+    ) -> BoxFuture<'_, Result<Vec<Values>, SqlError>> {
+        let params = Arc::clone(&self.params);
+        let executor = Executor::new(ExecContext { params, ..cx });
+        async move {
+            let mut rows = Vec::new();
+            while rows.len() < wanted && !self.is_exhausted() {
+                let count = (wanted - rows.len()).min(STEP_ROWS_MAX);
+                let step = self.take_unwritten(&executor, count)?;
+                let locked = self.lock(&executor, step).await?;
+                rows.append(&mut self.refreshed(&executor, locked).await?);
+            }
+            let width = self.query.width;
+            rows.iter_mut().for_each(|row| row.truncate(width));
+            Ok(rows)
+        }
+        .boxed()
+    }
+
+    /// Passes `count` candidates, and returns those that the transaction has not written since the query.
+    fn take_unwritten(
+        &mut self,
+        executor: &Executor,
+        count: usize,
+    ) -> Result<Vec<Values>, SqlError> {
+        let mut unwritten = Vec::new();
+        for row in self.candidates.iter().skip(self.passed).take(count) {
+            let mut is_written = false;
+            for key in self.query.keys_of(executor, row)? {
+                is_written |=
+                    executor.cx.txn.buffered_write(&key)? != self.snapshot.buffered_write(&key)?;
+            }
+            unwritten.extend((!is_written).then(|| row.clone()));
+            self.passed += 1;
+        }
+        Ok(unwritten)
+    }
+
+    /// The rows that get their locks.
+    async fn lock(&self, executor: &Executor, rows: Vec<Values>) -> Result<Vec<Values>, SqlError> {
+        let UnlockedQuery { locks, slots, .. } = &*self.query;
+        loop {
+            // A moved timestamp is harmless: `refreshed` finds the rows that have changed.
+            match executor.lock_rows(rows.clone(), locks, slots).await {
+                Err(error) if is_rerun(&error) => executor.cx.eval.check_cancelled()?,
+                locked => return locked,
+            }
+        }
+    }
+
+    /// Replaces the locked rows that other transactions have written since the query.
+    async fn refreshed(
+        &mut self,
+        executor: &Executor,
+        locked: Vec<Values>,
+    ) -> Result<Vec<Values>, SqlError> {
+        let txn = &executor.cx.txn;
+        if txn.options().isolation != IsolationLevel::ReadCommitted {
+            return Ok(locked);
+        }
+        let keys = locked.iter().map(|row| self.query.keys_of(executor, row));
+        let keys = keys.collect::<Result<Vec<_>, _>>()?;
+        let changed = txn.written_after(&self.snapshot, keys.concat()).await?;
+        let mut rows = Vec::with_capacity(locked.len());
+        for (row, keys) in locked.into_iter().zip(keys) {
+            if !keys.iter().any(|key| changed.binary_search(key).is_ok()) {
+                rows.push(row);
+            } else if Arc::make_mut(&mut self.recomputed).insert(keys) {
+                rows.append(&mut self.query.present_rows(executor, &row).await?);
+            }
+        }
+        Ok(rows)
+    }
+}
