@@ -10,8 +10,9 @@ use pontoon_raft::{LogPosition, SnapshotSource, StateMachine};
 
 use super::bulk::{LoadRows, ResolveLoad};
 use super::command::{ClearOpenMark, Merge, Prewrite, RecordChange, Resolve, Split};
+use super::contents::snapshot;
 use super::tests::{entry, open, write};
-use super::{AbortMerge, Body, Command, Descriptor, Frozen, snapshot};
+use super::{AbortMerge, Body, Command, Descriptor, Frozen};
 use crate::keys::{self, Span};
 use crate::mvcc::{CommitProtocolMark, Outcome, Record, Replaced};
 use crate::storage::{Engine, MemoryEngine, Space};

@@ -22,10 +22,10 @@ use crate::keys::{self, Packer, Span, meta};
 use crate::mvcc::{self, Header, Intent, Replaced};
 use crate::range::bulk::apply::{is_applied_alone, is_ingested, stage_split};
 use crate::range::command::{Body, Command, Merge, Outcome, Prewrite, RecordChange, Split};
+use crate::range::contents::digest::Capture;
+use crate::range::contents::{install, snapshot};
 use crate::range::descriptor::Descriptor;
-use crate::range::digest::Capture;
 use crate::range::state::{EventSlots, RangeState, ReplicaEvent, encode_applied, read_applied};
-use crate::range::{install, snapshot};
 use crate::storage::{INGESTED_BYTES_MIN, Lookup, Space, WriteBatch};
 use crate::timestamp::Timestamp;
 

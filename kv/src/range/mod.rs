@@ -20,18 +20,13 @@
 //!
 //! * `admission`: admission control by free disk space.
 //! * `Capture`: a view by whose digest replicas compare a span. `first_piece`: chooses that span.
-//! * `erase`: physically deletes every version in a replica, outside any transaction, to free disk space.
 //! * `closed`: follower reads at closed timestamps. `many`: multi-key reads.
-//! * `install`: installs Raft snapshots. `stored`: the storage size of a span.
-//! * `recent`: a cache of recently written keys. `Watch`: records a span's written keys, to invalidate
-//!   caches.
 //! * `push`: determines another transaction's `Status`. `ForeignIntent`: another transaction's intent.
 //! * `DecidedBy`: what makes a multi-range transaction committed: its record, or the presence of all its
 //!   intents (*async commit*). `Probe`: the result of checking one key for such an intent.
 //! * `Body`, `Outcome`: a command's operation and result. `Refusal`: why a range rejects a request.
 //! * `Frozen`: the pending merge for which a range stops serving.
 //! * `commit_reading`: takes a commit timestamp from the oracle.
-//! * `changes`: the change feed, a range's writes after a timestamp. `ChangePage`: one response of that feed.
 //! * `event_counter`: a counter on which tasks wait for the next event.
 //! * `heartbeats`: transaction heartbeats, which detect abandoned transactions.
 //! * `load`: a range's request rate. `RequestSource`: the node that sends it the most requests.
@@ -46,17 +41,14 @@
 
 mod admission;
 mod bulk;
-mod change_log;
-mod changes;
 mod closed;
 mod command;
+mod contents;
 mod descriptor;
-mod digest;
-mod erase;
 mod evaluate;
 mod event_counter;
 mod heartbeats;
-mod install;
+mod history;
 mod intents;
 mod load;
 mod local_replicas;
@@ -64,38 +56,36 @@ mod locking;
 mod machine;
 mod many;
 mod push;
-mod recent;
 mod replica;
-mod sample;
-mod snapshot;
 mod split_merge;
 mod state;
-mod stored;
 mod two_phase;
-mod watch;
 mod writes;
 
 pub use bulk::{LoadRequest, LoadRows, ResolveLoad};
 pub(crate) use bulk::{LoadedRun, LoadedRuns};
-pub(crate) use change_log::limit_change_logs;
-pub(crate) use changes::ChangePage;
 pub use command::{AbortMerge, Body, COMMAND_BYTES_MAX, Command, Outcome, VALUE_BYTES_MAX};
 #[cfg(test)]
 pub(crate) use command::{Merge, Split};
+#[cfg(test)]
+pub(crate) use contents::digest::Capture;
+pub(crate) use contents::digest::first_piece;
+pub(crate) use contents::erase::{erase, holds_bytes, remove_with_files};
+pub(crate) use contents::install::{
+    ALL_REPLICAS_REMOVED, awaits_local_merge, descriptors as stored_descriptors,
+    finish as finish_installing, remove_rows,
+};
+pub use contents::sample::SamplePage;
+pub(crate) use contents::snapshot::bounds as snapshot_bounds;
 pub(crate) use descriptor::SYSTEM_RANGE;
 pub use descriptor::{Descriptor, Frozen};
-#[cfg(test)]
-pub(crate) use digest::Capture;
-pub(crate) use digest::first_piece;
-pub(crate) use erase::{erase, holds_bytes, remove_with_files};
 pub(crate) use evaluate::commit_reading;
 pub use evaluate::{CommitRequest, ReadEntry};
 pub(crate) use event_counter::EventCounter;
 pub(crate) use heartbeats::HEARTBEAT_INTERVAL;
-pub(crate) use install::{
-    ALL_REPLICAS_REMOVED, awaits_local_merge, descriptors as stored_descriptors,
-    finish as finish_installing, remove_rows,
-};
+pub(crate) use history::change_log::limit_change_logs;
+pub(crate) use history::changes::ChangePage;
+pub use history::watch::Watch;
 pub use intents::ForeignIntent;
 pub use load::RequestSource;
 pub use local_replicas::LocalReplicas;
@@ -107,20 +97,15 @@ pub use pontoon_kv_api::StoredBytes;
 pub use push::{Probe, Push, Status};
 pub(crate) use replica::into_error;
 pub use replica::{Refusal, ReplacedLimit, Replica};
-pub use sample::SamplePage;
-pub(crate) use snapshot::bounds as snapshot_bounds;
 pub use split_merge::{FrozenRange, MergeOutcome};
 pub use state::{InitialState, RangeState, ReplicaEvent};
 pub(crate) use state::{REPLICA_EVENTS_MAX, read_applied};
 pub use two_phase::{DecidedBy, PrewriteRequest, Prewritten};
-pub use watch::Watch;
 pub(crate) use writes::reserve_generously;
 pub use writes::{WriteEntry, Writes};
 
 #[cfg(test)]
 mod encoding_tests;
-#[cfg(test)]
-mod install_tests;
 #[cfg(test)]
 mod merge_tests;
 #[cfg(test)]

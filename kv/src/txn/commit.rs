@@ -15,15 +15,15 @@ use crate::routing::{Deadline, PushPolicy, Route};
 use crate::timestamp::Timestamp;
 use crate::txn::TxnContext;
 use crate::txn::api::CommitInfo;
-use crate::txn::buffer::{WriteBuffer, WriteView};
 use crate::txn::catalog_dependencies::CatalogDependencies;
 use crate::txn::large::bytes_in_flight;
+use crate::txn::locking::session_lock::{SessionLock, check_held};
 use crate::txn::multi_range::{self, WriteSet};
-use crate::txn::run::Run;
-use crate::txn::session_lock::{SessionLock, check_held};
 use crate::txn::state::{HeldLocks, State};
 use crate::txn::transaction::Txn;
-use crate::txn::write_memory::LARGE_BYTES_MIN;
+use crate::txn::writing::buffer::{WriteBuffer, WriteView};
+use crate::txn::writing::run::Run;
+use crate::txn::writing::write_memory::LARGE_BYTES_MIN;
 
 /// Maximum bytes of writes committed with one command per range; leaves room for per-row overhead.
 const SINGLE_COMMAND_BYTES_MAX: usize = COMMAND_BYTES_MAX / 4 * 3;

@@ -17,9 +17,9 @@ use crate::shell::{Runtime, Scratch};
 use crate::storage::Engine;
 use crate::timestamp::Timestamp;
 use crate::txn::active::ActiveTxns;
-use crate::txn::parked::ParkedScans;
-use crate::txn::row_changes::CommittedRowChanges;
-use crate::txn::write_memory::WriteMemory;
+use crate::txn::reading::parked::ParkedScans;
+use crate::txn::writing::row_changes::CommittedRowChanges;
+use crate::txn::writing::write_memory::WriteMemory;
 use crate::txn::{HolderEntryId, NodeLease, Txn, TxnOptions};
 
 /// The interval between sweeps for abandoned intents, transaction records and row locks.

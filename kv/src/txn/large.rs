@@ -27,9 +27,9 @@ use crate::requests::FinishPrewrites;
 use crate::routing::unambiguous;
 use crate::timestamp::Timestamp;
 use crate::txn::TxnContext;
-use crate::txn::backlog::wait_for_compaction;
-use crate::txn::buffer::WriteBuffer;
 use crate::txn::multi_range::{Commit, group_by_range};
+use crate::txn::writing::backlog::wait_for_compaction;
+use crate::txn::writing::buffer::WriteBuffer;
 
 /// Maximum keys per batch.
 const PIECE_KEYS: usize = if cfg!(test) { 2 } else { 4_096 };

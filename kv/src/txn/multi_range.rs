@@ -46,10 +46,10 @@ use crate::requests::HeartbeatTxn;
 use crate::routing::{Deadline, PushPolicy, Route, unambiguous};
 use crate::timestamp::Timestamp;
 use crate::txn::TxnContext;
-use crate::txn::buffer::WriteView;
 use crate::txn::catalog_dependencies::CatalogDependencies;
 use crate::txn::large::in_order;
-use crate::txn::session_lock::{SessionLock, check_held_at};
+use crate::txn::locking::session_lock::{SessionLock, check_held_at};
+use crate::txn::writing::buffer::WriteView;
 
 /// Keys that an async commit writes, at most: the intent at its primary key names them all.
 const ASYNC_KEYS_MAX: usize = 256;

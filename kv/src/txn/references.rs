@@ -28,10 +28,10 @@ use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys::{Key, Span};
 use crate::range::ReadEntry;
-use crate::txn::lock::NewestVersion;
-use crate::txn::private::private_index;
-use crate::txn::reads::ReadSet;
+use crate::txn::locking::lock::NewestVersion;
+use crate::txn::reading::reads::ReadSet;
 use crate::txn::transaction::Txn;
+use crate::txn::writing::private::private_index;
 
 /// Bytes of a key that its marker repeats; a hash stands for the rest.
 const MARKER_KEY_BYTES: usize = 64;

@@ -1,5 +1,5 @@
 //! [`Txn`]: begin, statements, catalog dependencies, writes and savepoints. Reads, locks and the
-//! commit are in [`super::read`], [`super::lock`] and [`super::commit`].
+//! commit are in [`super::reading::read`], [`super::locking::lock`] and [`super::commit`].
 //!
 //! *Private* keys and rows are those of the session's temporary tables. They never reach a range.
 
@@ -18,19 +18,19 @@ use crate::range::{VALUE_BYTES_MAX, WriteEntry};
 use crate::routing::Route;
 use crate::timestamp::Timestamp;
 use crate::txn::TxnContext;
-use crate::txn::absent::AbsentKeys;
 use crate::txn::api::{IsolationLevel, Savepoint, TxnOptions};
-use crate::txn::buffer::{WriteBuffer, WriteView};
 use crate::txn::catalog_dependencies::CatalogDependencies;
-use crate::txn::lock_strengths::LockStrengths;
-use crate::txn::object_locks::LockedTableReads;
-use crate::txn::prefetch::Prefetched;
-use crate::txn::private::{PrivateBuffers, PrivateRows, private_index, private_write};
-use crate::txn::reads::ReadSet;
-use crate::txn::remote_locks::RemoteLocks;
-use crate::txn::request_stats::RequestCounters;
-use crate::txn::row_ids::UnusedRowIds;
+use crate::txn::locking::absent::AbsentKeys;
+use crate::txn::locking::lock_strengths::LockStrengths;
+use crate::txn::locking::object_locks::LockedTableReads;
+use crate::txn::locking::prefetch::Prefetched;
+use crate::txn::locking::remote_locks::RemoteLocks;
+use crate::txn::reading::reads::ReadSet;
+use crate::txn::reading::request_stats::RequestCounters;
 use crate::txn::state::{HeldLocks, Inner, SavepointState, State};
+use crate::txn::writing::buffer::{WriteBuffer, WriteView};
+use crate::txn::writing::private::{PrivateBuffers, PrivateRows, private_index, private_write};
+use crate::txn::writing::row_ids::UnusedRowIds;
 
 /// Minimum age of a read timestamp for follower reads.
 const FOLLOWER_READ_AGE_MIN_MS: u64 = 100;

@@ -29,7 +29,7 @@ use pontoon_catalog::store::descriptor::Descriptor;
 use pontoon_catalog::store::rows::{self, DroppedName, RowKind};
 use pontoon_catalog::store::uncommitted::{UncommittedChanges, unique_version};
 use pontoon_engine::run::Runner;
-use pontoon_engine::table_lock::Queueing;
+use pontoon_engine::session_locks::table_lock::Queueing;
 use pontoon_kv::cluster::Rule;
 use pontoon_kv::{FIRST_PRIVATE_TABLE_ID, Feature, Key, Txn, Value, keys};
 use pontoon_parse::statement::Name;

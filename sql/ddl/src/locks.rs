@@ -12,7 +12,7 @@ use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_catalog::store::rows::RowKind;
 use pontoon_catalog::table::key::table_span;
 use pontoon_engine::catalog_view::is_ahead;
-use pontoon_engine::table_lock::Queueing;
+use pontoon_engine::session_locks::table_lock::Queueing;
 use pontoon_exec::rerun;
 use pontoon_kv::LockMode::{self, AccessExclusive, ShareRowExclusive, ShareUpdateExclusive};
 use pontoon_parse::ddl::index::ReindexScope;

@@ -14,7 +14,7 @@ use pontoon_catalog::store::rows;
 use pontoon_engine::Engine;
 use pontoon_engine::context::now_micros;
 use pontoon_engine::run::Runner;
-use pontoon_engine::table_lock::Queueing;
+use pontoon_engine::session_locks::table_lock::Queueing;
 use pontoon_kv::{Feature, IsolationLevel, TxnOptions};
 use pontoon_types::Oid;
 

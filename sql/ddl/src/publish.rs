@@ -11,7 +11,7 @@ use pontoon_catalog::store::rows;
 use pontoon_catalog::store::uncommitted::{UncommittedChanges, schema_conflict};
 use pontoon_engine::context::SharedSession;
 use pontoon_engine::run::Runner;
-use pontoon_engine::table_lock::Queueing;
+use pontoon_engine::session_locks::table_lock::Queueing;
 use pontoon_kv::{LockMode, LockWait, ObjectLocks, Txn};
 
 use super::change::CatalogChange;

@@ -9,14 +9,12 @@
 //! * `fragments`: serves other nodes' requests, such as for plan fragments.
 //! * `jobs`: long work that any node can continue. `scale`: the sizes of its steps.
 //! * `removal`: deletes the data of dropped objects in the background.
-//! * `statistics`: the data of `pg_stat_statements`. `lock_log`: implements `log_lock_waits`.
-//! * `advisory`, `temporary`: a session's advisory locks and temporary objects.
-//! * `channels`: a session's LISTEN and NOTIFY. `notifier`: carries notifications between nodes.
+//! * `statistics`: the data of `pg_stat_statements`.
+//! * `session_locks`, `temporary`, `cursors`, `notifications`: what a session holds beyond its variables.
 //! * `identity`: the roles that a session assumes. `binding`: caches the bound form of a statement.
 //! * `state`: what a retry rewinds. `sequence_calls`: the results of sequences that it reuses.
 //! * `set_config`: variables that change within a statement.
-//! * `cursor_rows`: the rows and the position of a cursor. `cursor_keys`: the rows that a client's cursors are on.
-//! * `table_lock`: takes table locks. `dependencies`: the descriptors and locks that a statement needs.
+//! * `dependencies`: the descriptors and locks that a statement needs.
 //! * `catalog_view`: the catalog of a transaction's snapshot, and the newest one.
 //! * `sizes`: measures tables, indexes and databases. `SessionStart`: a session's startup parameters.
 //! * `STATEMENT_LOG`: the tracing target of the log lines that users enable through settings.
@@ -28,24 +26,19 @@
     reason = "`pub` here means visible to the other SQL crates"
 )]
 
-pub mod advisory;
 pub mod analyze;
 pub mod binding;
 pub mod cancel;
 pub mod catalog_view;
-pub mod channels;
 pub mod context;
-pub mod cursor_keys;
-pub mod cursor_rows;
+pub mod cursors;
 pub mod dependencies;
 mod fragments;
-pub mod function_cursors;
 pub mod identity;
 pub mod jobs;
 mod listener;
-pub mod lock_log;
 pub mod node;
-mod notifier;
+pub mod notifications;
 pub mod registry;
 pub mod removal;
 pub mod run;
@@ -53,16 +46,16 @@ pub mod scale;
 mod sequence_calls;
 pub mod sequences;
 mod services;
+pub mod session_locks;
 pub mod set_config;
 mod sizes;
 pub mod state;
 pub mod statistics;
-pub mod table_lock;
 pub mod temporary;
 pub mod termination;
 
 pub use jobs::{BackupStatus, ScheduleStatus};
 pub use listener::ListenerSettings;
-pub use lock_log::STATEMENT_LOG;
 pub use node::{Engine, EngineConfig, SessionStart};
+pub use session_locks::lock_log::STATEMENT_LOG;
 pub use termination::Termination;

@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 
 use super::jobs::NodeJobs;
 use super::listener::ListenerSettings;
-use super::notifier::Notifier;
+use super::notifications::notifier::Notifier;
 use super::registry::OpenSessions;
 use super::sequences::Sequences;
 use super::statistics::StatementStatsTable;

@@ -36,14 +36,14 @@ use pontoon_types::defined::user_function::{TriggerCall, UserCallee};
 use pontoon_types::{Datum, Oid, PgType};
 use rand::RngCore;
 
-use super::advisory;
 use super::cancel::wait_blocking;
 use super::context::{StatementContext, snapshot_name};
 use super::identity::acting_as;
 use super::sequence_calls::SequenceCall;
 use super::sequences::Position;
+use super::session_locks::advisory;
 use crate::context::FunctionRunner;
-use crate::cursor_rows::CursorRows;
+use crate::cursors::cursor_rows::CursorRows;
 
 /// The privileges of which one is needed for `nextval`, and for reading the state of a sequence.
 const DRAWING: Privileges = Privileges::USAGE.with(Privileges::UPDATE);

@@ -18,7 +18,7 @@ use rand_xoshiro::Xoroshiro128StarStar;
 
 use super::context::SharedSession;
 use super::sequence_calls::SequenceValues;
-use crate::function_cursors::FunctionCursors;
+use crate::cursors::function_cursors::FunctionCursors;
 
 /// The state that a retry rewinds. Cheap to clone.
 #[derive(Clone)]

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::routines::variable::DeclaredType;
-use pontoon_engine::cursor_keys::no_cursor;
-use pontoon_engine::cursor_rows::CursorRows;
+use pontoon_engine::cursors::cursor_keys::no_cursor;
+use pontoon_engine::cursors::cursor_rows::CursorRows;
 use pontoon_exec::unlocked::RowDemand;
 use pontoon_parse::plpgsql::tree::{
     Command, FetchCursor, Flow, OpenCursor, Slot, Target, TypeOfVariable,

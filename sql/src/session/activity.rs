@@ -13,9 +13,9 @@ use pontoon_parse::{Parsed, Statement};
 use pontoon_plan::result::TransactionStatus;
 use pontoon_types::context::backend::BackendState;
 
-use super::explain::explain_options;
 use super::replay::is_conflict;
 use super::state::Session;
+use super::utility::explain::explain_options;
 
 /// Bytes of a text that `pg_stat_activity` shows, as in PostgreSQL.
 const SHOWN_BYTES_MAX: usize = 1_023;

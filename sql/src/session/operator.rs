@@ -64,7 +64,9 @@ pub trait OperatorCommands {
 
 impl OperatorCommands for Engine {
     fn start_jobs(self: &Arc<Self>) {
-        self.run_jobs(job_kinds(), || Arc::<super::calls::Caller>::default());
+        self.run_jobs(job_kinds(), || {
+            Arc::<super::functions::calls::Caller>::default()
+        });
         tokio::spawn(pontoon_ddl::adopt_earlier_builds(Arc::downgrade(self)));
     }
 

@@ -31,7 +31,7 @@ use pontoon_types::{Datum, arrow};
 use sqlparser::ast::{Query, SetExpr};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::prepared::{Prepared, is_query_or_dml};
+use super::portals::prepared::{Prepared, is_query_or_dml};
 use super::state::{Session, StatementToRun};
 
 /// Maximum statements and savepoints logged per transaction.

@@ -9,7 +9,7 @@ use pontoon_engine::node::Engine;
 use pontoon_kv::Span;
 use pontoon_pg_catalog::{NamedSpan, name_spans};
 
-use super::calls::Caller;
+use super::functions::calls::Caller;
 use super::operator::{all_catalogs, operator_session};
 
 /// The checks and repairs of the databases in a salvaged store.

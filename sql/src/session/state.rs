@@ -2,7 +2,7 @@
 //! retries.
 //!
 //! The server runs the statements of a query string one after another ([`Session::run`]) or steps through the
-//! extended protocol ([`super::extended`]), and calls [`Session::finish`] at the end of the string or at
+//! extended protocol ([`super::portals::extended`]), and calls [`Session::finish`] at the end of the string or at
 //! Sync. After it has sent an error it calls [`Session::fail`].
 //!
 //! There are three kinds of retry. A *rerun* repeats a statement in the same transaction, after locking a row
@@ -32,9 +32,9 @@ use pontoon_engine::binding::EmbeddedBinding;
 use pontoon_engine::catalog_view::{is_ahead, valid_at};
 use pontoon_engine::context::{SharedSession, StatementContext, now_micros};
 use pontoon_engine::identity::with_usable_path;
-use pontoon_engine::lock_log::LockLog;
 use pontoon_engine::registry::Registration;
 use pontoon_engine::run::{BoundExecutable, BoundedRows, Runner};
+use pontoon_engine::session_locks::lock_log::LockLog;
 use pontoon_engine::set_config::SettingsChanged;
 use pontoon_engine::state::SessionState;
 use pontoon_engine::termination::Termination;
@@ -49,13 +49,13 @@ use pontoon_plpgsql::CallSite;
 use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, Oid};
 
-use super::calls::{Caller, Nesting};
-use super::extended::Portal;
-use super::named::NamedObjects;
-use super::prepared::Prepared;
-use super::recent::{RecentStatement, RecentStatements};
+use super::functions::calls::{Caller, Nesting};
+use super::portals::extended::Portal;
+use super::portals::named::NamedObjects;
+use super::portals::prepared::Prepared;
+use super::portals::recent::{RecentStatement, RecentStatements};
 use super::transaction::Transaction;
-use crate::session::prefetch::PipelinedStatement;
+use crate::session::portals::prefetch::PipelinedStatement;
 use crate::session::replay::is_conflict;
 
 /// Maximum restarts of a statement that has sent no results yet, and maximum runs within each restart.
@@ -783,7 +783,7 @@ impl Session {
                 .dependencies
                 .require_unchanged(&runner.txn, catalog_at);
         }
-        let outcome = super::procedure::tagged(work.statement(), outcome?);
+        let outcome = super::functions::procedure::tagged(work.statement(), outcome?);
         if !is_whole_txn && !bound.dependencies.is_write && !is_ahead(&runner.txn, catalog) {
             self.transaction()
                 .used_tables

@@ -12,8 +12,8 @@ use pontoon_catalog::desc::TableDesc;
 use pontoon_catalog::settings::modes::{is_mode_variable, transaction_mode};
 use pontoon_catalog::settings::table::VARIABLES;
 use pontoon_catalog::settings::variables::{self, join_set_values};
-use pontoon_engine::channels::ChannelChange;
 use pontoon_engine::identity::is_guarded_variable;
+use pontoon_engine::notifications::channels::ChannelChange;
 use pontoon_engine::run::ReadyRows;
 use pontoon_parse::statement::{
     DiscardWhat, Execute, Name, Prepare, SchemaChange, Set, StatementClass,
@@ -22,8 +22,8 @@ use pontoon_parse::{Parsed, Statement, normal};
 use pontoon_plan::result::{Outcome, RowsTag};
 use pontoon_types::{Datum, Oid, PgType};
 
-use super::prepared::Prepared;
-use super::recent::RecentStatements;
+use super::portals::prepared::Prepared;
+use super::portals::recent::RecentStatements;
 use super::state::{Session, StatementToRun, read_only_error};
 
 /// A text result column with no source table.
@@ -171,8 +171,8 @@ impl Session {
     pub(crate) fn utility_columns(&self, statement: &Statement) -> Option<Arc<[OutputColumn]>> {
         match statement {
             Statement::Show(name) => Some(show_columns(name)),
-            Statement::Backup(_) => Some(super::jobs::job_columns()),
-            Statement::Explain(explain) => Some(super::explain::explain_columns(explain)),
+            Statement::Backup(_) => Some(super::utility::jobs::job_columns()),
+            Statement::Explain(explain) => Some(super::utility::explain::explain_columns(explain)),
             Statement::Execute(e) => self.named.statement(&e.name)?.output.clone(),
             Statement::Fetch(f) if !f.is_move => {
                 let of_portal = || self.portals.get(&f.cursor)?.prepared.output.clone();

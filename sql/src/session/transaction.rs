@@ -15,19 +15,19 @@ use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_catalog::settings::modes::{DeclaredModes, isolation_name, on_or_off};
 use pontoon_catalog::settings::values::SavedSettings;
 use pontoon_ddl as ddl;
-use pontoon_engine::advisory;
 use pontoon_engine::cancel::await_commit;
 use pontoon_engine::catalog_view::is_ahead;
 use pontoon_engine::context::now_micros;
 use pontoon_engine::dependencies::is_harmless_change;
 use pontoon_engine::jobs::ImportJob;
+use pontoon_engine::session_locks::advisory;
 use pontoon_engine::statistics::ConflictOutcome;
 use pontoon_exec::integrity::DeferredMark;
 use pontoon_kv::{IsolationLevel, Timestamp, Txn, TxnOptions};
 use pontoon_parse::statement::TransactionModes;
 use pontoon_types::Oid;
 
-use super::calls::CallEffects;
+use super::functions::calls::CallEffects;
 use super::state::Session;
 use crate::session::replay::ReplayLog;
 

@@ -10,7 +10,7 @@ use pontoon_catalog::desc::{CatalogSnapshot, RelationKind};
 use pontoon_ddl::{RestoredDatabase, restore_databases};
 use pontoon_engine::Engine;
 use pontoon_engine::jobs::{Job, JobKind};
-use pontoon_engine::table_lock::Queueing;
+use pontoon_engine::session_locks::table_lock::Queueing;
 use pontoon_kv::{Timestamp, Txn};
 use pontoon_types::Oid;
 

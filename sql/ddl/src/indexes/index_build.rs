@@ -22,7 +22,7 @@ use pontoon_engine::dependencies::Dependencies;
 use pontoon_engine::jobs::{Job, JobClient, JobKind, NewJob, is_transient};
 use pontoon_engine::run::Runner;
 use pontoon_engine::scale::Scaled;
-use pontoon_engine::table_lock::Queueing;
+use pontoon_engine::session_locks::table_lock::Queueing;
 use pontoon_exec::write::{backfill_rows, rows_per_batch};
 use pontoon_kv::{
     IsolationLevel, Key, LockMode, LockStrength, LockWait, ScanOptions, Span, Txn, TxnOptions,

@@ -8,7 +8,7 @@ use pontoon_catalog::names;
 use pontoon_engine::Engine;
 use pontoon_engine::context::{FunctionRunner, now_micros};
 use pontoon_engine::run::Runner;
-use pontoon_engine::table_lock::Queueing;
+use pontoon_engine::session_locks::table_lock::Queueing;
 use pontoon_exec::ExecContext;
 use pontoon_kv::{IsolationLevel, TxnOptions};
 use pontoon_types::Oid;

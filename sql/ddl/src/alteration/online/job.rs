@@ -18,7 +18,7 @@ use pontoon_catalog::table::key;
 use pontoon_engine::context::SharedSession;
 use pontoon_engine::jobs::{Job, JobClient, JobKind};
 use pontoon_engine::run::Runner;
-use pontoon_engine::table_lock::{QUEUED_MS, YIELD_FOR};
+use pontoon_engine::session_locks::table_lock::{QUEUED_MS, YIELD_FOR};
 use pontoon_exec::is_rerun;
 use pontoon_kv::{LockMode, Timestamp, Txn, TxnOptions};
 use pontoon_parse::Statement;
