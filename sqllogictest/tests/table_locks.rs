@@ -3,6 +3,7 @@
 
 #![cfg(test)]
 
+use std::fmt::Display;
 use std::thread;
 
 use pontoon_sqllogictest::server::{Engine, Server, skips_without_postgres};
@@ -21,6 +22,7 @@ CREATE TABLE p (a int) PARTITION BY LIST (a);
 CREATE TABLE p1 PARTITION OF p FOR VALUES IN (1); CREATE TABLE p2 PARTITION OF p FOR VALUES IN (2)";
 
 const CHANGES: &str = "
+LOCK t IN ACCESS SHARE MODE
 LOCK t IN ROW SHARE MODE
 LOCK t IN ROW EXCLUSIVE MODE
 LOCK t IN SHARE UPDATE EXCLUSIVE MODE
@@ -476,6 +478,60 @@ fn a_deadlock_of_table_locks_ends_one_transaction() {
         let mut both = vec![own, other];
         both.sort();
         both
+    });
+}
+
+/// Returns once the session `pid` waits for a lock.
+fn await_blocked(observer: &mut Client, pid: impl Display) {
+    let is_blocked = format!("SELECT 1 WHERE cardinality(pg_blocking_pids({pid})) > 0");
+    while observer.query(&is_blocked).unwrap().rows.is_empty() {}
+}
+
+/// The third session waits only behind the second one's request, and the cycle ends when it goes first.
+#[test]
+fn a_cycle_through_a_queued_request_ends_no_transaction() {
+    compare(|[mut first, mut second, mut third]| {
+        run(&mut first, SCHEMA);
+        run(&mut first, "BEGIN; LOCK u IN ACCESS SHARE MODE");
+        run(&mut third, "BEGIN; LOCK p");
+        let pids = [second.pid(), third.pid()];
+        thread::scope(|scope| {
+            let queued = scope.spawn(|| answer(&mut second, "BEGIN; LOCK u; COMMIT"));
+            await_blocked(&mut first, pids[0]);
+            let behind = scope.spawn(|| answer(&mut third, "LOCK u IN ROW SHARE MODE; COMMIT"));
+            await_blocked(&mut first, pids[1]);
+            let own = answer(&mut first, "LOCK p IN SHARE MODE; COMMIT");
+            vec![own, queued.join().unwrap(), behind.join().unwrap()]
+        })
+    });
+}
+
+#[test]
+fn a_concurrent_detach_waits_for_the_users_of_the_table() {
+    compare(|[mut user, mut detacher, mut observer]| {
+        let uses = [
+            "TABLE p",
+            "INSERT INTO p VALUES (2)",
+            "DECLARE c CURSOR FOR TABLE p",
+            "DO 'BEGIN PERFORM FROM p; END'",
+            "TABLE t",
+        ];
+        Vec::from_iter(uses.map(|sql| {
+            run(&mut user, &format!("{SCHEMA}; INSERT INTO p VALUES (1)"));
+            run(
+                &mut user,
+                &format!("BEGIN ISOLATION LEVEL REPEATABLE READ; {sql}"),
+            );
+            let (detach, mut end) = (
+                "ALTER TABLE p DETACH PARTITION p1 CONCURRENTLY",
+                String::new(),
+            );
+            let outcome = beside(&mut detacher, detach, &mut observer, || {
+                run(&mut user, "INSERT INTO u VALUES (1)");
+                end = answer(&mut user, "COMMIT");
+            });
+            format!("{sql}: {outcome:?} {end} {}", answer(&mut user, "TABLE p"))
+        }))
     });
 }
 

@@ -40,6 +40,7 @@ impl ClusterVersion {
             Feature::BackupHistories => Self(4),
             Feature::Repairs => Self(4),
             Feature::CommitsInPieces => Self(4),
+            Feature::PassingWaiters => Self(4),
         }
     }
 
@@ -117,6 +118,8 @@ pub enum Feature {
     Repairs,
     /// A node repeats in pieces a commit that a leader has refused for the size of the versions that it replaces.
     CommitsInPieces,
+    /// A request for an object lock passes the earlier waiters, where they would otherwise deadlock.
+    PassingWaiters,
 }
 
 impl NodeRow {

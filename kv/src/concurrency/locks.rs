@@ -552,6 +552,19 @@ impl LockTable {
         self.promote(&mut rows, key);
     }
 
+    /// Grants the lock that `txn` waits for on `key`, if only earlier waiters block it.
+    pub fn pass_waiters(&self, txn: TxnId, key: &Bytes) {
+        let mut rows = self.rows.lock();
+        if let Some(row) = rows.rows.get_mut(key)
+            && let Some(position) = row.queue_position(txn)
+            && (row.queue.get(position)).is_some_and(|waiter| row.admits(txn, waiter.strength, 0))
+            && let Some(waiter) = row.queue.remove(position)
+        {
+            row.queue.push_front(waiter);
+            self.promote(&mut rows, key);
+        }
+    }
+
     /// Releases all locks and queue positions of a remote transaction.
     pub fn release_remote(&self, txn: TxnId) {
         self.release_compressed(txn);

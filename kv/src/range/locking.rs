@@ -115,6 +115,9 @@ pub enum Unlock {
     Waiter(Bytes),
     /// The part of a lock that exceeds this strength. Needs [`crate::Feature::ObjectLocks`].
     DownTo(Bytes, LockStrength),
+    /// Its place in the queue for a row, for the lock itself if no holder blocks it. Needs
+    /// [`crate::Feature::PassingWaiters`].
+    PassWaiters(Bytes),
 }
 
 impl Replica {
@@ -306,6 +309,7 @@ impl Replica {
             Unlock::All => locks.release_remote(txn),
             Unlock::Keys(keys) => locks.release(txn, keys),
             Unlock::DownTo(key, strength) => locks.weaken(txn, key, *strength),
+            Unlock::PassWaiters(key) => locks.pass_waiters(txn, key),
             Unlock::Waiter(key) => {
                 locks.leave(key, txn);
             }

@@ -120,6 +120,16 @@ fn named_locks(statement: &SchemaChange) -> Vec<NamedLock<'_>> {
     }
 }
 
+fn detaches_concurrently(alter: &AlterTable) -> bool {
+    matches!(
+        alter.actions[..],
+        [AlterAction::Relink(Relink::Detach {
+            concurrently: true,
+            ..
+        })]
+    )
+}
+
 impl Ddl {
     /// How the statement waits. With CONCURRENTLY it holds up no writer for long.
     pub(super) fn queueing(&self, statement: &SchemaChange) -> Queueing {
@@ -127,13 +137,7 @@ impl Ddl {
             SchemaChange::CreateIndex(create) => create.concurrently,
             SchemaChange::Reindex(reindex) => reindex.concurrently,
             SchemaChange::Drop(drop) => drop.concurrently,
-            SchemaChange::AlterTable(alter) => matches!(
-                alter.actions[..],
-                [AlterAction::Relink(Relink::Detach {
-                    concurrently: true,
-                    ..
-                })]
-            ),
+            SchemaChange::AlterTable(alter) => detaches_concurrently(alter),
             _ => false,
         };
         if is_concurrent {
@@ -167,6 +171,12 @@ impl Ddl {
     /// [`rerun`] if a lock is new, since the names may have another meaning by now.
     pub(super) async fn lock_named(&self, statement: &SchemaChange) -> Result<(), SqlError> {
         let (catalog, queueing, mut is_new) = (self.catalog(), self.queueing(statement), false);
+        if let SchemaChange::AlterTable(alter) = statement
+            && detaches_concurrently(alter)
+            && let Some(Securable::Relation(table)) = self.lockable(&alter.name, statement)
+        {
+            is_new = self.runner.await_users_of(&table).await?;
+        }
         for (name, mode, descends) in named_locks(statement) {
             let Some(relation) = self.lockable(name, statement) else {
                 continue;

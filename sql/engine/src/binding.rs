@@ -9,6 +9,7 @@ use pontoon_bind::routines::variable::Variables;
 use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_parse::Statement;
 
+use super::dependencies::Dependencies;
 use super::run::{BoundExecutable, Runner};
 
 struct CachedBinding {
@@ -30,6 +31,14 @@ impl BindCache {
             .lock()
             .as_ref()
             .is_some_and(|cached| cached.bound.is_long)
+    }
+
+    /// What the statement used when it was last bound.
+    pub fn dependencies(&self) -> Option<Arc<Dependencies>> {
+        let cached = self.0.lock();
+        cached
+            .as_ref()
+            .map(|cached| Arc::clone(&cached.bound.dependencies))
     }
 
     /// The cached form if it is valid, and else the result of `bind`.

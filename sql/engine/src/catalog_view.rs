@@ -91,11 +91,13 @@ impl SharedSession {
         Err(Cause::DatabaseDropped.error())
     }
 
+    #[inline]
     pub fn last_catalog_change(&self) -> Timestamp {
         self.engine.db.node().txn_context.last_catalog_change()
     }
 
     /// Whether the node knows of a change that `catalog` may lack.
+    #[inline]
     pub fn is_behind(&self, txn: &Txn, catalog: &CatalogSnapshot) -> bool {
         self.last_catalog_change() > valid_at(txn, catalog) && txn.options().as_of.is_none()
     }

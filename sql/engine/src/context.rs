@@ -134,6 +134,7 @@ impl SharedSession {
     }
 
     /// The current values of the session's settings.
+    #[inline]
     pub fn values(&self) -> Arc<SettingValues> {
         Arc::clone(self.settings().current())
     }

@@ -20,11 +20,20 @@ pub struct Dependencies {
     rows: Vec<Key>,
     /// The locks on the relations that it names, strongest first. A query that locks no rows has none.
     pub locks: Vec<(Oid, LockMode)>,
+    /// The [`readers_of`] its partitioned tables.
+    pub(crate) partitioned_readers: Vec<Oid>,
     /// It reads a table of `pg_catalog` or the like. As in PostgreSQL, no schema change conflicts with that.
     pub lists_catalog: bool,
     pub is_write: bool,
     /// The table to which it only adds rows.
     pub(crate) insert_target: Option<Oid>,
+}
+
+/// The object whose lock stands for the transactions that have used a partitioned table. Its own lock cannot, since
+/// they hold up no other schema change than a concurrent detach.
+pub(crate) fn readers_of(table: &TableDesc) -> Option<Oid> {
+    let row_type = table.is_partitioned().then(|| table.row_type())?;
+    row_type.map(|ty| ty.oid)
 }
 
 impl Dependencies {
@@ -59,6 +68,10 @@ impl Dependencies {
                 .map(|(kind, oid)| kind.key(catalog.database, *oid))
                 .collect(),
             objects,
+            partitioned_readers: tables
+                .iter()
+                .filter_map(|oid| readers_of(catalog.tables.get(oid)?))
+                .collect(),
             ..Self::default()
         }
     }

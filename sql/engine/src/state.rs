@@ -144,11 +144,13 @@ impl Drop for RunningReplay {
 }
 
 impl SharedSession {
+    #[inline]
     pub fn state(&self) -> MutexGuard<'_, SessionState> {
         self.state.lock()
     }
 
     /// The variables. The guard locks the whole state.
+    #[inline]
     pub fn settings(&self) -> MappedMutexGuard<'_, Settings> {
         MutexGuard::map(self.state(), |state| &mut state.settings)
     }

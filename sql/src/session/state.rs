@@ -691,6 +691,9 @@ impl Session {
             check_read_only(&bound.statement)?;
         }
         self.shared.used_tables.lock().add(&bound.dependencies);
+        if !is_whole_txn {
+            self.shared.note_partitions_in_use(&bound.dependencies);
+        }
         if self.excludes_writers
             && interrupts
                 .run(

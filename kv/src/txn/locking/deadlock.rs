@@ -26,7 +26,9 @@ use pontoon_raft::NodeId;
 use crate::cluster::{Blocked, Call, CallAnswer};
 use crate::concurrency::{LockInfo, Owner, WaitsFor};
 use crate::error::Error;
-use crate::requests::ListBlockers;
+use crate::keys::Key;
+use crate::range::Unlock;
+use crate::requests::{ListBlockers, ReleaseLocks};
 use crate::timestamp::Timestamp;
 use crate::txn::TxnContext;
 
@@ -35,6 +37,8 @@ const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of transactions that one deadlock search visits. It does not follow the waits of any
 /// further ones.
 const VISITED_MAX: usize = 256;
+/// The searches during which the waiters of object locks try to end a cycle without an abort.
+const PASSING_SEARCHES: u32 = 4;
 /// The delay after startup before a node removes the session locks of its earlier runs.
 const STARTUP_CLEANUP_DELAY: Duration = Duration::from_secs(30);
 /// The maximum number of locked rows listed per range.
@@ -55,15 +59,58 @@ fn detail(cycle: &[Owner]) -> String {
     detail
 }
 
+/// Fails if the first waiter of a cycle is its youngest.
+fn abort_youngest(cycle: &[Owner]) -> Result<(), Error> {
+    match cycle.split_first() {
+        Some((waiter, others)) if others.iter().all(|other| other.txn <= waiter.txn) => {
+            let detail = detail(cycle);
+            Err(Error::Deadlock { detail })
+        }
+        _ => Ok(()),
+    }
+}
+
 impl TxnContext {
     /// Searches for a wait-for cycle through a waiting local transaction.
     ///
     /// # Errors
     /// [`Error::Deadlock`] if there is one and `waiter` is its youngest transaction.
     pub(crate) async fn detect_deadlock(&self, waiter: Owner) -> Result<(), Error> {
-        let Some(first) = self.blockers_of(&waiter).await else {
+        match self.cycle_through(waiter).await {
+            Some(cycle) => abort_youngest(&cycle),
+            None => Ok(()),
+        }
+    }
+
+    /// [`Self::detect_deadlock`] for the waiter of an object lock. A cycle may run through a request that only waits
+    /// behind another. So each such waiter first tries to pass the earlier ones, and the victim leaves them time for it.
+    /// `cycles` counts the searches in a row that have found one.
+    pub(in crate::txn) async fn resolve_deadlock(
+        &self,
+        waiter: Owner,
+        key: &Key,
+        cycles: &mut u32,
+    ) -> Result<(), Error> {
+        let Some(cycle) = self.cycle_through(waiter).await else {
+            *cycles = 0;
             return Ok(());
         };
+        *cycles += 1;
+        if *cycles > PASSING_SEARCHES {
+            abort_youngest(&cycle)?;
+        }
+        let (txn, what) = (waiter.txn, Unlock::PassWaiters(key.clone()));
+        // After a failure the next search asks again.
+        if let Ok(route) = self.router.route(key) {
+            let request = ReleaseLocks { txn, what };
+            self.router.send_once(&route, request, RPC_TIMEOUT).await;
+        }
+        Ok(())
+    }
+
+    /// The waiters of a cycle, beginning with `waiter`, if it is in one.
+    async fn cycle_through(&self, waiter: Owner) -> Option<Vec<Owner>> {
+        let first = self.blockers_of(&waiter).await?;
         let mut seen = BTreeSet::from([waiter.txn]);
         // Depth-first search: the current path, and the unvisited blockers at each step.
         let mut path = vec![waiter];
@@ -76,11 +123,7 @@ impl TxnContext {
             };
             // A finished transaction's lock is already being released.
             if blocker.is_same_waiter(&waiter) && self.is_open(blocker.txn) {
-                if path.iter().all(|other| other.txn <= waiter.txn) {
-                    let detail = detail(&path);
-                    return Err(Error::Deadlock { detail });
-                }
-                return Ok(());
+                return Some(path);
             }
             if seen.len() < VISITED_MAX
                 && seen.insert(blocker.txn)
@@ -90,7 +133,7 @@ impl TxnContext {
                 unvisited.push(blocked.by);
             }
         }
-        Ok(())
+        None
     }
 
     /// The blockers of a transaction, or of another one in its session; `None` if it is not waiting

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 
+use crate::cluster::Feature;
 use crate::concurrency::{LockOutcome, LockStrength, LockWait, Owner, RUN_MIN};
 use crate::error::{ConflictReason, Error};
 use crate::fault::Fault;
@@ -419,6 +420,22 @@ impl Txn {
         })
     }
 
+    /// Fails if the wait for `key` is the victim of a deadlock.
+    async fn check_deadlock(
+        &self,
+        key: &Key,
+        policy: LockPolicy,
+        cycles: &mut u32,
+    ) -> Result<(), Error> {
+        let (txn_context, owner) = (self.txn_context(), self.inner.owner());
+        match matches!(policy.strength, LockStrength::Object(_))
+            && self.supports(Feature::PassingWaiters)
+        {
+            true => Box::pin(txn_context.resolve_deadlock(owner, key, cycles)).await,
+            false => txn_context.detect_deadlock(owner).await,
+        }
+    }
+
     /// Locks a row of a range that is led here; false when it was skipped.
     async fn lock_local(
         &self,
@@ -447,7 +464,7 @@ impl Txn {
         deadline.reset();
         let _waiting = txn_context.waits.begin(owner, key.clone());
         let until = policy.until(txn_context.runtime.monotonic());
-        let mut timer = self.time_wait(key, policy.strength);
+        let (mut timer, mut cycles) = (self.time_wait(key, policy.strength), 0);
         loop {
             let left = until.map(|until| until.saturating_sub(txn_context.runtime.monotonic()));
             let step = left.map_or(POLL_INTERVAL, |left| left.min(POLL_INTERVAL));
@@ -470,7 +487,7 @@ impl Txn {
                 // The range may have been merged into another, whose leader now manages the locks.
                 None if !replica.state().contains(key) => return Err(Refusal::NotServed),
                 None => {
-                    txn_context.detect_deadlock(owner).await?;
+                    self.check_deadlock(key, policy, &mut cycles).await?;
                     self.note_waiting(&mut timer).await;
                 }
             }
@@ -500,7 +517,7 @@ impl Txn {
             key: None,
         };
         let mut until = None;
-        let (mut waiting, mut timer) = (None, None);
+        let (mut waiting, mut timer, mut cycles) = (None, None, 0);
         while let Some(next) = left.first() {
             if queue_entry.key.as_ref() != Some(next) {
                 until = policy.until(txn_context.runtime.monotonic());
@@ -541,7 +558,7 @@ impl Txn {
                 return Err(Error::LockNotAvailable.into());
             }
             waiting.get_or_insert_with(|| txn_context.waits.begin(owner, next.clone()));
-            txn_context.detect_deadlock(owner).await?;
+            self.check_deadlock(next, policy, &mut cycles).await?;
             if let Some(timer) = &mut timer {
                 self.note_waiting(timer).await;
             }

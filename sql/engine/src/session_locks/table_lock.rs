@@ -12,7 +12,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_catalog::advisory::decode_key;
-use pontoon_catalog::desc::{CatalogSnapshot, SequenceDesc};
+use pontoon_catalog::desc::{CatalogSnapshot, SequenceDesc, TableDesc};
 use pontoon_catalog::locks::LockSet;
 use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_exec::peers::{ContendedTablesRequest, SchemaNotice};
@@ -26,6 +26,7 @@ use tokio::time::sleep;
 
 use crate::cancel::wait_blocking;
 use crate::context::{SharedSession, StatementContext};
+use crate::dependencies::{Dependencies, readers_of};
 use crate::node::Engine;
 use crate::run::Runner;
 
@@ -164,6 +165,13 @@ impl SharedSession {
         outcome
     }
 
+    /// Has a concurrent detach wait for the transaction, unless that has begun to wait already.
+    pub fn note_partitions_in_use(&self, used: &Dependencies) {
+        for readers in &used.partitioned_readers {
+            self.note_locks(&[(*readers, LockMode::AccessShare)]);
+        }
+    }
+
     /// Obtains weak locks of which some are contended, and then learns of the previous holders' schema changes.
     pub async fn wait_for_locks(
         &self,
@@ -264,6 +272,19 @@ impl Runner {
             };
         }
         Ok(!by_mode.is_empty())
+    }
+
+    /// Waits for the transactions that have used a partitioned table. Returns whether it has looked for them only now.
+    pub async fn await_users_of(&self, table: &TableDesc) -> Result<bool, SqlError> {
+        let (locks, mode) = (&self.shared.locks, LockMode::AccessExclusive);
+        let Some(readers) = readers_of(table).filter(|oid| !locks.covers(&locks.key(*oid), mode))
+        else {
+            return Ok(false);
+        };
+        self.shared.mark_contended(vec![readers]).boxed().await?;
+        let keys = [locks.key(readers)];
+        locks.take(&keys, mode, self.lock_wait()).boxed().await?;
+        Ok(true)
     }
 
     async fn lock_yielding(&self, keys: &[Key], mode: LockMode) -> Result<bool, SqlError> {

@@ -218,12 +218,7 @@ impl TransactionLocks {
             Err(pontoon_kv::Error::LockNotAvailable) if wait != LockWait::NoWait => {}
             other => return Ok(other.map(|()| false)?),
         }
-        let mut locked = taken.lock(keys, mode, wait).await;
-        // A cycle through a writer that only waits behind this request ends when the request queues again.
-        if mode.excludes_writers() && matches!(locked, Err(pontoon_kv::Error::Deadlock { .. })) {
-            locked = taken.lock(keys, mode, wait).await;
-        }
-        Ok(locked.map(|()| true)?)
+        Ok(taken.lock(keys, mode, wait).await.map(|()| true)?)
     }
 
     /// Takes the noted lock on a table that has become contended. It runs beside the session.

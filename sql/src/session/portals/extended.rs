@@ -178,6 +178,11 @@ impl Session {
             &runner,
             &catalog,
         )?;
+        if self.in_block()
+            && let Some(used) = prepared.dependencies()
+        {
+            self.shared.note_partitions_in_use(&used);
+        }
         if !(prepared.is_long() && scheduling::is_on_session_thread()) {
             return Ok(prepared);
         }

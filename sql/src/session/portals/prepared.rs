@@ -9,6 +9,7 @@ use pontoon_bind::tree::OutputColumn;
 use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_engine::binding::BindCache;
 use pontoon_engine::context::now_micros;
+use pontoon_engine::dependencies::Dependencies;
 use pontoon_engine::run::{BoundExecutable, Runner, output_of};
 use pontoon_parse::statement::StatementClass;
 use pontoon_parse::{Parsed, Statement};
@@ -134,6 +135,11 @@ impl Prepared {
             .enumerate()
             .map(|(at, base)| *declared(at).unwrap_or(base))
             .collect()
+    }
+
+    /// What it used when it was last bound.
+    pub(crate) fn dependencies(&self) -> Option<Arc<Dependencies>> {
+        self.cache.dependencies()
     }
 
     /// Whether it contains a potentially slow function call.

@@ -1,8 +1,8 @@
 //! LOCK TABLE.
 //!
-//! ACCESS SHARE takes no lock, since a reader keeps its snapshot through any schema change. The modes above ROW
-//! EXCLUSIVE also take an advisory lock on the table: clients use them to exclude each other, and only an advisory lock
-//! outlasts the death of a leader.
+//! In a read-only transaction, such as that of a dump, ACCESS SHARE takes no lock: a reader keeps its snapshot through
+//! any schema change. The modes above ROW EXCLUSIVE also take an advisory lock on the table: clients use them to
+//! exclude each other, and only an advisory lock outlasts the death of a leader.
 
 use std::sync::Arc;
 
@@ -121,9 +121,12 @@ impl Session {
         self.require_block("LOCK TABLE")?;
         let interrupts = self.interrupts();
         for name in &lock.tables {
-            match lock.mode {
-                LockMode::AccessShare => self.keep_columns(name).boxed().await?,
-                _ => interrupts.run(self.lock_table(name, lock).boxed()).await?,
+            let is_weakest = lock.mode == LockMode::AccessShare;
+            if !is_weakest || !self.is_read_only() {
+                interrupts.run(self.lock_table(name, lock).boxed()).await?;
+            }
+            if is_weakest {
+                self.keep_columns(name).boxed().await?;
             }
         }
         done("LOCK TABLE")
