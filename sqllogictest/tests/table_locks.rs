@@ -535,6 +535,43 @@ fn a_concurrent_detach_waits_for_the_users_of_the_table() {
     });
 }
 
+#[test]
+fn a_concurrent_detach_that_must_fail_does_not_wait() {
+    compare(|[mut user, mut detacher, mut observer]| {
+        run(
+            &mut user,
+            &format!(
+                "{SCHEMA}; ALTER TABLE p ADD PRIMARY KEY (a); ALTER TABLE u ADD FOREIGN KEY (a) REFERENCES p;
+                 INSERT INTO p VALUES (1); INSERT INTO u VALUES (1)"
+            ),
+        );
+        Vec::from_iter(["p1", "t", "missing"].map(|partition| {
+            run(&mut user, "BEGIN; TABLE p");
+            let detach = format!("ALTER TABLE p DETACH PARTITION {partition} CONCURRENTLY");
+            format!(
+                "{:?}",
+                beside(&mut detacher, &detach, &mut observer, || run(
+                    &mut user, "COMMIT"
+                ))
+            )
+        }))
+    });
+}
+
+#[test]
+fn the_second_of_two_upgrades_of_a_table_lock_fails() {
+    compare(|[mut older, mut younger, mut observer]| {
+        run(&mut older, SCHEMA);
+        run(&mut older, "BEGIN; LOCK u IN SHARE MODE");
+        run(&mut younger, "BEGIN; LOCK u IN SHARE MODE");
+        let mut second = String::new();
+        let (_, first) = beside(&mut younger, "LOCK u", &mut observer, || {
+            second = answer(&mut older, "LOCK u")
+        });
+        vec![first, second]
+    });
+}
+
 /// PostgreSQL fails with a duplicate key in its catalog here, or commits a reference to a missing object.
 #[test]
 fn concurrent_changes_leave_no_name_twice_and_no_missing_object() {

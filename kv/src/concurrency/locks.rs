@@ -15,6 +15,7 @@
 //! in a leadership transfer or a split ([`MovedLocks`]).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -73,6 +74,21 @@ pub fn blocking_sessions(locks: &[LockInfo], session: i32) -> Vec<i32> {
         found.extend(owners.map(|owner| owner.session));
     }
     found.into_iter().collect()
+}
+
+/// The error of a wait-for cycle, in PostgreSQL's words: each process waits for the next one's transaction.
+pub(crate) fn deadlock(cycle: &[Owner]) -> Error {
+    let mut detail = String::new();
+    let next = cycle.iter().skip(1).chain(cycle.first());
+    for (waiter, blocker) in cycle.iter().zip(next) {
+        let line = if detail.is_empty() { "" } else { "\n" };
+        let _ = write!(
+            detail,
+            "{line}Process {} waits for ShareLock on transaction {}; blocked by process {}.",
+            waiter.session, blocker.txn.0, blocker.session
+        );
+    }
+    Error::Deadlock { detail }
 }
 
 /// The result of a lock request.
@@ -232,6 +248,15 @@ impl Row {
         held.map(|(_, strength)| *strength)
     }
 
+    /// A holder that waits for the lock of `txn`, and blocks its upgrade to `strength`.
+    fn rival_upgrader(&self, txn: TxnId, strength: LockStrength) -> Option<Owner> {
+        let held = self.held_by(txn)?;
+        blocking(self.waiting(usize::MAX), txn, held).find(|rival| {
+            self.held_by(rival.txn)
+                .is_some_and(|its| its.conflicts_with(strength))
+        })
+    }
+
     fn queue_position(&self, txn: TxnId) -> Option<usize> {
         self.queue.iter().position(|waiter| waiter.owner.txn == txn)
     }
@@ -361,6 +386,12 @@ impl LockTable {
         }
         if !queue {
             return Err(Error::LockNotAvailable);
+        }
+        if position.is_none()
+            && matches!(strength, LockStrength::Object(_))
+            && let Some(rival) = row.rival_upgrader(txn, strength)
+        {
+            return Err(deadlock(&[owner, rival]));
         }
         let (wake, granted) = oneshot::channel();
         match row.queue.get_mut(ahead).filter(|_| position.is_some()) {

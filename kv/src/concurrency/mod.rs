@@ -22,6 +22,7 @@ mod waits;
 
 pub(crate) use compressed::RUN_MIN;
 pub use latches::{LatchGuard, LatchRequest, Latches, ReadSpan};
+pub(crate) use locks::deadlock;
 pub use locks::{
     LockInfo, LockOutcome, LockTable, LockTicket, LockWait, MovedLocks, Owner, blocking_sessions,
 };

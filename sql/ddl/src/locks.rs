@@ -171,11 +171,13 @@ impl Ddl {
     /// [`rerun`] if a lock is new, since the names may have another meaning by now.
     pub(super) async fn lock_named(&self, statement: &SchemaChange) -> Result<(), SqlError> {
         let (catalog, queueing, mut is_new) = (self.catalog(), self.queueing(statement), false);
+        // Its first run only checks, and then waits for the table's readers, who may yet write.
         if let SchemaChange::AlterTable(alter) = statement
             && detaches_concurrently(alter)
             && let Some(Securable::Relation(table)) = self.lockable(&alter.name, statement)
+            && self.runner.unawaited_readers(&table).is_some()
         {
-            is_new = self.runner.await_users_of(&table).await?;
+            return Ok(());
         }
         for (name, mode, descends) in named_locks(statement) {
             let Some(relation) = self.lockable(name, statement) else {

@@ -15,7 +15,6 @@
 //! in flight. The victim is the youngest waiter in the cycle, so all detectors choose the same one.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -24,7 +23,7 @@ use futures::future::BoxFuture;
 use pontoon_raft::NodeId;
 
 use crate::cluster::{Blocked, Call, CallAnswer};
-use crate::concurrency::{LockInfo, Owner, WaitsFor};
+use crate::concurrency::{LockInfo, Owner, WaitsFor, deadlock};
 use crate::error::Error;
 use crate::keys::Key;
 use crate::range::Unlock;
@@ -44,27 +43,11 @@ const STARTUP_CLEANUP_DELAY: Duration = Duration::from_secs(30);
 /// The maximum number of locked rows listed per range.
 const SHOWN_MAX: usize = 1_000;
 
-/// Formats a wait-for cycle as PostgreSQL does: each process waits for the next one's transaction.
-fn detail(cycle: &[Owner]) -> String {
-    let mut detail = String::new();
-    let next = cycle.iter().skip(1).chain(cycle.first());
-    for (waiter, blocker) in cycle.iter().zip(next) {
-        let line = if detail.is_empty() { "" } else { "\n" };
-        let _ = write!(
-            detail,
-            "{line}Process {} waits for ShareLock on transaction {}; blocked by process {}.",
-            waiter.session, blocker.txn.0, blocker.session
-        );
-    }
-    detail
-}
-
 /// Fails if the first waiter of a cycle is its youngest.
 fn abort_youngest(cycle: &[Owner]) -> Result<(), Error> {
     match cycle.split_first() {
         Some((waiter, others)) if others.iter().all(|other| other.txn <= waiter.txn) => {
-            let detail = detail(cycle);
-            Err(Error::Deadlock { detail })
+            Err(deadlock(cycle))
         }
         _ => Ok(()),
     }

@@ -341,9 +341,14 @@ impl Ddl {
         let mut child = Arc::unwrap_or_clone(self.table_now(old.oid)?);
         (child.inheritance.bound, child.inheritance.attached) = (None, Vec::new());
         self.unlink(child, parent.oid)?;
+        let readers = (self.runner.unawaited_readers(parent)).filter(|_| concurrently);
         let references = self.catalog().references_to_rows(parent);
         for (table, key) in Vec::from_iter(references.map(|(table, key)| (table.oid, key.clone())))
         {
+            // A lock on the referencing table would hold up the readers that are yet to be awaited.
+            if readers.is_some() && self.holds_at_snapshot(table, &key).await? {
+                continue;
+            }
             let message = format!(
                 "removing partition \"{}\" violates foreign key constraint \"{}\"",
                 old.name, key.name
@@ -364,6 +369,10 @@ impl Ddl {
                     }
                     error
                 })?;
+        }
+        if let Some(readers) = readers {
+            self.runner.await_readers(readers).await?;
+            return Err(exec::rerun());
         }
         Ok(())
     }

@@ -243,6 +243,22 @@ impl Ddl {
         self.write_foreign_key(table, key, false).await
     }
 
+    /// Whether the rows of the snapshot satisfy a foreign key. It takes no lock, so later rows may not.
+    pub(crate) async fn holds_at_snapshot(
+        &mut self,
+        table: Oid,
+        key: &ForeignKeyDesc,
+    ) -> Result<bool, SqlError> {
+        let mut cx = self
+            .runner
+            .context(&self.change.snapshot_so_far(), Arc::from([]));
+        cx.txn = cx.txn.unvalidated();
+        match validate_rows(table, key, &cx).await {
+            Err(error) if error.state == SqlState::FOREIGN_KEY_VIOLATION => Ok(false),
+            other => other.map(|()| true),
+        }
+    }
+
     /// [`Self::put_foreign_key`] that reads no row if the key `is_proven`: it has held, and its values are the same.
     async fn write_foreign_key(
         &mut self,

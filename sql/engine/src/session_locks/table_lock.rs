@@ -274,17 +274,19 @@ impl Runner {
         Ok(!by_mode.is_empty())
     }
 
-    /// Waits for the transactions that have used a partitioned table. Returns whether it has looked for them only now.
-    pub async fn await_users_of(&self, table: &TableDesc) -> Result<bool, SqlError> {
-        let (locks, mode) = (&self.shared.locks, LockMode::AccessExclusive);
-        let Some(readers) = readers_of(table).filter(|oid| !locks.covers(&locks.key(*oid), mode))
-        else {
-            return Ok(false);
-        };
+    /// The [`readers_of`] a partitioned table, unless the transaction has waited for them.
+    pub fn unawaited_readers(&self, table: &TableDesc) -> Option<Oid> {
+        let locks = &self.shared.locks;
+        readers_of(table).filter(|oid| !locks.covers(&locks.key(*oid), LockMode::AccessExclusive))
+    }
+
+    /// Waits for the transactions that have used a partitioned table.
+    pub async fn await_readers(&self, readers: Oid) -> Result<(), SqlError> {
         self.shared.mark_contended(vec![readers]).boxed().await?;
+        let (locks, mode) = (&self.shared.locks, LockMode::AccessExclusive);
         let keys = [locks.key(readers)];
         locks.take(&keys, mode, self.lock_wait()).boxed().await?;
-        Ok(true)
+        Ok(())
     }
 
     async fn lock_yielding(&self, keys: &[Key], mode: LockMode) -> Result<bool, SqlError> {
