@@ -68,6 +68,8 @@ pub enum Meaning {
     Xmin,
     /// A row's `ctid`.
     Ctid,
+    /// A `tid` as the bound of a range. A row's `ctid` stays as it is.
+    CtidBound,
     /// Calls the function whose OID is its first argument, with the elements of its last.
     Spread,
 }
@@ -161,6 +163,7 @@ fn meaning_of(row: &FunctionRow, operator: Option<&str>) -> Meaning {
         (_, "current_user" | "session_user") => Meaning::RoleKeyword,
         (_, "pontoon_xmin") => Meaning::Xmin,
         (_, "pontoon_ctid") => Meaning::Ctid,
+        (_, "pontoon_ctid_bound") => Meaning::CtidBound,
         (_, "pontoon_spread" | "pontoon_spread_immutable") => Meaning::Spread,
         (_, name) if name.contains("populate_record") => Meaning::PopulateRecord,
         _ => Meaning::Other,
@@ -186,8 +189,8 @@ fn effect_of(name: &str, volatility: Volatility) -> Effect {
         (_, Volatility::Volatile) if CHANGING.iter().any(|start| name.starts_with(start)) => {
             Effect::Changes
         }
-        (_, Volatility::Volatile) | ("current_setting", _) => Effect::Observes,
-        _ => Effect::None,
+        (_, Volatility::Volatile | Volatility::Stable) => Effect::Observes,
+        (_, Volatility::Immutable) => Effect::None,
     }
 }
 

@@ -55,7 +55,8 @@ pub(crate) fn check_age(function: &Function, args: &[Expr]) -> Result<(), SqlErr
     }
 }
 
-/// Makes the highest page of PostgreSQL cover all longer keys, if one operand of `<` or the like is a row's `ctid`.
+/// Makes the highest page of PostgreSQL cover all longer keys, if one operand of `<` or the like may be a row's
+/// `ctid`. A column of a subquery may.
 pub(crate) fn widen_ctid_bound(operands: &mut [Expr]) -> Result<(), SqlError> {
     fn is_ctid(expr: &Expr) -> bool {
         match expr {
@@ -64,7 +65,10 @@ pub(crate) fn widen_ctid_bound(operands: &mut [Expr]) -> Result<(), SqlError> {
             _ => false,
         }
     }
-    if operands.iter().any(is_ctid) {
+    if !operands
+        .iter()
+        .all(|operand| matches!(operand, Expr::Const(..)))
+    {
         for bound in operands.iter_mut().filter(|operand| !is_ctid(operand)) {
             *bound = call("pontoon_ctid_bound", vec![bound.clone()], None)?;
         }

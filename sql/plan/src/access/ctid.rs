@@ -23,6 +23,9 @@ use crate::planner::Planner;
 
 fn is_ctid_of(primary: &OrderedIndex, expr: &Expr) -> bool {
     match expr {
+        Expr::Call { function, args, .. } if function.meaning() == Meaning::CtidBound => {
+            args.iter().all(|arg| is_ctid_of(primary, arg))
+        }
         Expr::Call { function, args, .. } if function.meaning() == Meaning::Ctid => {
             matches!(args.as_slice(), [Expr::Row(columns, _)]
                 if columns.len() == primary.keys().len()

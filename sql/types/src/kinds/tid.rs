@@ -2,7 +2,8 @@
 //!
 //! In PostgreSQL the pair is a row's place on disk. Here a row is identified by its key in the store, so the
 //! block is that key read as a number, and the offset is its length in bytes. The block may therefore exceed
-//! PostgreSQL's 32 bits. A `bigint` below 2^47 is spread over block and offset instead, so that clients can decode it.
+//! PostgreSQL's 32 bits. A `bigint` up to about 2^46 is spread over block and offset instead, so that clients can decode
+//! it. No offset reaches 2^15, since DuckDB takes it for signed.
 //! Other long blocks reach a driver as an [alias](super::tid_alias).
 //! A value is stored in a form that sorts by block, then offset:
 //!
@@ -10,7 +11,7 @@
 //! bytes of the block (2) ‖ block, big endian, without leading zeros ‖ offset (2)
 //! ```
 
-use std::sync::LazyLock;
+use std::ops::RangeInclusive;
 
 use num_bigint::BigUint;
 use pontoon_base::error::{SqlError, SqlState};
@@ -94,14 +95,18 @@ pub fn for_driver(value: &Datum) -> Datum {
 const BIGINT_ZERO: u64 = 1 << 63;
 
 /// Marks the offset of the short form, whose other bits are the lowest of the number.
-const SHORT: u16 = 1 << 15;
+const SHORT: u16 = 1 << 14;
+/// The last key with the short form. The highest block is left to the bounds of ranges.
+const SHORT_LAST: u64 = BIGINT_ZERO + u32::MAX as u64 * SHORT as u64 - 1;
 
 /// The `ctid` of the row with a key; `None` if that is too long.
 pub fn of_key(key: &[u8]) -> Option<Datum> {
     let number = key
         .try_into()
         .ok()
-        .and_then(|bytes| u64::from_be_bytes(bytes).checked_sub(BIGINT_ZERO));
+        .map(u64::from_be_bytes)
+        .filter(|own| *own <= SHORT_LAST)
+        .and_then(|own| own.checked_sub(BIGINT_ZERO));
     let (block, low) = number
         .map(|own| {
             (
@@ -117,14 +122,13 @@ pub fn of_key(key: &[u8]) -> Option<Datum> {
 }
 
 /// A stored value as the bound of a range of `ctid`. Tools end their last range at the highest block of PostgreSQL,
-/// so that becomes a value above all keys.
+/// so that becomes a block above all keys.
 pub fn as_bound(bytes: &[u8]) -> Option<Datum> {
-    static ABOVE_ALL_KEYS: LazyLock<Option<Datum>> =
-        LazyLock::new(|| tid(&vec![u8::MAX; u16::MAX.into()], u16::MAX));
+    /// In that block these offsets are the lengths of keys.
+    const OF_KEYS: RangeInclusive<u16> = 4..=255;
     let (block, offset) = decode(bytes)?;
-    // The other offsets of that block are those of keys.
-    match block == [u8::MAX; BLOCK_BYTES_MIN] && matches!(offset, 0 | 1 | u16::MAX) {
-        true => ABOVE_ALL_KEYS.clone(),
+    match block == [u8::MAX; BLOCK_BYTES_MIN] && !OF_KEYS.contains(&offset) {
+        true => tid(&vec![u8::MAX; u16::MAX.into()], offset),
         false => tid(block, offset),
     }
 }
@@ -133,7 +137,7 @@ pub fn as_bound(bytes: &[u8]) -> Option<Datum> {
 pub fn key_of(bytes: &[u8]) -> Option<Vec<u8>> {
     let (block, offset) = decode(bytes)?;
     Some(match padded(block, BLOCK_BYTES_MIN).try_into() {
-        Ok(block) if offset >= SHORT => {
+        Ok(block) if (SHORT..2 * SHORT).contains(&offset) => {
             let number =
                 u64::from(u32::from_be_bytes(block)) * u64::from(SHORT) + u64::from(offset - SHORT);
             (BIGINT_ZERO + number).to_be_bytes().into()
@@ -163,7 +167,6 @@ fn key_length(types: &[Oid]) -> (usize, bool) {
 /// Ranges that hold each key with columns of `types` whose `ctid` lies between two stored values. A range is its
 /// first key, and the bytes that its last keys begin with. Ranges may overlap and hold other keys too.
 pub fn key_ranges(low: Option<&[u8]>, high: Option<&[u8]>, types: &[Oid]) -> Vec<[Vec<u8>; 2]> {
-    const SHORT_LAST: u64 = BIGINT_ZERO + (1 << 32) * SHORT as u64 - 1;
     let (length, is_fixed) = key_length(types);
     let low = low.and_then(decode).map_or(&[][..], |(block, _)| block);
     let high = high.and_then(decode).map(|(block, _)| block);
@@ -209,15 +212,18 @@ fn padded(number: &[u8], length: usize) -> Vec<u8> {
     bytes
 }
 
+/// As PostgreSQL does, it skips what surrounds the pair, and takes a negative block for one of 32 bits.
 fn parse(text: &str) -> Option<Datum> {
-    let pair = text.trim().strip_prefix('(')?.strip_suffix(')')?;
+    let (pair, _) = text.split_once('(')?.1.split_once(')')?;
     let (block, offset) = pair.split_once(',')?;
-    let block = block.trim_start();
+    let (block, offset) = (block.trim_start(), offset.trim_start().parse().ok()?);
     if block.len() > BLOCK_DIGITS_MAX || block.contains('_') {
         return None;
     }
-    let block: BigUint = block.parse().ok()?;
-    tid(&block.to_bytes_be(), offset.trim_start().parse().ok()?)
+    match block.starts_with('-') {
+        true => tid(&block.parse::<i32>().ok()?.to_be_bytes(), offset),
+        false => tid(&block.parse::<BigUint>().ok()?.to_bytes_be(), offset),
+    }
 }
 
 #[cfg(test)]
@@ -238,7 +244,7 @@ mod tests {
         let int8 = prop_oneof![
             any::<i64>(),
             -9..99_999_i64,
-            (1_i64 << 47) - 2..(1 << 47) + 2
+            (1_i64 << 46) - 16_390..(1 << 46) + 2
         ];
         prop_oneof![
             any::<bool>().prop_map(|v| (Oid::BOOL, Datum::Bool(v))),
@@ -264,6 +270,9 @@ mod tests {
                 sort_key::append(value, *ty, &mut key);
             }
             let own = stored(of_key(&key));
+            prop_assert_eq!(&key_of(&own), &Some(key.clone()));
+            prop_assert_eq!(&stored(as_bound(&own)), &own);
+            prop_assert!(i16::try_from(decode(&own).unwrap().1).is_ok());
             let others = Vec::from_iter(blocks.iter().map(|block| stored(tid(block, 0))));
             let bounds = |is_low: bool| {
                 let others = others.iter().filter(|other| (**other <= own) == is_low);

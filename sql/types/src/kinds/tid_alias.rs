@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use pontoon_base::error::{SqlError, SqlState};
 
 /// The offsets of aliases. In a row's own `ctid` they are the length of a key, whose block would have more bits.
-const OFFSETS: Range<u16> = 0x5000..0x7000;
+const OFFSETS: Range<u16> = 0x2000..0x4000;
 /// The least block of an alias, far above the pages that clients choose as bounds.
 const BLOCK_MIN: u32 = 1 << 31;
 /// The bytes of values after which the older half of the aliases is forgotten.
