@@ -102,6 +102,24 @@ pub fn for_copied_rows(table: &TableDesc, changed: &[usize]) -> Arc<TableDesc> {
     Arc::new(table)
 }
 
+/// `table` without the checks that name no `changed` column. Its rows satisfy those already, and the role that
+/// alters the table must not run the owner's code for nothing.
+pub(super) fn with_affected_checks(
+    table: Arc<TableDesc>,
+    changed: &[usize],
+    cx: &ExecContext,
+) -> Result<Arc<TableDesc>, SqlError> {
+    let (mut table, stored) = (Arc::unwrap_or_clone(table), cx.for_stored_expressions());
+    let columns = table_columns(&table.columns);
+    for check in std::mem::take(&mut table.checks) {
+        let used = bind_stored_expression(&stored, &check.expr, &columns)?.columns();
+        if used.iter().any(|id| changed.contains(&(id.0 as usize))) {
+            table.checks.push(check);
+        }
+    }
+    Ok(Arc::new(table))
+}
+
 /// `table` over a copy of its rows.
 pub(super) fn with_storage(mut table: TableDesc, storage: u32) -> TableDesc {
     table.storage = storage;
@@ -177,9 +195,12 @@ impl Ddl {
         );
         let (mut source, columns) = self.runner.stream(before, &sql).await?;
         let changed = Vec::from_iter(sources.keys().copied());
-        let new = for_copied_rows(&*self.change.put_table(new)?, &changed);
+        let mut new = for_copied_rows(&*self.change.put_table(new)?, &changed);
         let after = self.change.snapshot_so_far();
         let context = self.runner.context(&after, Arc::from([]));
+        if convert.is_none() {
+            new = with_affected_checks(new, &changed, &context)?;
+        }
         let completion = RowCompletion::new(&new, sources, &context)?;
         while let Some(batch) = source.next().await? {
             let mut rows = rows_of(batch, &columns);

@@ -15,7 +15,9 @@ use pontoon_plan::eval::eval;
 use pontoon_types::{Datum, typmod};
 
 use super::plan::{RewritePlan, TableRewrite};
-use crate::alteration::rewrite::{as_stored_row, for_copied_rows, with_storage};
+use crate::alteration::rewrite::{
+    as_stored_row, for_copied_rows, with_affected_checks, with_storage,
+};
 
 /// A transaction copies about this many bytes of rows.
 const COPIED_BYTES: Scaled<usize> = Scaled::new(8 << 20, 2 << 10);
@@ -26,6 +28,8 @@ const BATCH_ROWS: Scaled<usize> = Scaled::new(2_048, 32);
 pub(super) struct TableCopy<'a> {
     rewrite: &'a TableRewrite,
     pub(super) staged: Arc<TableDesc>,
+    /// The positions of the columns that get new values.
+    changed: Vec<usize>,
     /// The catalog with `staged`.
     catalog: Arc<CatalogSnapshot>,
 }
@@ -43,6 +47,7 @@ impl<'a> TableCopy<'a> {
         Self {
             rewrite,
             staged,
+            changed,
             catalog: Arc::new(catalog),
         }
     }
@@ -98,7 +103,10 @@ impl<'a> TableCopy<'a> {
     ) -> Result<(), SqlError> {
         let as_owner = cx.acting_as(table.owner);
         let inserting = async {
-            let rules = RowRules::of(&self.staged, cx)?;
+            let rules = RowRules::of(
+                &with_affected_checks(Arc::clone(&self.staged), &self.changed, cx)?,
+                cx,
+            )?;
             for row in &rows {
                 rules.check(None, row, cx)?;
             }
