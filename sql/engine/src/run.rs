@@ -332,7 +332,7 @@ pub struct BoundExecutable {
     /// It calls a potentially slow function, and so runs on the thread pool for long statements.
     pub is_long: bool,
     pub calls: FunctionCalls,
-    /// It names a volatile function. For `calls`, a trigger counts as one too.
+    /// It names a volatile function, or writes row by row for the order of its calls. For `calls`, a trigger counts as one too.
     pub has_volatile_calls: bool,
     /// For each output of CALL, the parameter that is its argument, if one is.
     pub call_outputs: Vec<Option<usize>>,
@@ -346,18 +346,22 @@ impl BoundExecutable {
         let (uses, cx) = (binder.uses(), binder.context());
         let mut executable = Executable::new(bound);
         executable.has_triggers = uses.has_triggers();
+        let calls = match pontoon_plan::are_writes_ordered(&executable.statement) {
+            true => FunctionCalls::Volatile,
+            false => uses.function_calls(),
+        };
         executable.constant_error = executable
             .statement
             .source_mut()
             .and_then(|source| pontoon_bind::constant_error(source, cx.eval));
         Ok(Self {
-            is_long: uses.has_long_call(),
+            is_long: uses.has_long_call() || calls != uses.function_calls(),
             calls: if uses.has_triggers() {
                 FunctionCalls::Volatile
             } else {
-                uses.function_calls()
+                calls
             },
-            has_volatile_calls: uses.function_calls() == FunctionCalls::Volatile,
+            has_volatile_calls: calls == FunctionCalls::Volatile,
             call_outputs: uses.call_outputs().to_vec(),
             params: binder.parameter_types()?,
             policy_scope: binder.policy_scope(),

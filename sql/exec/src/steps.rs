@@ -18,7 +18,7 @@ use pontoon_base::{memory_limit, scheduling};
 use pontoon_bind::MERGE;
 use pontoon_bind::analysis::walk::every_rel_mut;
 use pontoon_bind::tree::{BoundStatement, Expr, Rel};
-use pontoon_bind::writes::steps::{BoundSteps, Step};
+use pontoon_bind::writes::steps::{BoundSteps, MergedRows, Step};
 use pontoon_catalog::desc::TableDesc;
 use pontoon_kv::Key;
 
@@ -149,6 +149,11 @@ fn is_action(step: &Step) -> bool {
     step.cte.is_none() && step.statement.target_table().is_some()
 }
 
+/// Whether a step of MERGE chooses the clause of one joined row after the other.
+fn numbers_each_row(step: &Step, rows: MergedRows) -> bool {
+    rows.joined.is_some() && step.cte == Some(rows.numbered)
+}
+
 /// Leaves the row changes of each step in `changes`, in the order in which they are to be checked.
 async fn run_each(
     steps: &BoundSteps,
@@ -177,10 +182,11 @@ async fn run_each(
                 .filter(|_| cx.triggers.is_some()),
             ..cx.clone()
         };
-        if let Some(rows) = steps
-            .merged_rows
-            .filter(|_| is_merge_action && cx.triggers.is_some())
-        {
+        let by_row = steps.merged_rows.filter(|_| cx.triggers.is_some());
+        if by_row.is_some_and(|rows| numbers_each_row(step, rows)) {
+            continue;
+        }
+        if let Some(rows) = by_row.filter(|_| is_merge_action) {
             if !std::mem::replace(&mut is_merged, true) {
                 for_client.count = Box::pin(merge_row_by_row(steps, (&state, rows), &cx)).await?;
             }
@@ -218,7 +224,7 @@ async fn run_each(
 /// return take the place of the joined ones, each after its joined row. Returns the number of the other rows.
 async fn merge_row_by_row(
     steps: &BoundSteps,
-    (state, cte): (&StepState, u32),
+    (state, rows): (&StepState, MergedRows),
     cx: &ExecContext,
 ) -> Result<usize, SqlError> {
     let actions = steps.steps.iter().filter(|step| is_action(step));
@@ -235,11 +241,17 @@ async fn merge_row_by_row(
         triggers.begin(table, *event, &assigned, cx)?;
     }
     let mut returned_rows = Vec::new();
-    for row in state.result(cte).unwrap_or_default().iter() {
-        state
-            .results
-            .lock()
-            .insert(cte, Arc::new(vec![row.clone()]));
+    let set = |cte, rows| state.results.lock().insert(cte, Arc::new(rows));
+    let numbering = steps.steps.iter().find(|step| numbers_each_row(step, rows));
+    let numbering = numbering.map(|step| Executable::of_step(step.statement.clone()));
+    let input = rows.joined.unwrap_or(rows.numbered);
+    for row in state.result(input).unwrap_or_default().iter() {
+        let mut row = row.clone();
+        set(input, vec![row.clone()]);
+        if let Some(numbering) = &numbering {
+            row = crate::run_to_end(numbering, cx).await?.rows.concat();
+            set(rows.numbered, vec![row.clone()]);
+        }
         for action in &actions {
             let returned = crate::run_to_end(action, cx).await?;
             count += returned.count.saturating_sub(returned.rows.len());
@@ -250,7 +262,7 @@ async fn merge_row_by_row(
             }
         }
     }
-    state.results.lock().insert(cte, Arc::new(returned_rows));
+    set(rows.numbered, returned_rows);
     for (table, event) in writes {
         triggers.end(table, event, &assigned, cx)?;
     }

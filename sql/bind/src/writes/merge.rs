@@ -17,10 +17,10 @@ use pontoon_types::{Datum, Oid, PgType};
 use sqlparser::ast::Expr as Ast;
 
 use super::insert::supplied_attnums;
-use super::steps::{BoundSteps, Step, output_of};
+use super::steps::{BoundSteps, MergedRows, Step, output_of};
 use super::update::Target;
 use super::write::scope_entry;
-use crate::analysis::walk::is_volatile_rel;
+use crate::analysis::walk::{is_volatile, is_volatile_rel};
 use crate::context::Binder;
 use crate::position_of;
 use crate::rights::access::{assigned_names, attnums};
@@ -97,9 +97,17 @@ impl Binder<'_> {
         let chosen = self.new_column("when_clause", PgType::new(Oid::INT4));
         let passed = join.output().into_iter();
         let mut exprs: Vec<_> = passed.map(|c| (Expr::Column(c.id, c.ty), c)).collect();
-        exprs.push((self.clause_number(&merge.clauses, &scope)?, chosen.clone()));
+        let clause_number = self.clause_number(&merge.clauses, &scope)?;
+        let (mut input, mut join_step) = (join, None);
+        // A volatile condition may observe the action of the previous row, so it is a step after the join.
+        if is_volatile(&clause_number) {
+            let (cte, columns) = (self.ids.cte(), input.output());
+            let join = std::mem::replace(&mut input, Rel::CteRef { cte, columns });
+            join_step = Some(self.query_step(cte, join));
+        }
+        exprs.push((clause_number, chosen.clone()));
         let numbered = Rel::Project {
-            input: Box::new(join),
+            input: Box::new(input),
             exprs,
         };
         let (cte, mut steps) = (self.ids.cte(), Vec::new());
@@ -119,7 +127,7 @@ impl Binder<'_> {
                 statement: self.merge_action(action, rows, &scope)?,
             });
         }
-        if depends_on_row_order(merge, &scope.target.table, &mut steps) {
+        if join_step.is_some() || depends_on_row_order(merge, &scope.target.table, &mut steps) {
             self.uses.add_user_call(FunctionCalls::Volatile);
         }
         // Deletes run first, then updates, then inserts, so that a row can take a unique key that is freed.
@@ -136,11 +144,16 @@ impl Binder<'_> {
             });
         }
         steps.push(self.query_step(cte, numbered));
+        let merged_rows = Some(MergedRows {
+            numbered: cte,
+            joined: join_step.as_ref().and_then(|step| step.cte),
+        });
+        steps.extend(join_step);
         self.leave_with_for_steps(with_queries, &mut steps)?;
         Ok(BoundSteps {
             command: MERGE,
             steps,
-            merged_rows: Some(cte),
+            merged_rows,
         })
     }
 

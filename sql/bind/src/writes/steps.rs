@@ -27,8 +27,16 @@ pub struct BoundSteps {
     pub command: &'static str,
     /// In the order of execution.
     pub steps: Vec<Step>,
-    /// For MERGE, the CTE from which each action takes its rows.
-    pub merged_rows: Option<u32>,
+    pub merged_rows: Option<MergedRows>,
+}
+
+/// The CTEs of a MERGE.
+#[derive(Clone, Copy, Debug)]
+pub struct MergedRows {
+    /// The joined rows with the numbers of their clauses. Each action takes its rows from it.
+    pub numbered: u32,
+    /// The joined rows alone, if each gets its number only when its turn has come.
+    pub joined: Option<u32>,
 }
 
 #[derive(Clone, Debug)]

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use pontoon_bind::analysis::comparable::{is_int, share_sort_keys, strip_binary_casts};
+use pontoon_bind::analysis::walk::is_volatile;
 use pontoon_bind::tree::{ColId, Expr};
 use pontoon_types::registry::{Comparison, registry};
 
@@ -74,6 +75,7 @@ impl JoinGraph<'_> {
             .leaves
             .iter()
             .flat_map(|leaf| &leaf.conditions)
+            .filter(|condition| !is_volatile(condition))
             .filter_map(sides)
             .flatten()
         {

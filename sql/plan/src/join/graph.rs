@@ -12,6 +12,7 @@ use pontoon_bind::tree::{ColId, Expr, JoinKind, Rel};
 
 use crate::node::JoinType;
 use crate::planner::Planner;
+use crate::rules::guards::cannot_fail;
 use crate::rules::postpone::Postponed;
 use crate::rules::{outer_joins, semi};
 use crate::{disjunction, free};
@@ -58,6 +59,13 @@ impl Edge {
             is_settled: false,
         }
     }
+}
+
+/// The inner leaves whose rows a join hands to code that may fail or have effects. As in PostgreSQL, their own
+/// conditions come first. Those of other leaves can wait until the joins have removed rows.
+struct GuardedLeaves {
+    by_lateral: Leaves,
+    by_join: Leaves,
 }
 
 #[derive(Default)]
@@ -205,6 +213,7 @@ impl<'r> JoinGraph<'r> {
                 false => self.edges.push(edge),
             }
         }
+        let guarded = self.guarded_leaves();
         for condition in std::mem::take(&mut self.above) {
             let (leaves, mut queries) = (self.leaves_of(&free::of_expr(&condition)), Vec::new());
             free::subqueries(&condition, &mut queries);
@@ -213,7 +222,12 @@ impl<'r> JoinGraph<'r> {
                 && queries
                     .iter()
                     .any(|query| self.leaves_of(&free::of_subquery(query)) != 0);
-            if leaves == 0 || is_costly || is_volatile(&condition) {
+            let is_guard = |among: Leaves| leaves.is_power_of_two() && leaves & among != 0;
+            let is_late = match is_volatile(&condition) {
+                true => !is_guard(guarded.by_lateral | guarded.by_join),
+                false => is_costly && !is_guard(guarded.by_lateral),
+            };
+            if leaves == 0 || is_late {
                 self.above.push(condition);
             } else if let Some(leaf) = self
                 .sole(leaves)
@@ -231,6 +245,46 @@ impl<'r> JoinGraph<'r> {
                 }
                 self.edges.push(Edge::new(condition, leaves, None));
             }
+        }
+    }
+
+    fn guarded_leaves(&self) -> GuardedLeaves {
+        let inner = self
+            .leaves
+            .iter()
+            .enumerate()
+            .filter(|(_, leaf)| leaf.kind == JoinType::Inner);
+        let inner: Leaves = inner.map(|(at, _)| 1 << at).sum();
+        let lateral = self.leaves.iter().filter(|leaf| leaf.is_lateral);
+        let by_lateral = lateral.fold(0, |all, leaf| {
+            all | self.leaves_of(&free::of_rel(&leaf.rel))
+        });
+        let mut by_join = 0;
+        for condition in self
+            .edges
+            .iter()
+            .map(|edge| &edge.condition)
+            .chain(&self.above)
+        {
+            if self.leaves_of(&free::of_expr(condition)).count_ones() > 1 {
+                let mut add = |part: &Expr| {
+                    if !cannot_fail(part) {
+                        by_join |= self.leaves_of(&free::of_expr(part));
+                    }
+                };
+                match condition {
+                    Expr::Call {
+                        args,
+                        comparison: Some(_),
+                        ..
+                    } => args.iter().for_each(add),
+                    whole => add(whole),
+                }
+            }
+        }
+        GuardedLeaves {
+            by_lateral: by_lateral & inner,
+            by_join: by_join & inner,
         }
     }
 

@@ -6,7 +6,8 @@ use std::cell::RefCell;
 
 use pontoon_base::stack::with_stack;
 use pontoon_bind::analysis::walk::any_expr;
-use pontoon_bind::tree::{Callee, Expr};
+use pontoon_bind::expressions::domain::BoundDomain;
+use pontoon_bind::tree::{BoundStatement, Callee, CastKind, Expr, Rel};
 use pontoon_types::registry::Effect;
 use pontoon_types::{Datum, Oid};
 
@@ -67,20 +68,52 @@ impl Calls {
             Expr::Call { function, args, .. } => {
                 self.add(&Self::of(function.properties.effect, args))
             }
+            Expr::Cast { kind, .. } => self.add_cast(kind),
             Expr::UserCall { callee, args, .. } => self.add(&Self::of(callee.effect(), args)),
             _ => {}
         }
     }
 
+    fn add_cast(&mut self, kind: &CastKind) {
+        match kind {
+            CastKind::Function(function) => self.add(&Self::of(function.properties.effect, &[])),
+            // The text of a value depends on settings.
+            CastKind::InOut => self.add(&Self::of(Effect::Observes, &[])),
+            CastKind::Array(element) => self.add_cast(element),
+            CastKind::Domain(domain) => self.add_domain(domain),
+            CastKind::Binary | CastKind::Typmod | CastKind::Row | CastKind::Collate(_) => {}
+        }
+    }
+
+    fn add_domain(&mut self, domain: &BoundDomain) {
+        domain
+            .checks
+            .iter()
+            .for_each(|(_, check)| self.add_expr(check));
+        let attributes = domain.attributes.iter().map(|(_, own)| own);
+        for inner in domain
+            .parent
+            .iter()
+            .chain(&domain.element)
+            .chain(attributes)
+        {
+            with_stack(|| self.add_domain(inner));
+        }
+    }
+
+    fn of_rel(rel: &Rel) -> Self {
+        let calls = RefCell::new(Self::default());
+        any_expr(rel, &|node| {
+            calls.borrow_mut().add_root(node);
+            false
+        });
+        calls.into_inner()
+    }
+
     fn add_expr(&mut self, expr: &Expr) {
         self.add_root(expr);
         if let Expr::Subquery(query) = expr {
-            let inner = RefCell::new(Self::default());
-            any_expr(&query.rel, &|node| {
-                inner.borrow_mut().add_root(node);
-                false
-            });
-            self.add(&inner.into_inner());
+            self.add(&Self::of_rel(&query.rel));
         }
         with_stack(|| expr.for_each_child(&mut |child| self.add_expr(child)));
     }
@@ -105,6 +138,43 @@ pub fn are_calls_ordered<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> bool 
     let mut calls = Calls::default();
     exprs.into_iter().for_each(|expr| calls.add_expr(expr));
     calls.are_ordered
+}
+
+/// Whether a write must finish each row before its source makes the next, since RETURNING or ON CONFLICT makes a
+/// call whose order matters.
+pub fn are_writes_ordered(statement: &BoundStatement) -> bool {
+    let (source, returning, update) = match statement {
+        BoundStatement::Query(_) => return false,
+        BoundStatement::Steps(all) => {
+            return all
+                .steps
+                .iter()
+                .any(|step| are_writes_ordered(&step.statement));
+        }
+        BoundStatement::Insert(own) => {
+            let update = own
+                .on_conflict
+                .as_ref()
+                .and_then(|conflict| conflict.update.as_ref());
+            (&own.source, &own.returning, update)
+        }
+        BoundStatement::Update(own) => (&own.source, &own.returning, None),
+        BoundStatement::Delete(own) => (&own.source, &own.returning, None),
+    };
+    let (mut of_update, mut returned) = (Calls::default(), Calls::default());
+    for update in update.iter() {
+        let values = update.set.iter().map(|(_, value)| value);
+        values
+            .chain(&update.filter)
+            .for_each(|expr| of_update.add_expr(expr));
+    }
+    returning
+        .iter()
+        .flat_map(|own| &own.exprs)
+        .for_each(|expr| returned.add_expr(expr));
+    let is_ordered = returned.meet(&of_update);
+    returned.add(&of_update);
+    is_ordered || (returned.observes && returned.meet(&Calls::of_rel(source)))
 }
 
 /// The calls of a plan.
