@@ -237,6 +237,74 @@ fn do_nothing_locks_no_row_that_it_finds() {
 }
 
 #[test]
+fn do_nothing_locks_no_key_of_a_row_that_it_leaves_out() {
+    let server = with_jobs();
+    let [mut holder, mut other] = [(); 2].map(|()| server.session().unwrap());
+    let table =
+        "CREATE TABLE tags (id int PRIMARY KEY, tag text UNIQUE); INSERT INTO tags VALUES (1, 'a')";
+    other.query(table).unwrap();
+    let insert = "INSERT INTO tags VALUES (1, 'b'), (2, 'c'), (2, 'd') ON CONFLICT DO NOTHING";
+    assert_eq!(
+        holder
+            .query(&format!("{BEGIN}; {insert}"))
+            .unwrap()
+            .affected(),
+        1
+    );
+    other
+        .query("SET lock_timeout = 50; INSERT INTO tags VALUES (3, 'b'), (4, 'd')")
+        .unwrap();
+    holder.query("COMMIT").unwrap();
+}
+
+#[test]
+fn an_error_releases_the_locks_since_the_last_savepoint() {
+    let server = with_jobs();
+    let [mut holder, mut other] = [(); 2].map(|()| server.session().unwrap());
+    let lock = |id| format!("SELECT FROM jobs WHERE id = {id} FOR UPDATE");
+    let script = format!(
+        "{BEGIN}; {}; SAVEPOINT s; {}; LOCK log; SELECT 1 / 0",
+        lock(1),
+        lock(2)
+    );
+    assert_eq!(holder.query(&script).unwrap_err().code(), Some("22012"));
+    assert_eq!(locked_jobs(&mut other), 1);
+    other.query("BEGIN; LOCK log NOWAIT; COMMIT").unwrap();
+    assert_eq!(holder.query("SELECT").unwrap_err().code(), Some("25P02"));
+    holder
+        .query(&format!("ROLLBACK TO s; {}", lock(3)))
+        .unwrap();
+    assert_eq!(locked_jobs(&mut other), 2);
+}
+
+#[test]
+fn a_key_share_at_repeatable_read_fails_only_after_a_change_of_a_key() {
+    let server = with_jobs();
+    let [mut reader, mut other] = [(); 2].map(|()| server.session().unwrap());
+    let table = "CREATE TABLE tags (id int PRIMARY KEY, tag text UNIQUE, uses int)";
+    other.query(table).unwrap();
+    for (change, code) in [
+        ("UPDATE tags SET uses = 1, tag = tag", None),
+        ("UPDATE tags SET tag = 'b'", Some("40001")),
+        ("UPDATE tags SET id = 2", Some("40001")),
+        ("DELETE FROM tags", Some("40001")),
+    ] {
+        other
+            .query("DELETE FROM tags; INSERT INTO tags VALUES (1, 'a', 0)")
+            .unwrap();
+        reader
+            .query("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE tags")
+            .unwrap();
+        other.query(change).unwrap();
+        match reader.scalar("SELECT uses FROM tags FOR KEY SHARE") {
+            Ok(uses) => assert_eq!((uses.as_deref(), code), (Some("0"), None), "{change}"),
+            Err(error) => assert_eq!(error.code(), code, "{change}"),
+        }
+        reader.query("ROLLBACK").unwrap();
+    }
+}
+
+#[test]
 fn do_nothing_waits_for_the_removal_of_the_row_that_it_finds() {
     let server = with_jobs();
     let [mut remover, mut other] = [(); 2].map(|()| server.session().unwrap());
@@ -331,6 +399,36 @@ fn a_locking_cursor_returns_what_its_rows_are_when_they_are_fetched() {
         .query("UPDATE jobs SET worker = 8 WHERE id = 1")
         .unwrap();
     assert_eq!(worker.query("FETCH c").unwrap_err().code(), Some("40001"));
+}
+
+#[test]
+fn a_locking_cursor_reads_only_its_locked_rows_anew() {
+    let server = with_jobs();
+    let [mut worker, mut other] = [(); 2].map(|()| server.session().unwrap());
+    let tables = "CREATE TABLE fee AS SELECT 1 AS n;
+        CREATE TABLE parts (id int, worker int) PARTITION BY RANGE (id); CREATE TABLE part PARTITION OF parts DEFAULT;
+        INSERT INTO parts VALUES (1), (2), (3); CREATE VIEW shown AS SELECT id + 0 AS id, worker FROM jobs";
+    other.query(tables).unwrap();
+    for table in ["jobs", "parts", "shown"] {
+        let declare = format!(
+            "DECLARE c CURSOR FOR SELECT id, worker, n, (SELECT n FROM fee) FROM {table} t, fee
+             WHERE id IN (SELECT id FROM log) ORDER BY id FOR UPDATE OF t"
+        );
+        worker.query(&format!("{BEGIN}; {declare}")).unwrap();
+        assert_eq!(rows(&mut worker, "FETCH c"), "1 1 1");
+        worker.query("DELETE FROM log").unwrap();
+        let change = |worker, n| {
+            format!("UPDATE {table} SET worker = {worker} WHERE id = 2; UPDATE fee SET n = {n}")
+        };
+        other.query(&change("7", 100)).unwrap();
+        assert_eq!(
+            rows(&mut worker, "FETCH 2 FROM c"),
+            "2 7 1 1, 3 1 1",
+            "{table}"
+        );
+        worker.query("ROLLBACK").unwrap();
+        other.query(&change("NULL", 1)).unwrap();
+    }
 }
 
 #[test]

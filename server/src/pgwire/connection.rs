@@ -394,8 +394,10 @@ impl<S: Stream> Connection<S> {
             return;
         }
         let status = self.session.status();
-        if status == TransactionStatus::Idle {
-            self.drop_portals();
+        match status {
+            TransactionStatus::Idle => self.drop_portals(),
+            TransactionStatus::Failed => Box::pin(self.session.undo_failed_savepoint()).await,
+            _ => {}
         }
         self.write_notices_and_parameters();
         self.write_notifications();

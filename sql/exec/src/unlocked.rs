@@ -1,8 +1,9 @@
 //! [`UnlockedRows`]: the rows of a cursor with a locking clause, each of which is locked when it is fetched.
 //!
 //! The query runs once without its locks, so one snapshot decides the candidates and their order. A candidate that its
-//! own transaction has written since is left out. One that another has written is computed again at READ COMMITTED;
-//! at the other levels its lock fails. PostgreSQL does the same.
+//! own transaction has written since is left out. One that another has written is computed again at READ COMMITTED,
+//! from the present locked rows and the snapshot of all others; at the other levels its lock fails. PostgreSQL does the
+//! same.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use pontoon_base::error::SqlError;
+use pontoon_bind::analysis::walk::every_rel_mut;
 use pontoon_bind::tree::{BoundQuery, BoundStatement, CastKind, Column, Expr, Rel, RowLock};
 use pontoon_kv::{IsolationLevel, Key, LockWait, Txn};
 use pontoon_types::registry::registry;
@@ -113,11 +115,12 @@ impl UnlockedQuery {
             .collect()
     }
 
-    /// What the query returns now for the locked rows of a candidate.
+    /// What the query returns for the locked rows of a candidate as they are now, and other rows as in `snapshot`.
     async fn present_rows(
         &self,
         executor: &Executor,
         row: &[Datum],
+        snapshot: &Txn,
     ) -> Result<Vec<Values>, SqlError> {
         let BoundStatement::Query(query) = &self.candidates.statement else {
             return Err(SqlError::internal(
@@ -125,22 +128,106 @@ impl UnlockedQuery {
             ));
         };
         let (mut query, env): (BoundQuery, _) = (query.clone(), Env::new(&self.slots, row, None));
-        let body = body_of(&mut query.rel);
-        for column in self.locks.iter().flat_map(|lock| &lock.key) {
-            if let Some(predicate) = has_value(column, &executor.eval(column, &env)?) {
-                let input = Box::new(std::mem::replace(body, Rel::Unit));
-                *body = Rel::Filter { input, predicate };
+        let mut reader = Some(snapshot.clone());
+        for lock in &self.locks {
+            if executor.locked_key(lock, &env)?.is_none() {
+                continue;
+            }
+            let values = lock.key.iter().map(|column| executor.eval(column, &env));
+            let values = values.collect::<Result<Vec<_>, _>>()?;
+            let body = body_of(&mut query.rel);
+            let key = scanned_columns(body, &lock.key);
+            let mut scan = None;
+            with_scan_of(body, &key, |own| scan = Some(own.clone()));
+            if let Some(scan) = scan {
+                let present = rows_as_values(with_key(scan, &key, &values), &executor.cx).await?;
+                with_scan_of(body, &key, |own| own.clone_from(&present));
+            } else {
+                *body = with_key(std::mem::replace(body, Rel::Unit), &lock.key, &values);
+                reader = None;
             }
         }
+        let cx = ExecContext {
+            reader,
+            ..executor.cx.clone()
+        };
         let narrowed = Executable::of_step(BoundStatement::Query(query));
         let (keys, mut rows) = (self.keys_of(executor, row)?, Vec::new());
-        for present in run_to_end(&narrowed, &executor.cx).await?.rows {
+        for present in run_to_end(&narrowed, &cx).await?.rows {
             if self.keys_of(executor, &present)? == keys {
                 rows.push(present);
             }
         }
         Ok(rows)
     }
+}
+
+/// The rows of `rel` whose columns `key` have these values, and maybe others.
+fn with_key(rel: Rel, key: &[Expr], values: &[Datum]) -> Rel {
+    let conditions = key
+        .iter()
+        .zip(values)
+        .filter_map(|(column, value)| has_value(column, value));
+    conditions.fold(rel, |input, predicate| Rel::Filter {
+        input: Box::new(input),
+        predicate,
+    })
+}
+
+/// The columns that the projections of `rel` have passed on as `key`.
+fn scanned_columns(rel: &mut Rel, key: &[Expr]) -> Vec<Expr> {
+    let mut key = key.to_vec();
+    every_rel_mut(rel, &mut |own| {
+        if let Rel::Project { exprs, .. } = own {
+            for column in &mut key {
+                let ids = column.columns();
+                if let Some((source @ Expr::Column(..), _)) =
+                    exprs.iter().find(|(_, made)| ids.contains(&made.id))
+                {
+                    column.clone_from(source);
+                }
+            }
+        }
+        true
+    });
+    key
+}
+
+/// Calls `visit` for the scan that has the columns `key`.
+fn with_scan_of(rel: &mut Rel, key: &[Expr], mut visit: impl FnMut(&mut Rel)) {
+    every_rel_mut(rel, &mut |own| {
+        if let Rel::Scan { columns, .. } | Rel::TreeScan { columns, .. } = own
+            && (key.iter().flat_map(Expr::columns))
+                .all(|id| columns.iter().any(|(_, own)| own.id == id))
+        {
+            visit(own);
+        }
+        true
+    });
+}
+
+/// Runs an operator, and returns its rows as constants.
+async fn rows_as_values(rel: Rel, cx: &ExecContext) -> Result<Rel, SqlError> {
+    let columns = rel.output();
+    let query = BoundQuery {
+        rel,
+        columns: columns.clone(),
+        output: Arc::from([]),
+        takes_locks: false,
+    };
+    let rows = run_to_end(&Executable::of_step(BoundStatement::Query(query)), cx)
+        .await?
+        .rows;
+    let constants = |row: Values| {
+        let values = row.into_iter().zip(&columns);
+        values
+            .map(|(value, column)| Expr::Const(value, column.ty))
+            .collect()
+    };
+    Ok(Rel::Values {
+        rows: rows.into_iter().map(constants).collect(),
+        columns,
+    })
 }
 
 /// A copy shares the candidates, and has a position of its own.
@@ -265,7 +352,12 @@ impl UnlockedRows {
             if !keys.iter().any(|key| changed.binary_search(key).is_ok()) {
                 rows.push(row);
             } else if Arc::make_mut(&mut self.recomputed).insert(keys) {
-                rows.append(&mut self.query.present_rows(executor, &row).await?);
+                rows.append(
+                    &mut self
+                        .query
+                        .present_rows(executor, &row, &self.snapshot)
+                        .await?,
+                );
             }
         }
         Ok(rows)

@@ -760,6 +760,21 @@ impl Session {
     /// ROLLBACK TO SAVEPOINT.
     pub(crate) async fn rollback_to(&mut self, name: &str) -> Result<(), SqlError> {
         let position = self.savepoint_position(name, "ROLLBACK TO SAVEPOINT")?;
+        self.undo_to(position).await
+    }
+
+    /// After an error, undoes what a block has done since its last savepoint, so that those locks hold up no other
+    /// session while the client decides. The block stays failed.
+    pub async fn undo_failed_savepoint(&mut self) {
+        let failed = self.transaction.as_ref().filter(|tx| tx.failed);
+        if let Some(last) = failed.and_then(|tx| tx.savepoints.len().checked_sub(1)) {
+            // ROLLBACK TO meets the same error, and reports it.
+            let _ = self.undo_to(last).await;
+            self.transaction().failed = true;
+        }
+    }
+
+    async fn undo_to(&mut self, position: usize) -> Result<(), SqlError> {
         let shared = Arc::clone(&self.shared);
         let tx = self.transaction();
         if tx

@@ -15,7 +15,7 @@ use crate::cluster::Feature;
 use crate::concurrency::{LockOutcome, LockStrength, LockWait, Owner, RUN_MIN};
 use crate::error::{ConflictReason, Error};
 use crate::fault::Fault;
-use crate::keys::Key;
+use crate::keys::{Key, Value};
 use crate::oracle::OracleReading;
 use crate::range::{LockRequest, Locked, ReadEntry, Refusal, Replica, Unlock, into_error};
 use crate::requests::ReleaseLocks;
@@ -183,6 +183,32 @@ impl Txn {
     ) -> Result<Vec<Key>, Error> {
         let (read, held) = self.acquire(keys, strength, wait).await?;
         self.refresh_if_newer(read, held).await
+    }
+
+    /// Locks keys `FOR KEY SHARE`, and keeps the read timestamp. Returns the locked keys, and the present values of
+    /// those that were written after it.
+    pub async fn lock_keys_only(
+        &self,
+        keys: &[Key],
+        wait: LockWait,
+    ) -> Result<(Vec<Key>, Vec<(Key, Option<Value>)>), Error> {
+        let (_, held) = self.acquire(keys, LockStrength::KeyShare, wait).await?;
+        let locked = Vec::from_iter(held.into_iter().map(|(key, _)| key));
+        let changed = self.written_after(self, locked.clone()).await?;
+        if changed.is_empty() {
+            return Ok((locked, Vec::new()));
+        }
+        let now = self
+            .txn_context()
+            .router
+            .timestamps
+            .next_reading()
+            .await?
+            .at;
+        let values = Self::begin_at(self.txn_context(), now, false)
+            .multi_get(&changed)
+            .await?;
+        Ok((locked, changed.into_iter().zip(values).collect()))
     }
 
     /// Waits for the transactions that may remove these keys, and refreshes as [`Self::lock`] does. It keeps no lock.

@@ -11,15 +11,16 @@ use std::collections::HashSet;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::tree::RowLock;
 use pontoon_catalog::table::key;
-use pontoon_kv::{Key, LockWait};
+use pontoon_kv::{ConflictReason, IsolationLevel, Key, LockStrength, LockWait, Value};
 use pontoon_plan::node::Plan;
 use pontoon_types::Datum;
+use pontoon_types::order::compare::are_identical;
 
 use super::Values;
 use super::env::{Env, Slots};
 use super::executor::Executor;
 use crate::error::rerun;
-use crate::write::lock_wait;
+use crate::write::{changes_unique_key, lock_wait};
 
 impl Executor {
     /// Runs a lock operator without SKIP LOCKED. The caller needs at most `wanted` rows, and only those are locked.
@@ -60,7 +61,17 @@ impl Executor {
                 wait => wait,
             };
             let before = txn.read_timestamp();
-            let locked = txn.lock(&requested, lock.strength, wait).await;
+            let mut changed = Vec::new();
+            let locked = match (lock.strength, txn.options().isolation) {
+                (LockStrength::KeyShare, IsolationLevel::RepeatableRead) => {
+                    let locked = Box::pin(txn.lock_keys_only(&requested, wait)).await;
+                    locked.map(|(keys, present)| {
+                        changed = present;
+                        keys
+                    })
+                }
+                _ => txn.lock(&requested, lock.strength, wait).await,
+            };
             let refused = |error| match error {
                 pontoon_kv::Error::LockNotAvailable if wait == LockWait::NoWait => SqlError::new(
                     SqlState::LOCK_NOT_AVAILABLE,
@@ -82,6 +93,9 @@ impl Executor {
                 txn.settle_provisional_reads(Some(locked.as_deref().unwrap_or_default()))?;
             }
             let locked = locked?;
+            for (key, present) in changed {
+                Box::pin(self.require_same_keys(lock, &key, present)).await?;
+            }
             if locked.len() < requested.len() {
                 let (locked, mut keys): (HashSet<Key>, _) =
                     (locked.into_iter().collect(), keys.iter());
@@ -93,6 +107,35 @@ impl Executor {
             }
         }
         Ok(rows)
+    }
+
+    /// Fails if another transaction has deleted a row since the snapshot, or has changed one of its unique keys.
+    async fn require_same_keys(
+        &self,
+        lock: &RowLock,
+        key: &Key,
+        present: Option<Value>,
+    ) -> Result<(), SqlError> {
+        let members = lock.tree.iter().flat_map(|tree| tree.stored());
+        let mut tables = members.map(|member| &member.table).chain([&lock.table]);
+        let table = tables.find(|table| key.starts_with(&key::prefix(table.storage, key::PRIMARY)));
+        if let (Some(table), Some(old), Some(present)) =
+            (table, self.cx.txn.get(key).await?, present)
+        {
+            let layout = self.cx.layout(table)?;
+            let pairs = layout
+                .datums(&old)?
+                .into_iter()
+                .zip(layout.datums(&present)?);
+            let changed = pairs
+                .enumerate()
+                .filter(|(_, (old, new))| !are_identical(old, new));
+            if !changes_unique_key(table, changed.map(|(position, _)| position)) {
+                return Ok(());
+            }
+        }
+        let reason = ConflictReason::ConcurrentUpdate;
+        Err(pontoon_kv::Error::Conflict { reason }.into())
     }
 
     /// The key that `lock` locks for a row; `None` where an outer join has found no row of the table.

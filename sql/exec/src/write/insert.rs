@@ -251,11 +251,6 @@ impl<'a> Arbiter<'a> {
             lock(cx, &keys).await?;
         }
         let found = cx.txn.multi_get(&keys).await?;
-        if conflict.update.is_none() {
-            // DO NOTHING leaves the rows that it finds to other writers.
-            let absent = keys.iter().zip(&found).filter(|(_, found)| found.is_none());
-            lock(cx, &Vec::from_iter(absent.map(|(key, _)| key.clone()))).await?;
-        }
         let stored: HashMap<Key, Value> = keys
             .into_iter()
             .zip(found)
@@ -270,15 +265,31 @@ impl<'a> Arbiter<'a> {
             stored,
             executor: OnceLock::new(),
         };
-        if conflict.update.is_none() && !arbiter.stored.is_empty() {
-            let mut found = BTreeSet::new();
-            for row in rows {
-                steps.steps(arbiter.indexes.len())?;
-                found.extend(arbiter.conflict_of(row)?);
-            }
-            Box::pin(await_removals(cx, &Vec::from_iter(found))).await?;
+        if conflict.update.is_none() {
+            Box::pin(arbiter.lock_inserted(rows)).await?;
         }
         Ok(arbiter)
+    }
+
+    /// Locks the keys of the rows that DO NOTHING will insert. It leaves the rows that it finds to other writers, and
+    /// only waits for their removal.
+    async fn lock_inserted(&self, rows: &[Vec<Datum>]) -> Result<(), SqlError> {
+        let (mut inserted, mut found) = (BTreeSet::new(), BTreeSet::new());
+        let mut steps = InterruptCounter::default();
+        for row in rows {
+            steps.steps(self.indexes.len())?;
+            let keys = self.keys_of(row)?;
+            match keys
+                .iter()
+                .find_map(|(key, index)| self.conflicting_row(key, *index))
+            {
+                Some(stored) => drop(found.insert(stored)),
+                None if keys.iter().any(|(key, _)| inserted.contains(key)) => {}
+                None => inserted.extend(keys.into_iter().map(|(key, _)| key)),
+            }
+        }
+        lock(self.cx, &Vec::from_iter(inserted)).await?;
+        await_removals(self.cx, &Vec::from_iter(found)).await
     }
 
     /// The keys of a row in the arbiters.
