@@ -88,6 +88,71 @@ fn an_execute_before_sync_is_retried_until_it_succeeds() {
     assert_eq!(std::collections::BTreeSet::from_iter(drawn).len(), 100);
 }
 
+/// Parse, Bind and Execute of a statement.
+fn executing(sql: &str) -> Vec<u8> {
+    let parse = message(b'P', format!("\0{sql}\0\0\0").as_bytes());
+    [parse, message(b'B', &[0; 8]), message(b'E', &[0; 5])].concat()
+}
+
+/// Sends a Sync, and returns the codes of the errors up to its answer.
+fn sync(client: &mut Client) -> Vec<String> {
+    client.send(&message(b'S', &[])).unwrap();
+    let frames = std::iter::repeat_with(|| client.next_frame().unwrap());
+    let errors = frames
+        .take_while(|frame| frame.kind != b'Z')
+        .filter(|frame| frame.kind == b'E');
+    Vec::from_iter(errors.map(|frame| ServerError::parse(&frame.body).code))
+}
+
+#[test]
+fn a_procedure_commits_anywhere_in_a_pipeline() {
+    let (_server, [mut client]) = start(
+        "CREATE TABLE t (n int UNIQUE DEFERRABLE INITIALLY DEFERRED);
+         CREATE PROCEDURE p(n int) LANGUAGE plpgsql AS 'BEGIN INSERT INTO t VALUES (n); COMMIT; PERFORM 1 / n; END';
+         CREATE PROCEDURE undo() LANGUAGE plpgsql AS 'BEGIN ROLLBACK; END'",
+    );
+    for (batch, errors, rows) in [
+        ("CALL p(1); CALL p(2)", "", "1 2"),
+        ("INSERT INTO t VALUES (3); CALL p(0)", "22012", "0 3"),
+        ("INSERT INTO t VALUES (1); CALL p(1)", "23505", ""),
+        (
+            "INSERT INTO t VALUES (1); CALL undo(); INSERT INTO t VALUES (2)",
+            "",
+            "2",
+        ),
+        (
+            "CREATE TABLE u AS SELECT 4 AS n; CALL p(1); INSERT INTO t TABLE u",
+            "",
+            "1 4",
+        ),
+        ("DROP TABLE u; CALL undo(); INSERT INTO t TABLE u", "", "4"),
+    ] {
+        client
+            .send(&Vec::from_iter(batch.split(';').flat_map(executing)))
+            .unwrap();
+        assert_eq!(sync(&mut client).concat(), errors, "{batch}");
+        let taken = "WITH d AS (DELETE FROM t RETURNING n) SELECT string_agg(n::text, ' ' ORDER BY n) FROM d";
+        assert_eq!(value(&mut client, taken), rows, "{batch}");
+    }
+}
+
+#[test]
+fn a_write_whose_rows_cannot_be_sent_does_not_commit() {
+    let (_server, [mut client]) = start("CREATE TABLE t (n int)");
+    client.query("SET client_encoding = latin1").unwrap();
+    let insert = "INSERT INTO t VALUES (20000) RETURNING ARRAY[chr(n)]";
+    assert_eq!(code(&mut client, insert), "22P05");
+    assert_eq!(
+        client.extended(insert, &[]).unwrap_err().code(),
+        Some("22P05")
+    );
+    assert_eq!(
+        value(&mut client, "INSERT INTO t VALUES (65) RETURNING chr(n)"),
+        "A"
+    );
+    assert_eq!(value(&mut client, "SELECT count(*) FROM t"), "1");
+}
+
 #[test]
 fn do_update_sees_no_hidden_row() {
     let (_server, [mut client]) = start(
@@ -139,6 +204,7 @@ fn a_setting_without_effect_says_so() {
         "ALTER ROLE u SET work_mem = '1GB'",
         "ALTER DATABASE postgres SET work_mem = '1GB'",
         "ALTER SYSTEM SET work_mem = '1GB'",
+        "CREATE FUNCTION f() RETURNS int SET work_mem = '1GB' RETURN 1",
     ] {
         assert_eq!(notices(&mut client, sql), ignored, "{sql}");
     }

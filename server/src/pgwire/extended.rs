@@ -3,7 +3,7 @@
 //! Responses accumulate in the output buffer until Sync or Flush, or until it is large. A portal that reaches
 //! its row limit leaves the rest of its result with the session, and the next Execute resumes it.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use pgwire::messages::PgWireFrontendMessage as Frontend;
 use pgwire::messages::data::NoData;
@@ -13,7 +13,7 @@ use pgwire::messages::extendedquery::{
 };
 use pgwire::messages::response::EmptyQueryResponse;
 use pontoon_sql::error::STALE_STATEMENT_ROUTINE;
-use pontoon_sql::result::{Format, Outcome, ResultStream, RowsTag};
+use pontoon_sql::result::{Format, Outcome, ResultStream, RowsTag, TransactionStatus};
 use pontoon_sql::types::Oid;
 use pontoon_sql::{SqlError, SqlState};
 
@@ -23,6 +23,9 @@ use super::io::{OutputMark, Stream};
 use super::out;
 use super::rows::RowEncoder;
 use super::simple::{rows_in, rows_tag};
+
+/// How long an Execute outside a block waits for the next message. A Sync makes it a whole transaction.
+const SYNC_WAIT: Duration = Duration::from_millis(100);
 
 impl<S: Stream> Connection<S> {
     pub(crate) async fn parse(&mut self, parse: Parse) -> Result<(), SqlError> {
@@ -187,6 +190,11 @@ impl<S: Stream> Connection<S> {
         self.metrics.statements.add();
         if self.session.wants_prefetch() {
             self.queue_prefetch(name);
+        }
+        if frames::peek(&self.io.input).is_none()
+            && self.session.status() == TransactionStatus::Idle
+        {
+            Box::pin(self.io.await_frame(SYNC_WAIT)).await;
         }
         let is_last = frames::is_sync_next(&self.io.input);
         let outcome = {

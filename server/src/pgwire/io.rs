@@ -5,6 +5,7 @@
 
 use std::future::Future;
 use std::pin::pin;
+use std::time::Duration;
 
 use bytes::BytesMut;
 use pontoon_sql::SqlError;
@@ -121,6 +122,14 @@ impl<S: Stream> Io<S> {
             () = self.shutdown.begun() => WaitOutcome::Shutdown,
             () = self.termination.requested() => WaitOutcome::Shutdown,
         }
+    }
+
+    /// Waits for at most `limit` until the input has a frame's header, which is the whole of a Sync.
+    pub(crate) async fn await_frame(&mut self, limit: Duration) {
+        let reading = async {
+            while self.input.len() < 5 && matches!(self.wait().await, WaitOutcome::Input) {}
+        };
+        let _ = tokio::time::timeout(limit, reading).await;
     }
 
     /// Gives back memory that an idle connection does not need.

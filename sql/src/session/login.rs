@@ -358,6 +358,9 @@ fn shared_session(
     );
     settings.keep_as_start();
     let shared = SharedSession::new(Arc::clone(engine), database.oid, start.pid, settings);
+    for (name, value) in &start.settings {
+        shared.note_assignment(name, Some(value));
+    }
     for (name, value) in stored.filter(|(name, _)| is_role_variable(name)) {
         if let Err(mut error) = shared.assign(name, Some(value), false, catalog) {
             error.0.severity = Severity::Warning;

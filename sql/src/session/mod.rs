@@ -12,6 +12,7 @@
 mod accounts;
 mod activity;
 mod catalog_choice;
+mod early_commit;
 mod functions;
 mod login;
 mod operator;

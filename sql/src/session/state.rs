@@ -159,8 +159,8 @@ pub struct Session {
     pub(super) pipelined_statements: VecDeque<PipelinedStatement>,
     /// From the parsing of a long text to the end of its query string, or Sync.
     text_admission: Option<Admission>,
-    /// An Execute is running that has begun an implicit transaction. Its procedure may end that, whatever follows.
-    pub(super) is_first_execute: bool,
+    /// An Execute is running outside a block. Its procedure may end the transaction, whatever precedes or follows.
+    pub(super) is_implicit_execute: bool,
     /// Runs the functions of a statement that cannot keep their effects.
     pub(super) caller: Arc<Caller>,
     /// The variables of a function, while a utility statement of it runs.
@@ -217,7 +217,7 @@ impl Session {
             conflicts_id: None,
             pipelined_statements: VecDeque::new(),
             text_admission: None,
-            is_first_execute: false,
+            is_implicit_execute: false,
         }
     }
 
@@ -795,7 +795,15 @@ impl Session {
 
         let may_write =
             bound.statement.target_table().is_some() || bound.calls == FunctionCalls::Volatile;
-        if may_write && is_whole_txn && !runner.values.forces_replay {
+        if may_write
+            && is_whole_txn
+            && !runner.values.forces_replay
+            && self.may_commit_before(&outcome, runner)
+        {
+            let outcome = match runner.values.client_encoding {
+                Some(encoding) => self.checked_for(encoding, outcome).boxed().await?,
+                None => outcome,
+            };
             return self.commit_sole_statement().await.map(|()| outcome);
         }
         self.transaction().statements += 1;

@@ -403,6 +403,13 @@ impl Ddl {
                         variable,
                         self.rights().is_superuser(),
                     )?;
+                    if let Some((name, _)) = variable {
+                        let mut stored = function.settings.iter();
+                        let value = stored.find(|(own, _)| own.eq_ignore_ascii_case(name));
+                        self.runner
+                            .shared
+                            .note_assignment(name, value.map(|(_, value)| value.as_str()));
+                    }
                 }
                 FunctionOption::Parallel(mode) => function.parallel = parallel_letter(mode)?,
                 FunctionOption::Language(_) => {}

@@ -67,7 +67,7 @@ impl Session {
             self.transaction().settings.clone(),
         );
         outer.or_else(|| {
-            (is_whole_txn || self.is_first_execute).then(|| {
+            (is_whole_txn || self.is_implicit_execute).then(|| {
                 Arc::new(TransactionControl(Mutex::new(CurrentTransaction {
                     settings,
                     is_continued: false,

@@ -357,12 +357,12 @@ impl Session {
     pub async fn execute(&mut self, portal: &str, is_last: bool) -> Result<Outcome, SqlError> {
         self.begin_command();
         let interrupts = self.interrupts();
-        self.is_first_execute = self.is_before_first_statement();
-        let is_whole_txn = is_last && self.is_first_execute;
+        self.is_implicit_execute = !self.in_block();
+        let is_whole_txn = is_last && self.is_before_first_statement();
         let result = interrupts
             .scope(self.try_execute(portal, is_whole_txn))
             .await;
-        self.is_first_execute = false;
+        self.is_implicit_execute = false;
         if result.is_err() {
             self.abort();
         }
