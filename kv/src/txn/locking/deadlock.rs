@@ -271,8 +271,11 @@ mod tests {
             node: NodeId(1),
             session,
         };
+        let Err(Error::Deadlock { detail }) = abort_youngest(&[owner(7, 12), owner(5, 11)]) else {
+            panic!("the youngest waiter goes on");
+        };
         assert_eq!(
-            detail(&[owner(7, 12), owner(5, 11)]),
+            detail,
             "Process 12 waits for ShareLock on transaction 5; blocked by process 11.\n\
              Process 11 waits for ShareLock on transaction 7; blocked by process 12."
         );

@@ -221,15 +221,9 @@ fn bind_text(text: &str, table: &TableDesc, cx: &ExecContext) -> Result<Expr, Sq
     bind_stored_expression(&cx.for_stored_expressions(), text, &columns)
 }
 
-fn check_key_functions(table: &TableDesc, cx: &ExecContext) -> Result<(), SqlError> {
+fn check_index_functions(table: &TableDesc, cx: &ExecContext) -> Result<(), SqlError> {
     let of_indexes = table.indexes.iter().flat_map(|index| index.all_sql());
-    let of_partitions = cx
-        .catalog
-        .partition_ancestors(table)
-        .flat_map(|above| above.partition_sql());
-    let called = of_indexes
-        .chain(of_partitions)
-        .flat_map(|sql| functions_in(&sql.text));
+    let called = of_indexes.flat_map(|sql| functions_in(&sql.text));
     match Vec::from_iter(called.map(|(oid, _)| oid)).as_slice() {
         [] => Ok(()),
         called => check_executable(called, &cx.catalog.rights(cx.eval.current_role())),
@@ -243,11 +237,11 @@ fn stays(at: usize, (old, row): (Option<&[Datum]>, &[Datum])) -> bool {
 }
 
 impl RowRules {
-    /// Fails unless the current role may execute the functions of the table's checks, indexes and partition keys. The
+    /// Fails unless the current role may execute the functions of the table's checks and indexes. The
     /// statement has not named the table if that is a partition, a child, or the target of a cascade.
     pub fn of(table: &Arc<TableDesc>, cx: &ExecContext) -> Result<Self, SqlError> {
         if !cx.catalog.functions.is_empty() {
-            check_key_functions(table, cx)?;
+            check_index_functions(table, cx)?;
         }
         let has_rule = |column: &ColumnDesc| column.domain.is_some() || column.generated.is_some();
         if table.checks.is_empty() && !table.columns.iter().any(has_rule) {

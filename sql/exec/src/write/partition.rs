@@ -11,7 +11,9 @@ use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::interrupt::InterruptCounter;
+use pontoon_bind::definitions::stored::check_calls;
 use pontoon_bind::queries::table_tree::{Member, Partitioning, TableTree};
+use pontoon_bind::tree::Expr;
 use pontoon_catalog::desc::TableDesc;
 use pontoon_catalog::table::key;
 use pontoon_kv::ScanOptions;
@@ -30,7 +32,13 @@ fn key_values(
     tree_row: &[Datum],
     cx: &ExecContext,
 ) -> Result<Vec<Datum>, SqlError> {
-    let value = |key| eval(key, &ByPosition(tree_row), cx.eval.as_ref(), &[]);
+    let value = |key: &Expr| {
+        // The statement has named only the topmost table.
+        if !cx.catalog.functions.is_empty() && !matches!(key, Expr::Column(..)) {
+            check_calls(key, &cx.catalog.rights(cx.eval.current_role()))?;
+        }
+        eval(key, &ByPosition(tree_row), cx.eval.as_ref(), &[])
+    };
     by.keys.iter().map(value).collect()
 }
 
