@@ -215,8 +215,11 @@ impl UsedTables {
         self.latest.push(Arc::clone(used));
     }
 
+    #[inline]
     pub fn clear(&mut self) {
-        self.earlier.clear();
+        if !self.earlier.is_empty() {
+            self.earlier.clear();
+        }
         self.latest.clear();
     }
 

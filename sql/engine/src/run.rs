@@ -327,7 +327,7 @@ impl Runner {
 pub struct BoundExecutable {
     pub statement: Arc<Executable>,
     /// Types of its parameters.
-    pub params: Vec<Oid>,
+    pub params: Arc<[Oid]>,
     pub dependencies: Arc<Dependencies>,
     /// It calls a potentially slow function, and so runs on the thread pool for long statements.
     pub is_long: bool,
@@ -363,7 +363,7 @@ impl BoundExecutable {
             },
             has_volatile_calls: calls == FunctionCalls::Volatile,
             call_outputs: uses.call_outputs().to_vec(),
-            params: binder.parameter_types()?,
+            params: binder.parameter_types()?.into(),
             policy_scope: binder.policy_scope(),
             dependencies: Arc::new(Dependencies::of_statement(
                 cx.catalog,

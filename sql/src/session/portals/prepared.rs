@@ -104,7 +104,7 @@ impl Prepared {
             Some(recent) => recent.bound(runner, catalog, declared),
             None => runner.bind_as_of(catalog, &parsed.statement, as_of, declared),
         })?;
-        let (output, params) = (described(&parsed.statement, &bound), bound.params);
+        let (output, params) = (described(&parsed.statement, &bound), bound.params.to_vec());
         let has_user_type = declared
             .iter()
             .any(|ty| ty.underlying_user_type().is_some());
