@@ -407,11 +407,12 @@ fn a_locking_cursor_reads_only_its_locked_rows_anew() {
     let [mut worker, mut other] = [(); 2].map(|()| server.session().unwrap());
     let tables = "CREATE TABLE fee AS SELECT 1 AS n;
         CREATE TABLE parts (id int, worker int) PARTITION BY RANGE (id); CREATE TABLE part PARTITION OF parts DEFAULT;
-        INSERT INTO parts VALUES (1), (2), (3); CREATE VIEW shown AS SELECT id + 0 AS id, worker FROM jobs";
+        INSERT INTO parts VALUES (1), (2), (3); CREATE VIEW shown AS SELECT id + 0 AS id, worker FROM jobs;
+        CREATE FUNCTION fee(int) RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN (TABLE fee); END'";
     other.query(tables).unwrap();
     for table in ["jobs", "parts", "shown"] {
         let declare = format!(
-            "DECLARE c CURSOR FOR SELECT id, worker, n, (SELECT n FROM fee) FROM {table} t, fee
+            "DECLARE c CURSOR FOR SELECT id, worker, n * fee(id), (SELECT n FROM fee) FROM {table} t, fee
              WHERE id IN (SELECT id FROM log) ORDER BY id FOR UPDATE OF t"
         );
         worker.query(&format!("{BEGIN}; {declare}")).unwrap();
@@ -429,6 +430,18 @@ fn a_locking_cursor_reads_only_its_locked_rows_anew() {
         worker.query("ROLLBACK").unwrap();
         other.query(&change("NULL", 1)).unwrap();
     }
+}
+
+#[test]
+fn a_cursor_for_key_share_keeps_its_rows_unless_their_keys_change() {
+    let server = with_jobs();
+    let [mut reader, mut other] = [(); 2].map(|()| server.session().unwrap());
+    let declare = "DECLARE c CURSOR FOR SELECT * FROM jobs ORDER BY id FOR KEY SHARE";
+    reader.query(&format!("{BEGIN}; {declare}")).unwrap();
+    other
+        .query("UPDATE jobs SET worker = 1; DELETE FROM jobs WHERE id = 2")
+        .unwrap();
+    assert_eq!(rows(&mut reader, "FETCH 2 FROM c"), "1, 3");
 }
 
 #[test]

@@ -21,12 +21,13 @@ use pontoon_bind::tree::{BoundStatement, Expr, Rel};
 use pontoon_bind::writes::steps::{BoundSteps, MergedRows, Step};
 use pontoon_catalog::desc::TableDesc;
 use pontoon_kv::Key;
+use pontoon_types::Datum;
 
 use crate::context::ExecContext;
 use crate::error::is_rerun;
 use crate::integrity::{Events, run_actions_and_checks};
 use crate::prepared::Executable;
-use crate::rows::Values;
+use crate::rows::{Env, Executor, Slots, Subqueries, Values};
 use crate::write::triggers::TriggerState;
 use crate::write::{Returned, WrittenRows, events_of};
 
@@ -113,6 +114,37 @@ pub struct CurrentStep {
     pub state: Arc<StepState>,
     /// The step is an action of MERGE, for which a second change of a row is an error.
     pub(crate) is_merge_action: bool,
+    /// The next step, if the write computes it for each row.
+    pub(crate) returning: Option<Arc<ReturningStep>>,
+}
+
+/// A RETURNING with subqueries, whose calls must alternate with the writes.
+pub(crate) struct ReturningStep {
+    written: Slots,
+    list: Vec<Expr>,
+}
+
+impl ReturningStep {
+    fn of(steps: &BoundSteps, position: usize, cx: &ExecContext) -> Option<Arc<Self>> {
+        cx.triggers.as_ref().filter(|own| own.has_volatile_calls)?;
+        let late = steps.returning_after(position)?;
+        Some(Arc::new(Self {
+            written: Slots::new(late.written),
+            list: late.list.iter().map(|(expr, _)| expr.clone()).collect(),
+        }))
+    }
+
+    /// The list for a row that the write has returned.
+    pub(crate) async fn values(
+        &self,
+        executor: &Executor,
+        row: &[Datum],
+    ) -> Result<Values, SqlError> {
+        let env = Env::new(&self.written, row, None);
+        Subqueries::of(&self.list)
+            .values(executor, &self.list, env)
+            .await
+    }
 }
 
 impl ExecContext {
@@ -164,7 +196,13 @@ async fn run_each(
     let reader = cx.txn.with_current_writes();
     let mut for_client = Returned::default();
     let mut is_merged = false;
-    for step in &steps.steps {
+    let mut remaining = steps.steps.iter().enumerate();
+    while let Some((position, step)) = remaining.next() {
+        let returning = ReturningStep::of(steps, position, cx);
+        let last = returning
+            .as_ref()
+            .and_then(|_| remaining.next())
+            .map_or(step, |(_, next)| next);
         scheduling::yield_if_long().await;
         let is_merge_action = steps.command == MERGE && is_action(step);
         let mut cx = ExecContext {
@@ -172,6 +210,7 @@ async fn run_each(
             step: Some(CurrentStep {
                 state: Arc::clone(&state),
                 is_merge_action,
+                returning,
             }),
             // Other nodes do not have the results of steps.
             distribute: false,
@@ -210,7 +249,7 @@ async fn run_each(
             true => changes.push_front(cx.changes_to_check),
             false => changes.push_back(cx.changes_to_check),
         }
-        if let Some(cte) = step.cte {
+        if let Some(cte) = last.cte {
             state.results.lock().insert(cte, Arc::new(returned.rows));
         } else {
             for_client.count += returned.count;

@@ -13,7 +13,7 @@ use futures::future::BoxFuture;
 use pontoon_base::error::SqlError;
 use pontoon_bind::analysis::walk::every_rel_mut;
 use pontoon_bind::tree::{BoundQuery, BoundStatement, CastKind, Column, Expr, Rel, RowLock};
-use pontoon_kv::{IsolationLevel, Key, LockWait, Txn};
+use pontoon_kv::{IsolationLevel, Key, LockStrength, LockWait, Txn};
 use pontoon_types::registry::registry;
 use pontoon_types::{Datum, Oid, PgType};
 
@@ -235,7 +235,6 @@ async fn rows_as_values(rel: Rel, cx: &ExecContext) -> Result<Rel, SqlError> {
 pub struct UnlockedRows {
     query: Arc<UnlockedQuery>,
     params: Arc<[Datum]>,
-    /// What the query has read.
     snapshot: Txn,
     candidates: Arc<[Values]>,
     /// How many candidates have been passed.
@@ -274,6 +273,11 @@ impl UnlockedRows {
             })
         };
         Some(opening.boxed())
+    }
+
+    /// What the query has read.
+    pub fn snapshot(&self) -> &Txn {
+        &self.snapshot
     }
 
     pub fn is_exhausted(&self) -> bool {
@@ -334,6 +338,32 @@ impl UnlockedRows {
         }
     }
 
+    /// Whether a candidate has one of the sorted `written` keys. `FOR KEY SHARE` minds only a change of unique keys.
+    async fn has_changed(
+        &self,
+        executor: &Executor,
+        row: &[Datum],
+        written: &[Key],
+    ) -> Result<bool, SqlError> {
+        for lock in &self.query.locks {
+            let key = executor.locked_key(lock, &Env::new(&self.query.slots, row, None))?;
+            let Some(key) = key.filter(|key| written.binary_search(key).is_ok()) else {
+                continue;
+            };
+            if lock.strength != LockStrength::KeyShare {
+                return Ok(true);
+            }
+            let versions = [
+                self.snapshot.get(&key).await?,
+                executor.cx.txn.get(&key).await?,
+            ];
+            if !executor.have_same_keys(lock, &key, versions)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Replaces the locked rows that other transactions have written since the query.
     async fn refreshed(
         &mut self,
@@ -349,7 +379,7 @@ impl UnlockedRows {
         let changed = txn.written_after(&self.snapshot, keys.concat()).await?;
         let mut rows = Vec::with_capacity(locked.len());
         for (row, keys) in locked.into_iter().zip(keys) {
-            if !keys.iter().any(|key| changed.binary_search(key).is_ok()) {
+            if !self.has_changed(executor, &row, &changed).await? {
                 rows.push(row);
             } else if Arc::make_mut(&mut self.recomputed).insert(keys) {
                 rows.append(

@@ -100,7 +100,7 @@ impl Binder<'_> {
         let clause_number = self.clause_number(&merge.clauses, &scope)?;
         let (mut input, mut join_step) = (join, None);
         // A volatile condition may observe the action of the previous row, so it is a step after the join.
-        if is_volatile(&clause_number) {
+        if is_volatile(&clause_number) && merge.clauses.iter().any(|own| own.action.is_some()) {
             let (cte, columns) = (self.ids.cte(), input.output());
             let join = std::mem::replace(&mut input, Rel::CteRef { cte, columns });
             join_step = Some(self.query_step(cte, join));
@@ -122,10 +122,7 @@ impl Binder<'_> {
                 }),
                 predicate: self.compare("=", Expr::Column(chosen.id, chosen.ty), number(own), 0)?,
             };
-            steps.push(Step {
-                cte: None,
-                statement: self.merge_action(action, rows, &scope)?,
-            });
+            steps.push(Step::new(None, self.merge_action(action, rows, &scope)?));
         }
         if join_step.is_some() || depends_on_row_order(merge, &scope.target.table, &mut steps) {
             self.uses.add_user_call(FunctionCalls::Volatile);
@@ -138,10 +135,7 @@ impl Binder<'_> {
         });
         if scope.returns {
             let statement = self.merge_returning(merge, &scope, (cte, numbered.output()))?;
-            steps.push(Step {
-                cte: None,
-                statement,
-            });
+            steps.push(Step::new(None, statement));
         }
         steps.push(self.query_step(cte, numbered));
         let merged_rows = Some(MergedRows {

@@ -44,9 +44,47 @@ pub struct Step {
     /// The CTE that holds its rows; `None` if its rows and their count go to the client.
     pub cte: Option<u32>,
     pub statement: BoundStatement,
+    /// It is a write whose RETURNING has become another step, the only reader of its rows.
+    pub(crate) is_split: bool,
+}
+
+impl Step {
+    pub(crate) fn new(cte: Option<u32>, statement: BoundStatement) -> Self {
+        Self {
+            cte,
+            statement,
+            is_split: false,
+        }
+    }
+}
+
+/// A select list over the rows that a write returns. It is a step of its own if it has a subquery.
+#[derive(Clone, Copy)]
+pub struct LateReturning<'a> {
+    pub written: &'a [Column],
+    pub list: &'a [(Expr, Column)],
 }
 
 impl BoundSteps {
+    /// The step after the write at `position`, if it only computes a list for each of its rows.
+    pub fn returning_after(&self, position: usize) -> Option<LateReturning<'_>> {
+        let [write, next] = self.steps.get(position..)?.first_chunk()?;
+        if let BoundStatement::Query(BoundQuery {
+            rel: Rel::Project { input, exprs },
+            ..
+        }) = &next.statement
+            && let Rel::CteRef { cte, columns } = &**input
+            && write.is_split
+            && write.cte == Some(*cte)
+        {
+            return Some(LateReturning {
+                written: columns,
+                list: exprs,
+            });
+        }
+        None
+    }
+
     /// The table that each write names.
     pub fn target_tables(&self) -> impl Iterator<Item = &TableDesc> {
         self.steps
@@ -137,17 +175,15 @@ impl Binder<'_> {
         };
         let command = statement.command();
         let mut steps = match self.split_returning(&mut statement) {
-            Some((written, query)) => vec![
-                Step {
+            Some((written, query)) => {
+                let write = Step {
                     cte: Some(written),
                     statement,
-                },
-                Step {
-                    cte,
-                    statement: query,
-                },
-            ],
-            None => vec![Step { cte, statement }],
+                    is_split: true,
+                };
+                vec![write, Step::new(cte, query)]
+            }
+            None => vec![Step::new(cte, statement)],
         };
         self.leave_with_for_steps(with_queries, &mut steps)?;
         Ok(BoundSteps {
@@ -191,10 +227,7 @@ impl Binder<'_> {
             columns,
             takes_locks: self.locks.takes_any(),
         };
-        Step {
-            cte: Some(cte),
-            statement: BoundStatement::Query(query),
-        }
+        Step::new(Some(cte), BoundStatement::Query(query))
     }
 
     /// Takes the `count` innermost CTEs out of scope. A WITH query that only the source of one step reads

@@ -94,7 +94,11 @@ impl Executor {
             }
             let locked = locked?;
             for (key, present) in changed {
-                Box::pin(self.require_same_keys(lock, &key, present)).await?;
+                let old = Box::pin(txn.get(&key)).await?;
+                if !self.have_same_keys(lock, &key, [old, present])? {
+                    let reason = ConflictReason::ConcurrentUpdate;
+                    return Err(pontoon_kv::Error::Conflict { reason }.into());
+                }
             }
             if locked.len() < requested.len() {
                 let (locked, mut keys): (HashSet<Key>, _) =
@@ -109,33 +113,28 @@ impl Executor {
         Ok(rows)
     }
 
-    /// Fails if another transaction has deleted a row since the snapshot, or has changed one of its unique keys.
-    async fn require_same_keys(
+    /// Whether two versions of a locked row both exist, and agree in all unique keys.
+    pub(crate) fn have_same_keys(
         &self,
         lock: &RowLock,
         key: &Key,
-        present: Option<Value>,
-    ) -> Result<(), SqlError> {
+        versions: [Option<Value>; 2],
+    ) -> Result<bool, SqlError> {
         let members = lock.tree.iter().flat_map(|tree| tree.stored());
         let mut tables = members.map(|member| &member.table).chain([&lock.table]);
         let table = tables.find(|table| key.starts_with(&key::prefix(table.storage, key::PRIMARY)));
-        if let (Some(table), Some(old), Some(present)) =
-            (table, self.cx.txn.get(key).await?, present)
-        {
-            let layout = self.cx.layout(table)?;
-            let pairs = layout
-                .datums(&old)?
-                .into_iter()
-                .zip(layout.datums(&present)?);
-            let changed = pairs
-                .enumerate()
-                .filter(|(_, (old, new))| !are_identical(old, new));
-            if !changes_unique_key(table, changed.map(|(position, _)| position)) {
-                return Ok(());
-            }
-        }
-        let reason = ConflictReason::ConcurrentUpdate;
-        Err(pontoon_kv::Error::Conflict { reason }.into())
+        let (Some(table), [Some(old), Some(new)]) = (table, versions) else {
+            return Ok(false);
+        };
+        let layout = self.cx.layout(table)?;
+        let pairs = layout.datums(&old)?.into_iter().zip(layout.datums(&new)?);
+        let changed = pairs
+            .enumerate()
+            .filter(|(_, (old, new))| !are_identical(old, new));
+        Ok(!changes_unique_key(
+            table,
+            changed.map(|(position, _)| position),
+        ))
     }
 
     /// The key that `lock` locks for a row; `None` where an outer join has found no row of the table.

@@ -359,7 +359,7 @@ impl<'a> Subqueries<'a> {
 
     /// Evaluates `exprs`, from which these were selected, from left to right. A subquery runs just before its
     /// expression, so it follows the volatile calls of the earlier ones.
-    pub(super) async fn values(
+    pub(crate) async fn values(
         &self,
         executor: &Executor,
         exprs: &[Expr],

@@ -24,6 +24,7 @@ use super::tree::{insert_into, member_of};
 use super::update::{ChangedRows, assign, evaluated, return_updated, row_of};
 use super::{Returned, RowChange, TriggerState, WrittenRows, lock_as, null_row};
 use crate::rows::{Env, Executor, Pipeline, Slots};
+use crate::steps::ReturningStep;
 use crate::{ExecContext, Executable, query};
 
 /// The table of a write, the events of its statement triggers, and the names of the columns that it updates.
@@ -70,6 +71,8 @@ struct RowByRow<'a> {
     /// An insert with the positions of each table that it has reached.
     inserts: BTreeMap<Oid, Arc<BoundInsert>>,
     returned: Returned,
+    /// A RETURNING that is a step of its own, and what runs its subqueries.
+    returning_step: Option<(Arc<ReturningStep>, Arc<Executor>)>,
 }
 
 /// Runs a write. The caller undoes it if it has to run again.
@@ -110,6 +113,8 @@ pub(crate) async fn row_by_row(
         seen: ChangedRows((!reads_once(&plan)).then(WrittenRows::default)),
         inserts: BTreeMap::new(),
         returned: Returned::default(),
+        returning_step: (cx.step.as_ref())
+            .and_then(|step| Some((step.returning.clone()?, Executor::new(cx.clone())))),
     };
     // A BEFORE trigger may draw from the sequence of a default, or read its `currval`.
     let is_interleaved = !running.writer.is_batched()
@@ -171,6 +176,17 @@ impl RowByRow<'_> {
         )
     }
 
+    /// Counts a written row, after its RETURNING.
+    async fn count_row(&mut self) -> Result<(), SqlError> {
+        self.returned.count += 1;
+        if let Some((step, executor)) = &self.returning_step
+            && let Some(row) = self.returned.rows.last_mut()
+        {
+            *row = Box::pin(step.values(executor, row)).await?;
+        }
+        Ok(())
+    }
+
     /// The insert for one of its tables.
     fn insert_for(
         &mut self,
@@ -226,10 +242,10 @@ impl RowByRow<'_> {
                 .completer
                 .check_options(&table.desc, &copy, tests, self.cx)
                 .await?;
-            self.returned.count += 1;
             self.returned
                 .rows
                 .extend(return_inserted(&own, &[RowChange::insert(copy)], self.cx)?);
+            self.count_row().await?;
         }
         Ok(())
     }
@@ -269,7 +285,6 @@ impl RowByRow<'_> {
             .update((table, old), new, self.reader, &named.tests)
             .await?
         {
-            self.returned.count += 1;
             let change = RowChange {
                 old: Some(Vec::new()),
                 new: Some(new),
@@ -277,6 +292,7 @@ impl RowByRow<'_> {
             self.returned
                 .rows
                 .extend(return_inserted(own, &[change], self.cx)?);
+            self.count_row().await?;
         }
         Ok(true)
     }
@@ -345,7 +361,6 @@ impl RowByRow<'_> {
             else {
                 continue;
             };
-            self.returned.count += 1;
             if update.returning.is_some() {
                 let change = RowChange::insert(self.writer.completer.widened(&table.desc, &new)?);
                 return_updated(
@@ -358,6 +373,7 @@ impl RowByRow<'_> {
                     &mut self.returned.rows,
                 )?;
             }
+            self.count_row().await?;
         }
         Ok(())
     }
@@ -374,7 +390,6 @@ impl RowByRow<'_> {
             if !self.is_new(&old)? || !self.writer.delete(old, self.reader).await? {
                 continue;
             }
-            self.returned.count += 1;
             if let Some(returning) = &delete.returning {
                 self.returned.rows.push(evaluated(
                     &returning.exprs,
@@ -382,6 +397,7 @@ impl RowByRow<'_> {
                     self.cx,
                 )?);
             }
+            self.count_row().await?;
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use pontoon_base::stack::with_stack;
 use pontoon_bind::analysis::walk::any_expr;
 use pontoon_bind::expressions::domain::BoundDomain;
-use pontoon_bind::tree::{BoundStatement, Callee, CastKind, Expr, Rel};
+use pontoon_bind::tree::{BoundStatement, Callee, CastKind, Column, Expr, Rel};
 use pontoon_types::registry::Effect;
 use pontoon_types::{Datum, Oid};
 
@@ -143,14 +143,21 @@ pub fn are_calls_ordered<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> bool 
 /// Whether a write must finish each row before its source makes the next, since RETURNING or ON CONFLICT makes a
 /// call whose order matters.
 pub fn are_writes_ordered(statement: &BoundStatement) -> bool {
+    let BoundStatement::Steps(all) = statement else {
+        return is_write_ordered(statement, &[]);
+    };
+    all.steps.iter().enumerate().any(|(at, step)| {
+        is_write_ordered(
+            &step.statement,
+            all.returning_after(at).map_or(&[], |late| late.list),
+        )
+    })
+}
+
+/// `late` is the RETURNING that another step has.
+fn is_write_ordered(statement: &BoundStatement, late: &[(Expr, Column)]) -> bool {
     let (source, returning, update) = match statement {
-        BoundStatement::Query(_) => return false,
-        BoundStatement::Steps(all) => {
-            return all
-                .steps
-                .iter()
-                .any(|step| are_writes_ordered(&step.statement));
-        }
+        BoundStatement::Query(_) | BoundStatement::Steps(_) => return false,
         BoundStatement::Insert(own) => {
             let update = own
                 .on_conflict
@@ -171,6 +178,7 @@ pub fn are_writes_ordered(statement: &BoundStatement) -> bool {
     returning
         .iter()
         .flat_map(|own| &own.exprs)
+        .chain(late.iter().map(|(expr, _)| expr))
         .for_each(|expr| returned.add_expr(expr));
     let is_ordered = returned.meet(&of_update);
     returned.add(&of_update);

@@ -411,6 +411,16 @@ impl Session {
         rows_on_demand(bound, runner.context(catalog, params))
     }
 
+    /// Lets the functions of a statement, none of which is volatile, read `snapshot`.
+    pub(in crate::session) fn call_in_snapshot(&self, runner: &mut Runner, snapshot: Txn) {
+        runner.functions = Some(Arc::new(Caller {
+            reader: Some(snapshot),
+            has_open_readers: true,
+            effects: None,
+            nesting: self.nesting_within(None),
+        }));
+    }
+
     /// The nesting of the functions that a statement calls, which uses these descriptors.
     pub(in crate::session) fn nesting_within(
         &self,

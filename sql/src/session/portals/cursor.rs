@@ -260,7 +260,8 @@ impl Session {
         };
         self.caller.nesting.check_access("SELECT FOR UPDATE")?;
         let (txn, catalog) = Box::pin(self.begin_kv_statement()).await?;
-        let runner = self.runner(txn);
+        let mut runner = self.runner(txn);
+        self.call_in_snapshot(&mut runner, rest.snapshot().clone());
         let locking = rest.lock_next(wanted, runner.context(&catalog, Arc::default()));
         let locked = runner.interrupts.run(locking).await?;
         self.with_cursor_rows(name, |rows| {
