@@ -153,22 +153,6 @@ fn a_write_whose_rows_cannot_be_sent_does_not_commit() {
     assert_eq!(value(&mut client, "SELECT count(*) FROM t"), "1");
 }
 
-/// In PostgreSQL the plan decides.
-#[test]
-fn a_guard_within_a_join_alternates_with_the_calls_above_it() {
-    let (_server, [mut client]) = start(
-        "CREATE TABLE account AS SELECT 100 AS balance;
-         CREATE TABLE orders AS SELECT generate_series(1, 3) AS id;
-         CREATE TABLE customers AS SELECT generate_series(1, 50) AS id; ANALYZE;
-         CREATE FUNCTION pay(int) RETURNS int LANGUAGE sql AS 'UPDATE account SET balance = balance - 60 RETURNING $1';
-         CREATE FUNCTION covered(int) RETURNS bool LANGUAGE plpgsql AS 'BEGIN RETURN (TABLE account) >= 60; END'",
-    );
-    let query =
-        "SELECT pay(o.id) FROM customers c JOIN orders o ON c.id = o.id + 0 WHERE covered(o.id)";
-    client.query(query).unwrap();
-    assert_eq!(value(&mut client, "TABLE account"), "40");
-}
-
 #[test]
 fn do_update_sees_no_hidden_row() {
     let (_server, [mut client]) = start(

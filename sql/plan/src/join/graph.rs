@@ -246,24 +246,6 @@ impl<'r> JoinGraph<'r> {
                 self.edges.push(Edge::new(condition, leaves, None));
             }
         }
-        self.lead_with_volatile_guard();
-    }
-
-    /// Only the rows of the first leaf pass one at a time, so that its calls alternate with those above.
-    fn lead_with_volatile_guard(&mut self) {
-        let leads = |leaf: &Leaf<'_>| {
-            leaf.requires == 0
-                && leaf.kind == JoinType::Inner
-                && leaf.conditions.iter().any(is_volatile)
-        };
-        if let Some(first) = self.leaves.iter().position(leads) {
-            let others = self
-                .leaves
-                .iter_mut()
-                .enumerate()
-                .filter(|(at, _)| *at != first);
-            others.for_each(|(_, leaf)| leaf.requires |= 1 << first);
-        }
     }
 
     fn guarded_leaves(&self) -> GuardedLeaves {
