@@ -41,6 +41,7 @@ impl ClusterVersion {
             Feature::Repairs => Self(4),
             Feature::CommitsInPieces => Self(4),
             Feature::PassingWaiters => Self(4),
+            Feature::ReturnedSequenceValues => Self(4),
         }
     }
 
@@ -120,6 +121,8 @@ pub enum Feature {
     CommitsInPieces,
     /// A request for an object lock passes the earlier waiters, where they would otherwise deadlock.
     PassingWaiters,
+    /// All nodes give back their reserved values of a sequence that is altered.
+    ReturnedSequenceValues,
 }
 
 impl NodeRow {

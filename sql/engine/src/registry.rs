@@ -13,10 +13,13 @@ use std::time::{Duration, Instant};
 use futures::future::{BoxFuture, join, join_all};
 use parking_lot::Mutex;
 use pontoon_base::error::{Severity, SqlError, SqlState};
+use pontoon_catalog::desc::SequenceDesc;
+use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_exec::peers::{
     BackendsRequest, DatabaseSessionsRequest, ForgetSequenceRequest, JobRequest, LocalSessions,
-    SchemaNotice, StatisticsRequest, ask_conflicts, ask_progress,
+    ReturnSequenceRequest, SchemaNotice, StatisticsRequest, ask_conflicts, ask_progress,
 };
+use pontoon_kv::Feature;
 use pontoon_kv::NodeId;
 use pontoon_kv::cluster::NodeState;
 use pontoon_types::Oid;
@@ -124,6 +127,16 @@ impl LocalSessions for Engine {
         self.sequences.forget(request.storage);
     }
 
+    fn return_sequence(
+        &self,
+        request: ReturnSequenceRequest,
+    ) -> BoxFuture<'_, Result<(), SqlError>> {
+        Box::pin(
+            self.sequences
+                .give_back(&self.db, request.storage, request.increment),
+        )
+    }
+
     fn receive(&self, notice: SchemaNotice) -> BoxFuture<'_, ()> {
         Box::pin(self.apply_notice(notice))
     }
@@ -163,7 +176,7 @@ impl Engine {
 
     /// Applies a notice on all nodes that answer.
     pub(super) async fn announce(&self, notice: SchemaNotice) {
-        let is_understood = self.db.supports(pontoon_kv::Feature::ObjectLocks);
+        let is_understood = self.db.supports(Feature::ObjectLocks);
         let sql_peers = self.node_resources.sql_peers();
         let others = self.other_nodes().into_iter();
         let requests = others.filter_map(|(node, is_alive)| {
@@ -299,6 +312,22 @@ impl SharedSession {
         if let Some(sql_peers) = self.engine.node_resources.sql_peers() {
             let ask = |node| request.ask(&sql_peers, node);
             self.ask_others("it may still issue the values that it has reserved", ask)
+                .await;
+        }
+    }
+
+    /// Has the other nodes give back their reserved values, so that the stored position is that of the last one issued.
+    pub async fn collect_sequence(&self, sequence: &SequenceDesc) {
+        if sequence.schema != TEMPORARY
+            && self.engine.db.supports(Feature::ReturnedSequenceValues)
+            && let Some(sql_peers) = self.engine.node_resources.sql_peers()
+        {
+            let request = ReturnSequenceRequest {
+                storage: sequence.storage,
+                increment: sequence.increment,
+            };
+            let ask = |node| request.ask(&sql_peers, node);
+            self.ask_others("the values that it has reserved are skipped", ask)
                 .await;
         }
     }

@@ -128,11 +128,18 @@ impl ReservedValues {
                 last: sequence.start,
                 called: false,
             },
-            Some(_) if self.end == stored && self.remaining > 0 => Position {
-                last: self.next - sequence.increment,
-                called: true,
-            },
+            Some(_) if self.end == stored && self.remaining > 0 => {
+                self.last_issued(sequence.increment)
+            }
             Some(stored) => stored,
+        }
+    }
+
+    /// The position before the remaining values, of which there are some.
+    fn last_issued(&self, increment: i64) -> Position {
+        Position {
+            last: self.next - increment,
+            called: true,
         }
     }
 }
@@ -241,6 +248,32 @@ impl Sequences {
             txn.write_as_of(key, Some(position.encode()), at)?;
         }
         Ok(position)
+    }
+
+    /// Drops this node's reserved values. If they are the newest block, the counter will issue them again.
+    pub(crate) async fn give_back(
+        &self,
+        db: &Db,
+        storage: u32,
+        increment: i64,
+    ) -> Result<(), SqlError> {
+        let Some(block) = self.blocks.lock().get(&storage).cloned() else {
+            return Ok(());
+        };
+        let _refill = block.refill.lock().await;
+        let reserved = std::mem::take(&mut *block.ready.lock());
+        if reserved.remaining == 0 {
+            return Ok(());
+        }
+        let (txn, key) = (
+            db.begin(TxnOptions::default()).await?,
+            rows::sequence_key(storage),
+        );
+        if txn.get(&key).await? == reserved.end.map(Position::encode) {
+            txn.put(key, reserved.last_issued(increment).encode())?;
+            txn.commit().await?;
+        }
+        Ok(())
     }
 
     /// Writes the first position under a new storage id, outside of the user's transaction. `nextval` runs in

@@ -97,3 +97,35 @@ fn a_waiting_delete_holds_up_no_insert_of_a_child() {
         assert_eq!(value(&mut first, "SELECT count(*) FROM c"), "0");
     }
 }
+
+#[test]
+fn an_update_through_any_node_takes_the_lock_that_its_columns_need() {
+    let cluster = Cluster::start(3);
+    let table = "CREATE TABLE t (id int PRIMARY KEY, tag int UNIQUE, n int); INSERT INTO t VALUES (1, 1, 1)";
+    cluster.client(0).query_all(table).unwrap();
+    cluster.wait_for_replicas();
+    for node in 0..3 {
+        let (mut writer, mut other) = (cluster.client(node), cluster.client((node + 1) % 3));
+        for (set, is_weak) in [("n = 2", true), ("tag = 2", false), ("id = 2", false)] {
+            writer.query("BEGIN").unwrap();
+            writer
+                .query(&format!("UPDATE t SET {set} WHERE id = 1"))
+                .unwrap();
+            let shared = other.query("SELECT FROM t FOR KEY SHARE NOWAIT");
+            assert_eq!(shared.is_ok(), is_weak, "{set} on n{}", node + 1);
+            writer.query("ROLLBACK").unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_change_of_a_sequence_goes_on_from_the_last_value_of_any_node() {
+    let cluster = Cluster::start(3);
+    cluster.client(0).query("CREATE SEQUENCE s").unwrap();
+    for node in 0..3 {
+        let drawn = value(&mut cluster.client(node), "SELECT nextval('s')");
+        assert_eq!(drawn, (node + 1).to_string());
+        let change = format!("ALTER SEQUENCE s MAXVALUE {}", 20 - node);
+        cluster.client((node + 2) % 3).query(&change).unwrap();
+    }
+}

@@ -333,6 +333,7 @@ impl Ddl {
             },
             None => {
                 self.lock_out_writers(oid).await?;
+                Box::pin(self.runner.shared.collect_sequence(&old)).await;
                 let sequences = self.runner.shared.sequences_of(&old);
                 sequences
                     .retire(&self.engine().db, &old, &self.runner.txn)

@@ -24,7 +24,8 @@ use crate::stages::TaskSnapshot;
 pub use serve::answer;
 pub use sessions::{
     BackendsRequest, ContendedTablesRequest, DatabaseSessionsRequest, ForgetSequenceRequest,
-    JobRequest, LocalSessions, SchemaNotice, StatisticsRequest, ask_conflicts, ask_progress,
+    JobRequest, LocalSessions, ReturnSequenceRequest, SchemaNotice, StatisticsRequest,
+    ask_conflicts, ask_progress,
 };
 pub(crate) use wire::{decode, encode};
 

@@ -33,6 +33,10 @@ pub async fn answer(
             sessions.forget_sequence(request);
             DONE
         }
+        PeerRequest::ReturnSequence(request) => match sessions.return_sequence(request).await {
+            Ok(()) => DONE,
+            Err(error) => Reply::Failed(error.into()),
+        },
         PeerRequest::ContendedTables(request) => {
             sessions
                 .receive(SchemaNotice::Contended(Timestamp::ZERO, request))

@@ -27,6 +27,11 @@ pub trait LocalSessions: Sync {
     fn conflicts(&self) -> Vec<StatementConflicts>;
     /// Drops the node's reserved values of a sequence.
     fn forget_sequence(&self, request: ForgetSequenceRequest);
+    /// Gives the node's unused values back to a sequence.
+    fn return_sequence(
+        &self,
+        request: ReturnSequenceRequest,
+    ) -> BoxFuture<'_, Result<(), SqlError>>;
     /// Follows a schema change or a table lock of another node.
     fn receive(&self, notice: SchemaNotice) -> BoxFuture<'_, ()>;
     /// Follows a request about jobs.
@@ -127,6 +132,22 @@ impl ForgetSequenceRequest {
     /// Sends the request; `None` without a valid response.
     pub async fn ask(self, sql_peers: &SqlPeers, node: NodeId) -> Option<()> {
         let reply = send(sql_peers, node, PeerRequest::ForgetSequence(self)).await?;
+        matches!(reply, Reply::Done(_)).then_some(())
+    }
+}
+
+/// Makes a node give back the values that it has reserved of a sequence, before ALTER SEQUENCE reads its position.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct ReturnSequenceRequest {
+    /// The id of the sequence's counter.
+    pub storage: u32,
+    pub increment: i64,
+}
+
+impl ReturnSequenceRequest {
+    /// Sends the request; `None` without a valid response.
+    pub async fn ask(self, sql_peers: &SqlPeers, node: NodeId) -> Option<()> {
+        let reply = send(sql_peers, node, PeerRequest::ReturnSequence(self)).await?;
         matches!(reply, Reply::Done(_)).then_some(())
     }
 }

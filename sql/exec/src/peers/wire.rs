@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::SqlPeers;
 use super::sessions::{
     BackendsRequest, ContendedTablesRequest, DatabaseSessionsRequest, ForgetSequenceRequest,
-    JobRequest, SchemaNotice, StatisticsRequest,
+    JobRequest, ReturnSequenceRequest, SchemaNotice, StatisticsRequest,
 };
 use crate::stages::{StageReply, StageRequest};
 
@@ -53,6 +53,8 @@ pub(super) enum PeerRequest {
     Job(JobRequest),
     /// Asks for the conflicts of statements.
     Conflicts,
+    /// From [`pontoon_kv::Feature::ReturnedSequenceValues`] on.
+    ReturnSequence(ReturnSequenceRequest),
 }
 
 /// Cluster version 2 reads these bytes as an empty page of rows, which is its acknowledgement.

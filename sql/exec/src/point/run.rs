@@ -173,11 +173,9 @@ impl PointPlan {
     pub fn rows_to_prefetch(&self, cx: &ExecContext) -> Option<Vec<PrefetchRow>> {
         let (read, lock) = match self {
             Self::Select { read, .. } => (read, PrefetchLock::None),
-            // Foreign keys refer to the table: the weaker lock does not block inserts of referencing rows.
-            Self::Update { read, .. } if !read.table.referencing_tables.is_empty() => {
-                (read, PrefetchLock::NoKeyUpdate)
-            }
-            Self::Update { read, .. } | Self::Delete { read, .. } => (read, PrefetchLock::Update),
+            // An update that changes a key upgrades its lock.
+            Self::Update { read, .. } => (read, PrefetchLock::NoKeyUpdate),
+            Self::Delete { read, .. } => (read, PrefetchLock::Update),
             Self::Insert { .. } => return None,
         };
         if lock != PrefetchLock::None && !read.filter.is_empty() {
