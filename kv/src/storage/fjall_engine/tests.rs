@@ -4,11 +4,6 @@ use super::*;
 
 #[test]
 fn ingested_tables_are_not_rewritten_for_small_writes_between_them() {
-    // On a busy machine a compaction in the background can hold level 0 while an ingestion would empty it.
-    assert!((0..3).any(|_| keeps_ingested_tables()));
-}
-
-fn keeps_ingested_tables() -> bool {
     let directory = tempfile::tempdir().unwrap();
     let engine = FjallEngine::open(directory.path(), FjallConfig::default()).unwrap();
     let rows = engine.spaces.rows();
@@ -40,7 +35,7 @@ fn keeps_ingested_tables() -> bool {
     assert!(wait_for(Duration::from_secs(30), is_compacted));
     let mut kept = row_tables();
     kept.sort_unstable();
-    kept.len() == 8 && kept == ingested
+    assert_eq!((kept.len(), kept), (8, ingested));
 }
 
 #[test]
