@@ -363,7 +363,7 @@ impl FjallEngine {
             level_zero::empty(keyspace, allowed, snapshots.get_seqno_safe_to_gc()).map_err(fail)
         };
         let is_flushed = || keyspace.sealed_memtable_count() == 0;
-        // The table of the last ingestion moves before a flushed one joins it.
+        // A compaction may have kept the table of the last ingestion from moving.
         empty_level_zero(Cost::Move)?;
         // Most of the flush then overlaps with the loop.
         keyspace.rotate_memtable().map_err(fail)?;
@@ -374,21 +374,25 @@ impl FjallEngine {
         if wait_for(FLUSH_ACCOUNTING_TIMEOUT, is_flushed) {
             empty_level_zero(Cost::SmallMerge)?;
         }
-        let _gate = self.write_gate.write();
+        let gate = self.write_gate.write();
         keyspace.rotate_memtable().map_err(fail)?;
         loop {
             // Also reports a flush that has failed.
             self.persist()?;
             if wait_for(FLUSH_ACCOUNTING_TIMEOUT, is_flushed) {
-                self.witness
-                    .begin_ingestion()
-                    .map_err(|error| fail(error.into()))?;
-                let finished = tables.finish().map_err(fail);
-                self.witness
-                    .end_ingestion(self.database.seqno(), || self.spaces.versions());
-                return finished;
+                break;
             }
         }
+        self.witness
+            .begin_ingestion()
+            .map_err(|error| fail(error.into()))?;
+        let finished = tables.finish().map_err(fail);
+        self.witness
+            .end_ingestion(self.database.seqno(), || self.spaces.versions());
+        drop(gate);
+        finished?;
+        // fjall leaves the move to a worker. On a busy machine the next flush comes first, and both are merged.
+        empty_level_zero(Cost::Move)
     }
 
     /// Makes fjall delete the files of dropped or compacted tables.

@@ -25,14 +25,13 @@ fn ingested_tables_are_not_rewritten_for_small_writes_between_them() {
             vec![round; INGESTED_BYTES_MIN].into(),
         );
         engine.ingest(Space::Newest, &[row]).unwrap();
+        assert_eq!(rows.l0_table_count(), 0, "round {round}");
         ingested.extend(row_tables().into_iter().max());
         assert_eq!(
             engine.get(Space::Newest, b"job").unwrap().unwrap(),
             [round][..]
         );
     }
-    let is_compacted = || rows.l0_table_count() < L0_TABLES_COMPACTED;
-    assert!(wait_for(Duration::from_secs(30), is_compacted));
     let mut kept = row_tables();
     kept.sort_unstable();
     assert_eq!((kept.len(), kept), (8, ingested));
