@@ -8,6 +8,7 @@ use std::sync::Arc;
 use pontoon_base::error::SqlError;
 use pontoon_catalog::desc::RelationKind;
 use pontoon_catalog::relations::temporary::TEMPORARY;
+use pontoon_types::kinds::tid::is_below_bounds;
 use pontoon_types::registry::{Comparison, Function, Meaning, registry};
 use pontoon_types::{Datum, Oid, PgType};
 
@@ -65,10 +66,10 @@ pub(crate) fn widen_ctid_bound(operands: &mut [Expr]) -> Result<(), SqlError> {
             _ => false,
         }
     }
-    if !operands
-        .iter()
-        .all(|operand| matches!(operand, Expr::Const(..)))
-    {
+    // The call would keep a comparison of a stored column from its index.
+    let is_low = |operand: &Expr| matches!(operand, Expr::Const(Datum::Other(value), _) if is_below_bounds(value.bytes()));
+    let is_constant = |operand: &Expr| matches!(operand, Expr::Const(..));
+    if !operands.iter().any(is_low) && !operands.iter().all(is_constant) {
         for bound in operands.iter_mut().filter(|operand| !is_ctid(operand)) {
             *bound = call("pontoon_ctid_bound", vec![bound.clone()], None)?;
         }

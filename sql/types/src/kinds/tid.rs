@@ -133,6 +133,13 @@ pub fn as_bound(bytes: &[u8]) -> Option<Datum> {
     }
 }
 
+/// Whether a stored value lies below PostgreSQL's highest block, so that [`as_bound`] changes no comparison with it.
+pub fn is_below_bounds(bytes: &[u8]) -> bool {
+    decode(bytes).is_some_and(|(block, _)| {
+        block.len() <= BLOCK_BYTES_MIN && block != [u8::MAX; BLOCK_BYTES_MIN]
+    })
+}
+
 /// The key of the row with a stored `ctid`.
 pub fn key_of(bytes: &[u8]) -> Option<Vec<u8>> {
     let (block, offset) = decode(bytes)?;
