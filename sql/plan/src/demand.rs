@@ -3,7 +3,7 @@
 
 use pontoon_base::stack::with_stack;
 use pontoon_bind::analysis::walk::{is_volatile, reads_cte};
-use pontoon_bind::tree::{Expr, SetOp};
+use pontoon_bind::tree::{Expr, SetOp, WindowCall};
 use pontoon_kv::LockWait;
 use pontoon_types::Oid;
 use pontoon_types::registry::Meaning;
@@ -34,6 +34,9 @@ pub fn streamed_inputs(plan: &Plan) -> impl Iterator<Item = &Plan> {
         {
             ([Some(&**input), None], &[])
         }
+        Op::Window { input, calls } if only_numbers(calls) && has_volatile_call(input) => {
+            ([Some(&**input), None], &[])
+        }
         Op::Join {
             kind, left, keys, ..
         } if !matches!(kind, JoinType::Right | JoinType::Full)
@@ -53,6 +56,21 @@ pub fn streamed_inputs(plan: &Plan) -> impl Iterator<Item = &Plan> {
         _ => ([None, None], &[]),
     };
     pair.into_iter().flatten().chain(branches)
+}
+
+/// Whether a window takes its rows in the order of its input.
+pub(crate) fn is_unsorted(calls: &[WindowCall]) -> bool {
+    calls
+        .iter()
+        .all(|call| call.partition.is_empty() && call.order.is_empty())
+}
+
+/// Whether a window only numbers its rows as they come.
+pub(crate) fn only_numbers(calls: &[WindowCall]) -> bool {
+    is_unsorted(calls)
+        && calls
+            .iter()
+            .all(|call| call.function.meaning() == Meaning::RowNumber)
 }
 
 /// Whether `test` holds for an operator whose rows reach `plan` one at a time.

@@ -52,6 +52,8 @@ pub enum Meaning {
     Min,
     /// The aggregate `max`.
     Max,
+    /// `row_number`.
+    RowNumber,
     /// `generate_series`.
     Series,
     /// `unnest`.
@@ -156,6 +158,7 @@ fn meaning_of(row: &FunctionRow, operator: Option<&str>) -> Meaning {
         (_, "starts_with") => Meaning::StartsWith,
         (_, "min") => Meaning::Min,
         (_, "max") => Meaning::Max,
+        (_, "row_number") => Meaning::RowNumber,
         (_, "generate_series") => Meaning::Series,
         (_, "unnest") => Meaning::Unnest,
         (_, "set_config") => Meaning::SetConfig,

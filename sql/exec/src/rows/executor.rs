@@ -339,7 +339,7 @@ impl Executor {
             }
             Op::Join { .. } => Box::pin(self.join(plan, outer)).await,
             Op::Aggregate { .. } => Box::pin(self.aggregate(plan, outer)).await,
-            Op::Window { input, calls } => Box::pin(self.window(input, calls, outer)).await,
+            Op::Window { input, calls } => Box::pin(self.window((plan, input), calls, outer)).await,
             Op::Distinct { input, on } => Box::pin(self.distinct(input, on, outer)).await,
             Op::Sort { input, keys } => {
                 self.sort(

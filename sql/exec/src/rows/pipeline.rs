@@ -16,6 +16,7 @@ use pontoon_plan::demand::{
 use pontoon_plan::eval::Row;
 use pontoon_plan::node::{Op, Plan, TableScan};
 use pontoon_plan::result::{RowBatch, RowSource};
+use pontoon_types::Datum;
 
 use super::Values;
 use super::aggregate::Grouper;
@@ -408,6 +409,14 @@ impl<'a> Pipeline<'a> {
             }
             Op::CteRef { positions, .. } => {
                 Ok(rows.iter().map(|row| columns_at(row, positions)).collect())
+            }
+            Op::Window { calls, .. } => {
+                let numbers = (self.taken - rows.len()) as i64 + 1..;
+                let numbered = |(mut row, number): (Values, i64)| {
+                    row.extend(calls.iter().map(|_| Datum::Int8(number)));
+                    row
+                };
+                Ok(rows.into_iter().zip(numbers).map(numbered).collect())
             }
             Op::Limit { .. } | Op::Lock { .. } => Box::pin(self.locked_and_counted(rows)).await,
             Op::Distinct { on, .. } => Box::pin(self.first_of_each(rows, on)).await,

@@ -11,6 +11,7 @@ use pontoon_bind::tree::{BoundStatement, Callee, CastKind, Column, Expr, Rel};
 use pontoon_types::registry::Effect;
 use pontoon_types::{Datum, Oid};
 
+use crate::demand::{is_unsorted, only_numbers};
 use crate::node::{JoinType, Op, Plan};
 use crate::prune;
 
@@ -205,6 +206,7 @@ fn mark(plan: &mut Plan) -> PlanCalls {
     let mut all = own.clone();
     inputs.iter().for_each(|input| all.add(&input.all));
     match (&plan.op, inputs.as_slice()) {
+        (Op::Window { calls, .. }, [input]) if is_unsorted(calls) => below.add(&input.between_rows),
         (Op::Sort { .. } | Op::Window { .. }, _)
         | (
             Op::Join {
@@ -229,14 +231,10 @@ fn mark(plan: &mut Plan) -> PlanCalls {
     }
     plan.is_interleaved = own.meet(&below);
     own.add(&below);
-    match plan.op {
-        Op::Aggregate { .. } => PlanCalls {
-            all,
-            ..PlanCalls::default()
-        },
-        _ => PlanCalls {
-            all,
-            between_rows: own,
-        },
-    }
+    let between_rows = match &plan.op {
+        Op::Aggregate { .. } => Calls::default(),
+        Op::Window { calls, .. } if !only_numbers(calls) => Calls::default(),
+        _ => own,
+    };
+    PlanCalls { all, between_rows }
 }

@@ -22,6 +22,7 @@ use super::Values;
 use super::aggregate::{initial_state, skips_nulls};
 use super::env::{Env, Slots};
 use super::executor::{Executor, Subqueries};
+use super::pipeline::Pipeline;
 use frame::Frames;
 
 pub(crate) use frame::Frame;
@@ -30,6 +31,9 @@ pub(crate) use partition::Partition;
 
 /// Rows between two interrupt checks.
 const PAUSE_ROWS: usize = 1_024;
+
+/// The arguments of a call in each row, `None` where FILTER leaves the row out.
+type CallArgs = Vec<Option<Values>>;
 
 /// A row's partition and sort keys.
 struct RowKeys {
@@ -46,17 +50,24 @@ struct RowKeys {
 impl Executor {
     pub(super) async fn window(
         &self,
-        input: &Plan,
+        (plan, input): (&Plan, &Plan),
         calls: &[WindowCall],
         outer: Option<&Env<'_>>,
     ) -> Result<Vec<Values>, SqlError> {
-        let rows = self.run(input, outer, None).await?;
+        let (rows, early_args) = match plan.is_interleaved {
+            true => Box::pin(self.rows_with_window_args(input, calls, outer)).await?,
+            false => (self.run(input, outer, None).await?, Vec::new()),
+        };
+        let mut early_args = early_args.into_iter();
         self.reserve_rows(rows.len(), input.columns.len() + calls.len())?;
         let mut results: Vec<Vec<Datum>> = Vec::with_capacity(calls.len());
         // Emit rows in the first call's window order, to approximate PostgreSQL's output order.
         let mut order = None;
         for call in calls {
-            let (values, own_order) = self.window_call(&rows, &input.columns, call, outer).await?;
+            let args = early_args.next();
+            let (values, own_order) = self
+                .window_call((&rows, args), &input.columns, call, outer)
+                .await?;
             results.push(values);
             order.get_or_insert(own_order);
         }
@@ -73,6 +84,25 @@ impl Executor {
             memory_limit::push_row(&mut out, row)?;
         }
         Ok(out)
+    }
+
+    /// The rows of `input`, and each call's arguments, which are evaluated before the next row is made.
+    async fn rows_with_window_args(
+        &self,
+        input: &Plan,
+        calls: &[WindowCall],
+        outer: Option<&Env<'_>>,
+    ) -> Result<(Vec<Values>, Vec<CallArgs>), SqlError> {
+        let (mut rows, mut args) = (Vec::new(), vec![CallArgs::new(); calls.len()]);
+        let mut source = Pipeline::new(self, input, outer);
+        while let Some(next) = source.next_rows(1).await? {
+            for (call, args) in calls.iter().zip(&mut args) {
+                args.extend(self.window_args(&next, &input.columns, call, outer).await?);
+            }
+            next.into_iter()
+                .try_for_each(|row| memory_limit::push_row(&mut rows, row))?;
+        }
+        Ok((rows, args))
     }
 
     /// Evaluates each row's partition and sort keys for a call.
@@ -120,14 +150,13 @@ impl Executor {
         Ok(keyed)
     }
 
-    /// The arguments of a call in each row, `None` where FILTER leaves the row out.
     async fn window_args(
         &self,
         rows: &[Values],
         columns: &[Column],
         call: &WindowCall,
         outer: Option<&Env<'_>>,
-    ) -> Result<Vec<Option<Values>>, SqlError> {
+    ) -> Result<CallArgs, SqlError> {
         let slots = Slots::new(columns);
         let needed = Subqueries::of(call.filter.iter());
         let arg_subqueries = Subqueries::of(call.args.iter());
@@ -158,13 +187,16 @@ impl Executor {
     /// The value of a call for each row, and the indexes of the rows in its order.
     async fn window_call(
         &self,
-        rows: &[Values],
+        (rows, args): (&[Values], Option<CallArgs>),
         columns: &[Column],
         call: &WindowCall,
         outer: Option<&Env<'_>>,
     ) -> Result<(Vec<Datum>, Vec<usize>), SqlError> {
         let frame = self.frame_of(call, outer).await?;
-        let mut args = self.window_args(rows, columns, call, outer).await?;
+        let mut args = match args {
+            Some(args) => args,
+            None => self.window_args(rows, columns, call, outer).await?,
+        };
         let mut partitions: BTreeMap<Vec<u8>, Vec<RowKeys>> = BTreeMap::new();
         for mut keyed in self.window_keys(rows, columns, call, outer).await? {
             let partition = std::mem::take(&mut keyed.partition);
