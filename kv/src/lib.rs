@@ -73,8 +73,8 @@ pub use storage::DiskStats;
 pub use txn::{
     AllocatedRowIds, CatalogCacheEntry, CommitInfo, FIRST_PRIVATE_TABLE_ID,
     ForeignKeyMarkerPrefixes, IsolationLevel, KvBatch, LeaderSpan, LongWait, ObjectLocks,
-    ParentLookup, PrivateRows, RequestStats, RowChanges, Savepoint, Scan, ScanOptions, SessionLock,
-    SpanGuard, Txn, TxnOptions, UnsortedRows, WaitObserver, WrittenScan,
+    ParentLookup, ParentSnapshot, PrivateRows, RequestStats, RowChanges, Savepoint, Scan,
+    ScanOptions, SessionLock, SpanGuard, Txn, TxnOptions, UnsortedRows, WaitObserver, WrittenScan,
 };
 
 /// The result of an operation of this crate.

@@ -21,7 +21,8 @@ use crate::sim::cluster::{Bug, Cluster};
 use crate::sim::run::{faults, heal, simulate, start_cluster};
 use crate::sim::{THREE_LEADER_ROUND_TRIPS, seeds_of_shard};
 use crate::txn::{
-    ForeignKeyMarkerPrefixes, IsolationLevel, ParentLookup, ScanOptions, Txn, TxnOptions,
+    ForeignKeyMarkerPrefixes, IsolationLevel, ParentLookup, ParentSnapshot, ScanOptions, Txn,
+    TxnOptions,
 };
 
 const PARENT_TABLE: u32 = 2;
@@ -133,9 +134,13 @@ impl Referrer {
         let child = [&[parent][..], &txn.start_timestamp().0.to_be_bytes()].concat();
         txn.put(key(CHILD_TABLE, &child), "child".into())?;
         let parents = [row];
+        let snapshot = match parent % 2 {
+            0 => ParentSnapshot::Own,
+            _ => ParentSnapshot::Latest,
+        };
         loop {
             match txn
-                .reference_parents(&self.relationship, &parents, WAIT)
+                .reference_parents(&self.relationship, &parents, snapshot, WAIT)
                 .await?
             {
                 ParentLookup::Outdated => txn.advance().await?,

@@ -64,7 +64,7 @@ pub use reading::request_stats::RequestStats;
 pub use reading::sample::Sampler;
 pub use reading::scan::Scan;
 pub use reading::written::WrittenScan;
-pub use references::{ForeignKeyMarkerPrefixes, ParentLookup, SpanGuard};
+pub use references::{ForeignKeyMarkerPrefixes, ParentLookup, ParentSnapshot, SpanGuard};
 pub use transaction::Txn;
 pub use writing::private::{FIRST_PRIVATE_TABLE_ID, PrivateRows};
 pub use writing::row_changes::{CommittedRowChanges, RowChanges};

@@ -28,6 +28,7 @@ use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys::{Key, Span};
 use crate::range::ReadEntry;
+use crate::timestamp::Timestamp;
 use crate::txn::locking::lock::NewestVersion;
 use crate::txn::reading::reads::ReadSet;
 use crate::txn::transaction::Txn;
@@ -48,6 +49,15 @@ pub struct ForeignKeyMarkerPrefixes {
     /// Prefix of the markers of new children; `None` if an index on the foreign key keeps the children of
     /// each parent in one span, which is validated instead.
     pub additions: Option<Key>,
+}
+
+/// The parents that [`Txn::reference_parents`] finds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ParentSnapshot {
+    /// Those at the read timestamp.
+    Own,
+    /// Those that are committed now.
+    Latest,
 }
 
 /// The result of [`Txn::reference_parents`].
@@ -122,8 +132,13 @@ impl Txn {
         &self,
         relationship: &ForeignKeyMarkerPrefixes,
         parents: &[Key],
+        snapshot: ParentSnapshot,
         wait: LockWait,
     ) -> Result<ParentLookup, Error> {
+        let mut reader = self.unvalidated();
+        if snapshot == ParentSnapshot::Latest {
+            reader.pinned_read = Some(self.txn_context().router.timestamps.now().boxed().await?);
+        }
         let (mut locked, mut to_look_up, mut positions) = (Vec::new(), Vec::new(), Vec::new());
         {
             let state = self.inner.state.lock();
@@ -136,7 +151,7 @@ impl Txn {
                 }
             }
         }
-        let values = self.unvalidated().multi_get(&to_look_up).await?;
+        let values = reader.multi_get(&to_look_up).await?;
         let (mut missing, mut found, mut rows) = (Vec::new(), Vec::new(), Vec::new());
         for ((key, position), value) in to_look_up.into_iter().zip(positions).zip(values) {
             let row = match (value, &relationship.row_prefix) {
@@ -153,7 +168,7 @@ impl Txn {
             }
         }
         if !found.is_empty() {
-            let held = self.hold_parents(relationship, &found, &rows, wait);
+            let held = self.hold_parents(relationship, (&found, &rows), reader.pinned_read, wait);
             if !held.boxed().await? {
                 return Ok(ParentLookup::Outdated);
             }
@@ -170,16 +185,17 @@ impl Txn {
         Ok(ParentLookup::Missing(missing))
     }
 
-    /// Locks the rows of parents and has the commit validate that none was removed. False when one was.
+    /// Locks the rows of parents and has the commit validate that none was removed. False when one was. They were
+    /// found at `found_at`, or else at the read timestamp.
     async fn hold_parents(
         &self,
         relationship: &ForeignKeyMarkerPrefixes,
-        parents: &[Key],
-        rows: &[Key],
+        (parents, rows): (&[Key], &[Key]),
+        found_at: Option<Timestamp>,
         wait: LockWait,
     ) -> Result<bool, Error> {
         let (read, held) = self.acquire(rows, LockStrength::KeyShare, wait).await?;
-        let mut removals = ReadSet::default();
+        let (read, mut removals) = (found_at.unwrap_or(read), ReadSet::default());
         for parent in parents {
             removals.add_point(&marker(&relationship.removals, parent), read);
         }

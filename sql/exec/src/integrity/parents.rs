@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use pontoon_base::error::SqlError;
 use pontoon_catalog::relations::foreign_key::ForeignKeyDesc;
 use pontoon_catalog::table::key;
-use pontoon_kv::{Key, ParentLookup, ScanOptions};
+use pontoon_kv::{IsolationLevel, Key, ParentLookup, ParentSnapshot, ScanOptions};
 use pontoon_types::{Datum, Oid};
 
 use super::events::{Event, equality_key};
@@ -31,11 +31,16 @@ pub(super) fn needs_parent(foreign_key: &ForeignKeyDesc, values: &[Datum]) -> bo
 /// removed after the read timestamp.
 async fn look_up<'e>(
     link: &Link<'_>,
-    children: &'e [Event],
+    children: &[&'e Event],
+    snapshot: ParentSnapshot,
 ) -> Result<Option<Vec<&'e Event>>, SqlError> {
     match link.parent.is_partitioned() {
-        true => look_up_in_partitions(link, children).boxed().await,
-        false => look_up_in_table(link, &Vec::from_iter(children)).await,
+        true => {
+            look_up_in_partitions(link, children, snapshot)
+                .boxed()
+                .await
+        }
+        false => look_up_in_table(link, children, snapshot).await,
     }
 }
 
@@ -43,10 +48,11 @@ async fn look_up<'e>(
 /// partition for its parent is found to be an orphan there.
 async fn look_up_in_partitions<'e>(
     link: &Link<'_>,
-    children: &'e [Event],
+    children: &[&'e Event],
+    snapshot: ParentSnapshot,
 ) -> Result<Option<Vec<&'e Event>>, SqlError> {
     let mut groups = BTreeMap::new();
-    for child in children {
+    for &child in children {
         let table = link.table_of_parent(&child.values)?;
         groups
             .entry(table.oid)
@@ -61,7 +67,7 @@ async fn look_up_in_partitions<'e>(
         own.relationship
             .additions
             .clone_from(&link.relationship.additions);
-        match look_up_in_table(&own, &children).await? {
+        match look_up_in_table(&own, &children, snapshot).await? {
             Some(found) => orphans.extend(found),
             None => return Ok(None),
         }
@@ -72,6 +78,7 @@ async fn look_up_in_partitions<'e>(
 async fn look_up_in_table<'e>(
     link: &Link<'_>,
     children: &[&'e Event],
+    snapshot: ParentSnapshot,
 ) -> Result<Option<Vec<&'e Event>>, SqlError> {
     let keys = children
         .iter()
@@ -87,7 +94,7 @@ async fn look_up_in_table<'e>(
     let lookup = link
         .cx
         .txn
-        .reference_parents(&link.relationship, &parents, wait);
+        .reference_parents(&link.relationship, &parents, snapshot, wait);
     let ParentLookup::Missing(missing) = lookup.await? else {
         return Ok(None);
     };
@@ -105,10 +112,15 @@ pub(super) async fn pending_children(
     link: &Link<'_>,
     children: Vec<Event>,
 ) -> Result<Vec<Event>, SqlError> {
-    Ok(match look_up(link, &children).await? {
-        Some(orphans) => orphans.into_iter().cloned().collect(),
-        None => children,
-    })
+    let orphans = look_up(link, &Vec::from_iter(&children), ParentSnapshot::Own).await?;
+    let orphans = orphans.map(|orphans| orphans.into_iter().cloned().collect());
+    Ok(orphans.unwrap_or(children))
+}
+
+/// Whether a parent counts that was committed after the snapshot. In PostgreSQL it does at READ COMMITTED, and at
+/// every level in a partitioned table.
+fn sees_later_parents(link: &Link<'_>) -> bool {
+    link.parent.is_partitioned() || link.cx.txn.options().isolation == IsolationLevel::ReadCommitted
 }
 
 /// Fails if one of the children still exists and has no parent.
@@ -116,14 +128,25 @@ pub(super) async fn check(link: &Link<'_>, children: &[Event]) -> Result<(), Sql
     let (txn, mut suspects, mut attempts) = (&link.cx.txn, Vec::new(), 1..ATTEMPTS_MAX);
     for batch in children.chunks(BATCH_ROWS) {
         link.cx.eval.check_cancelled()?;
-        loop {
-            if let Some(orphans) = look_up(link, batch).await? {
-                suspects.extend(orphans);
-                break;
+        let batch = Vec::from_iter(batch);
+        let mut orphans = loop {
+            if let Some(orphans) = look_up(link, &batch, ParentSnapshot::Own).await? {
+                break orphans;
             }
             attempts.next().ok_or_else(conflict)?;
             txn.advance().await?;
+        };
+        while !orphans.is_empty() && sees_later_parents(link) {
+            if let Some(left) = look_up(link, &orphans, ParentSnapshot::Latest)
+                .boxed()
+                .await?
+            {
+                orphans = left;
+                break;
+            }
+            attempts.next().ok_or_else(conflict)?;
         }
+        suspects.extend(orphans);
     }
     if suspects.is_empty() {
         return Ok(());
@@ -209,7 +232,9 @@ pub fn validate_rows<'a>(
                     });
                 }
             }
-            let orphans = look_up(&link, &children).await?.ok_or_else(conflict)?;
+            let children = Vec::from_iter(&children);
+            let orphans = look_up(&link, &children, ParentSnapshot::Own).await?;
+            let orphans = orphans.ok_or_else(conflict)?;
             if let Some(orphan) = orphans.first() {
                 return Err(link.orphan_error(&orphan.values));
             }
