@@ -536,6 +536,56 @@ fn a_concurrent_detach_waits_for_the_users_of_the_table() {
 }
 
 #[test]
+fn a_concurrent_detach_takes_its_partition_from_a_reader_at_read_committed() {
+    compare(|[mut user, mut detacher, mut observer]| {
+        run(
+            &mut user,
+            &format!("{SCHEMA}; INSERT INTO p VALUES (1), (2)"),
+        );
+        run(&mut user, "BEGIN ISOLATION LEVEL READ COMMITTED; TABLE p");
+        let (detach, mut lines) = ("ALTER TABLE p DETACH PARTITION p1 CONCURRENTLY", Vec::new());
+        // Only PostgreSQL waits for the reader.
+        let (_, outcome) = beside(&mut detacher, detach, &mut observer, || {
+            let steps = ["TABLE p", "INSERT INTO p VALUES (1)", "COMMIT"];
+            lines.extend(steps.map(|sql| answer(&mut user, sql)));
+        });
+        lines.push(outcome);
+        lines
+    });
+}
+
+#[test]
+fn a_parent_that_is_newer_than_the_snapshot_counts_where_it_does_in_postgresql() {
+    compare(|[mut user, mut other, mut observer]| {
+        let mut lines = Vec::new();
+        for (level, parent) in [(0, "p"), (0, "p1"), (1, "p"), (1, "p1"), (2, "p")] {
+            let level = LEVELS[level];
+            run(
+                &mut user,
+                &format!(
+                    "{SCHEMA}; ALTER TABLE p ADD PRIMARY KEY (a); ALTER TABLE u ADD FOREIGN KEY (a) REFERENCES {parent}"
+                ),
+            );
+            run(&mut other, "SELECT pg_advisory_lock(1)");
+            run(&mut user, &format!("BEGIN ISOLATION LEVEL {level}"));
+            let insert = "INSERT INTO u SELECT 1 FROM pg_advisory_xact_lock(1)";
+            let inserted = beside(&mut user, insert, &mut observer, || {
+                run(&mut other, "INSERT INTO p VALUES (1)");
+                run(&mut other, "SELECT pg_advisory_unlock(1)");
+            });
+            let removed = beside(&mut other, "DELETE FROM p", &mut observer, || {
+                run(&mut user, "COMMIT")
+            });
+            lines.push(format!(
+                "{level}, {parent}: {inserted:?} {removed:?} {}",
+                answer(&mut user, "TABLE u")
+            ));
+        }
+        lines
+    });
+}
+
+#[test]
 fn a_concurrent_detach_that_must_fail_does_not_wait() {
     compare(|[mut user, mut detacher, mut observer]| {
         run(

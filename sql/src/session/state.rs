@@ -692,7 +692,8 @@ impl Session {
         }
         self.shared.used_tables.lock().add(&bound.dependencies);
         if !is_whole_txn {
-            self.shared.note_partitions_in_use(&bound.dependencies);
+            self.shared
+                .note_partitions_in_use(&runner.txn, &bound.dependencies);
         }
         if self.excludes_writers
             && interrupts

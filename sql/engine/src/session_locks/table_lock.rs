@@ -18,7 +18,7 @@ use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_exec::peers::{ContendedTablesRequest, SchemaNotice};
 use pontoon_exec::write::lock_wait;
 use pontoon_exec::write::table_lock::{CONTENDED_FOR, NoteOutcome};
-use pontoon_kv::{Key, LockMode, LockWait, Timestamp, Txn};
+use pontoon_kv::{IsolationLevel, Key, LockMode, LockWait, Timestamp, Txn};
 use pontoon_types::Oid;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -165,8 +165,12 @@ impl SharedSession {
         outcome
     }
 
-    /// Has a concurrent detach wait for the transaction, unless that has begun to wait already.
-    pub fn note_partitions_in_use(&self, used: &Dependencies) {
+    /// Has a concurrent detach wait for the transaction, unless that has begun to wait already. At READ
+    /// COMMITTED the next statement needs none of the partitions that this one has seen.
+    pub fn note_partitions_in_use(&self, txn: &Txn, used: &Dependencies) {
+        if txn.options().isolation == IsolationLevel::ReadCommitted {
+            return;
+        }
         for readers in &used.partitioned_readers {
             self.note_locks(&[(*readers, LockMode::AccessShare)]);
         }

@@ -181,7 +181,7 @@ impl Session {
         if self.in_block()
             && let Some(used) = prepared.dependencies()
         {
-            self.shared.note_partitions_in_use(&used);
+            self.shared.note_partitions_in_use(&runner.txn, &used);
         }
         if !(prepared.is_long() && scheduling::is_on_session_thread()) {
             return Ok(prepared);
