@@ -555,6 +555,31 @@ fn a_concurrent_detach_takes_its_partition_from_a_reader_at_read_committed() {
 }
 
 #[test]
+fn a_concurrent_detach_that_waits_for_a_writer_holds_up_no_other() {
+    compare(|[mut writer, mut detacher, mut other]| {
+        run(&mut writer, SCHEMA);
+        run(
+            &mut writer,
+            "BEGIN ISOLATION LEVEL READ COMMITTED; INSERT INTO p VALUES (2)",
+        );
+        run(&mut other, "SET lock_timeout = 1");
+        let pid = detacher.pid();
+        thread::scope(|scope| {
+            let detach = scope.spawn(|| {
+                answer(
+                    &mut detacher,
+                    "ALTER TABLE p DETACH PARTITION p1 CONCURRENTLY",
+                )
+            });
+            await_blocked(&mut other, pid);
+            let inserted = answer(&mut other, "INSERT INTO p VALUES (2)");
+            run(&mut writer, "COMMIT");
+            vec![inserted, detach.join().unwrap()]
+        })
+    });
+}
+
+#[test]
 fn a_parent_that_is_newer_than_the_snapshot_counts_where_it_does_in_postgresql() {
     compare(|[mut user, mut other, mut observer]| {
         let mut lines = Vec::new();

@@ -166,9 +166,9 @@ impl SharedSession {
     }
 
     /// Has a concurrent detach wait for the transaction, unless that has begun to wait already. At READ
-    /// COMMITTED the next statement needs none of the partitions that this one has seen.
+    /// COMMITTED a plain query leaves nothing to wait for, since the next statement takes the newest partitions.
     pub fn note_partitions_in_use(&self, txn: &Txn, used: &Dependencies) {
-        if txn.options().isolation == IsolationLevel::ReadCommitted {
+        if txn.options().isolation == IsolationLevel::ReadCommitted && used.locks.is_empty() {
             return;
         }
         for readers in &used.partitioned_readers {
