@@ -113,6 +113,10 @@ pub(crate) enum Fault {
     UnloggedLoad,
     /// A change log that has just turned on counts as complete for earlier commits too.
     TrustsNewChangeLog,
+    /// A commit under latches does not validate its reads through the router.
+    SkipsOutsideReads,
+    /// Readers pass a joint prewrite until it has its timestamp.
+    AdmitsLateReaders,
 }
 
 /// The bug planted in a component, if any.
@@ -156,5 +160,10 @@ impl Planted {
     /// planted bug would rarely show otherwise.
     pub(crate) fn needs_txn_record(&self) -> bool {
         self.has(Fault::ForgetsRollbacks) || self.has(Fault::UnreplicatedRollback)
+    }
+
+    /// Whether commits under latches are turned off for the same reason.
+    pub(crate) fn needs_two_phases(&self) -> bool {
+        self.needs_txn_record() || self.has(Fault::EarlyTimestamps) || self.has(Fault::DecidesEarly)
     }
 }

@@ -2,13 +2,13 @@
 """A model of the transaction protocol: runs it with random interleavings and checks the resulting history.
 
 usage: transactions.py SEEDS [BUG]    runs seeds until one fails, and then exits with 1
-       transactions.py --bugs         plants every bug; exits with 1 if one is not found in 2,000 seeds
+       transactions.py --bugs         plants every bug; exits with 1 if one is not found in 10,000 seeds
 
 Each seed is a small cluster: a few keys in a few ranges, some transactions of random reads and writes, and its own
 mix of faults. Every `yield` is a point where other processes may run. Read `client` first, then `serve`. The terms
 are those of transactions.md, large-transactions.md, locks.md and routing.md in docs/internals.
 
-Modelled: single-range and multi-range commits (two-phase, async and large); row locks; leader changes between any two
+Modelled: single-range and multi-range commits (two-phase, async, joint and large); row locks; leader changes between any two
 steps; splits and merges; lost responses, delayed and duplicated requests; gateway crashes; garbage collection, which
 may pass the start timestamp of an open transaction, but not that of a committing one unless it is large.
 Not modelled: Raft (an entry takes effect or does not), the oracle (timestamps increase), scans, weaker isolation
@@ -24,10 +24,10 @@ import sys
 from collections import namedtuple
 from types import SimpleNamespace
 
-KEYS, TRANSACTIONS, BUSY, STEPS_MAX, SEEDS_PER_BUG = 4, 16, 9, 50_000, 2_000
+KEYS, TRANSACTIONS, BUSY, STEPS_MAX, SEEDS_PER_BUG = 4, 16, 9, 50_000, 10_000
 FOREVER = 1 << 60
 ROLLED_BACK = 0  # Larger answers are timestamps. The smaller ones are:
-PENDING, OPEN, MOVED, UNKNOWN = -1, -2, -3, -4
+PENDING, OPEN, MOVED, UNKNOWN, TWO_PHASES = -1, -2, -3, -4, -5
 ASK, END_UNLESS_OPEN, END, END_BLOCKED = range(4)  # push modes
 
 BUGS = {
@@ -47,6 +47,9 @@ BUGS = {
     'hasty_split': 'a range is split while requests hold latches in it',
     'no_room': 'a full disk refuses a retried commit whose first attempt may have succeeded',
     'old_prewrite': 'intents are admitted below the safe point, where conflicting versions or records may be gone',
+    'outside_reads': 'a commit under latches does not validate its reads in other ranges',
+    'late_readers': 'readers pass a commit under latches until it has its timestamp',
+    'mixed_protocols': 'two phases follow a joint prewrite that may have written intents',
 }
 
 Version = namedtuple('Version', 'commit start value')  # the value: the writer's id, or None for a deletion
@@ -253,15 +256,82 @@ class Leaders(Store):
             home.latches = [other for other in home.latches if other is not latch]
             return
 
+    def latch_writes(self, latches, again, t):
+        """Latches all writes, range by range in key order. Readers still pass."""
+        left = sorted(t.writes)
+        while left:
+            home = self.home(left[:1])
+            part = {key for key in left if home.holds([key])}
+            if not any((other.writes | other.reads) & part for other in home.latches):
+                latches.append(SimpleNamespace(home=home, writes=part, reads=set(), again=again, visible=FOREVER,
+                                               apply=None, sure=False, over=False))
+                home.latches.append(latches[-1])
+                left = [key for key in left if key not in part]
+            yield
+
+    def validate_latched(self, t, at):
+        """Returns a refusal, or None if the reads are unchanged below `at`. It waits for no intent."""
+        for key in sorted(t.unchecked()) if self.bug != 'outside_reads' else []:
+            while any(key in latch.writes and latch.visible < at for latch in self.home([key]).latches):
+                yield
+            if self.foreign([key], t.start, at) or t.read < self.home([key]).safe:
+                return TWO_PHASES
+            if self.changed(key, t.read):
+                return ROLLED_BACK
+            yield
+        return None
+
+    def commit_latched(self, latches, again, t, joint):
+        """Commits in one range, or writes all intents of an async commit, while it validates reads elsewhere."""
+        yield from self.latch_writes(latches, again, t)
+        for latch in latches if self.bug != 'late_readers' else []:
+            latch.visible = 0
+        at = self.now()
+        yield
+        if any(latch.over for latch in latches) or len(latches) > 1 and not joint:
+            return UNKNOWN if again else TWO_PHASES
+        for latch in latches:
+            latch.at = latch.visible = at
+        found = [self.prewrite(latch, t, 'async') if joint else self.commit_one_range(latch, t) for latch in latches]
+        answers = [own.answer if isinstance(own, Entry) else own for own in found]
+        if not joint and not isinstance(found[0], (Entry, Intent)):
+            return found[0]
+        refusals = [TWO_PHASES if isinstance(own, Intent) else own for own in answers]
+        refusal = next((own for own in refusals if own <= ROLLED_BACK), None)
+        refusal = (yield from self.validate_latched(t, at)) if refusal is None else refusal
+        if refusal is not None:
+            return UNKNOWN if again and (joint or refusal != ROLLED_BACK) else refusal
+        for latch, own in zip(latches, found):
+            latch.apply = own.apply if isinstance(own, Entry) else None
+        yield
+        for latch in latches:
+            latch.sure = True
+        return UNKNOWN if any(latch.over for latch in latches) else max(answers)
+
+    def serve_latched(self, reply, again, t, joint):
+        """Serves such a commit. Each of its ranges may lose its leader alone."""
+        latches = []
+        reply.append((yield from self.commit_latched(latches, again, t, joint)))
+        for latch in latches:
+            yield
+            if not latch.over:
+                if latch.apply:
+                    latch.apply()
+                latch.home.latches = [other for other in latch.home.latches if other is not latch]
+
 
 class World(Leaders):
     """The gateways' side of the protocol, faults and background jobs."""
     def ask(self, evaluate, writes, *of, reads=frozenset(), patient=True):
+        def serve(reply, again): return self.serve(reply, again, set(writes), reads, evaluate, *of)
+        return (yield from self.send(serve, patient))
+
+    def send(self, serve, patient):
         """Retries a request until it is answered. Every attempt is executed, possibly long after the next one."""
         again = False
         while patient or not again or self.chance(.7):
             reply, lost = [], self.chance(.08)
-            self.live.append(Process(self.serve(reply, again, set(writes), reads, evaluate, *of), self.timestamp))
+            self.live.append(Process(serve(reply, again), self.timestamp))
             for _ in range(self.rng.randrange(40) if lost else STEPS_MAX):
                 yield
                 if reply and not lost:
@@ -389,7 +459,16 @@ class World(Leaders):
             elif found != MOVED:
                 t.answer = found
                 return
-        t.answer = yield from self.commit_multi_range(t, min(t.writes))
+        joint, found = not self.home(t.writes), TWO_PHASES
+        if t.unchecked() and self.chance(.5):
+            found = yield from self.send(lambda reply, again: self.serve_latched(reply, again, t, joint), False)
+        if joint and found == UNKNOWN:
+            mixes = self.bug == 'mixed_protocols'
+            found = TWO_PHASES if mixes else (yield from self.outcome(min(t.writes), t.start))
+        elif not joint and found != TWO_PHASES:
+            t.answer = found
+            return
+        t.answer = found if found != TWO_PHASES else (yield from self.commit_multi_range(t, min(t.writes)))
         t.answered, t.since = self.step, FOREVER
         yield from self.clean_up(min(t.writes), t.start, list(t.writes))
 

@@ -42,6 +42,8 @@ impl ClusterVersion {
             Feature::CommitsInPieces => Self(4),
             Feature::PassingWaiters => Self(4),
             Feature::ReturnedSequenceValues => Self(4),
+            Feature::LatchedCommits => Self(4),
+            Feature::PrefetchedParents => Self(4),
         }
     }
 
@@ -123,6 +125,10 @@ pub enum Feature {
     PassingWaiters,
     /// All nodes give back their reserved values of a sequence that is altered.
     ReturnedSequenceValues,
+    /// The leader of a transaction's written ranges validates its reads in other ranges.
+    LatchedCommits,
+    /// A prefetch locks rows `FOR KEY SHARE`.
+    PrefetchedParents,
 }
 
 impl NodeRow {

@@ -538,6 +538,18 @@ impl LatchGuard {
         }
     }
 
+    /// Lets readers pass until [`Self::block_readers`]. The request must take its timestamp after that call.
+    pub fn admit_readers(&self) {
+        self.set_commit(Timestamp::MAX);
+    }
+
+    /// Makes all readers wait again, until [`Self::set_commit`].
+    pub fn block_readers(&self) {
+        if let Some(request) = self.latches.table.lock().requests.get_mut(&self.id) {
+            request.commit = None;
+        }
+    }
+
     /// Releases the read latches after validation: subsequent writers commit at a later timestamp.
     pub fn release_reads(&self) {
         let mut table = self.latches.table.lock();

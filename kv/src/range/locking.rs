@@ -81,6 +81,8 @@ pub enum PrefetchLock {
     /// `FOR NO KEY UPDATE`: locked for a change that keeps the row's keys. Other transactions can still insert
     /// rows that reference the row.
     NoKeyUpdate,
+    /// `FOR KEY SHARE`: locked as the parent of a new row. Needs [`crate::Feature::PrefetchedParents`].
+    KeyShare,
 }
 
 impl PrefetchLock {
@@ -89,6 +91,7 @@ impl PrefetchLock {
             Self::None => None,
             Self::Update => Some(LockStrength::Update),
             Self::NoKeyUpdate => Some(LockStrength::NoKeyUpdate),
+            Self::KeyShare => Some(LockStrength::KeyShare),
         }
     }
 }

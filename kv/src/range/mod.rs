@@ -14,7 +14,7 @@
 //!
 //! Invariant: rows and applied position reach the engine in one batch, except for ingested rows ([`bulk`]).
 //! Invariant: latches on written keys are held until the entry is applied or can never be.
-//! By design a range never reads another range, and never waits for one while it holds latches.
+//! Under latches a commit waits only for the latches of higher keys, and for commits with lower timestamps.
 //!
 //! A multi-range transaction writes intents in each range and records its outcome at one key ([`two_phase`]).
 //!
@@ -28,6 +28,7 @@
 //! * `Frozen`: the pending merge for which a range stops serving.
 //! * `commit_reading`: takes a commit timestamp from the oracle.
 //! * `event_counter`: a counter on which tasks wait for the next event.
+//! * `joint`: a range's part of a prewrite that one node makes in several ranges.
 //! * `heartbeats`: transaction heartbeats, which detect abandoned transactions.
 //! * `load`: a range's request rate. `RequestSource`: the node that sends it the most requests.
 //! * `Prefetch...`: reads, and optionally locks, the rows of a transaction's next statements in one request.
@@ -50,6 +51,7 @@ mod event_counter;
 mod heartbeats;
 mod history;
 mod intents;
+mod joint;
 mod load;
 mod local_replicas;
 mod locking;
@@ -87,6 +89,7 @@ pub(crate) use history::change_log::limit_change_logs;
 pub(crate) use history::changes::ChangePage;
 pub use history::watch::Watch;
 pub use intents::ForeignIntent;
+pub(crate) use joint::LatchedPrewrite;
 pub use load::RequestSource;
 pub use local_replicas::LocalReplicas;
 pub use locking::{

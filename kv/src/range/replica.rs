@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use pontoon_raft::{BarrierError, Committed, Group, Leadership, Peer, ProposeError};
 use serde::{Deserialize, Serialize};
 
@@ -95,7 +96,13 @@ pub enum Refusal {
     /// The catalog may have changed, so the commit must validate its catalog reads at their range. Nothing
     /// happened.
     CatalogChange,
+    /// A commit cannot finish under latches now, and needs two phases. Nothing happened.
+    NeedsTwoPhases,
 }
+
+/// Validates reads in other ranges for a commit at a timestamp. It must not wait for long.
+pub(crate) type OutsideValidation<'a> =
+    &'a (dyn Fn(Timestamp) -> BoxFuture<'a, Result<(), Refusal>> + Sync);
 
 impl From<Error> for Refusal {
     fn from(error: Error) -> Self {
@@ -523,16 +530,16 @@ impl Replica {
         (epoch == self.rows_epoch()).then_some(written)
     }
 
-    /// Commits a transaction whose writes and reads lie in this range, exactly once. `is_retry` marks
-    /// a request that may have committed.
+    /// Commits a transaction whose writes lie in this range, exactly once. So do the reads of `request`; `outside`
+    /// validates any others. `is_retry` marks a request that may have committed.
     ///
     /// Durability: on `Ok` a quorum has the commit on disk. Until it is applied, its latches block readers of
     /// its writes. An unknown outcome is looked up in the next term, by the start timestamp in the versions;
     /// [`Error::Ambiguous`] if this replica cannot do so. [`Error::LowDiskSpace`] if the disk is too full: nothing
     /// was proposed. Cancellation: dropping the future leaves the outcome unknown.
-    pub async fn commit(
+    pub(crate) async fn commit(
         &self,
-        request: &CommitRequest,
+        (request, outside): (&CommitRequest, Option<OutsideValidation<'_>>),
         is_retry: bool,
         timestamps: &dyn TimestampSource,
     ) -> Result<Timestamp, Refusal> {
@@ -548,11 +555,11 @@ impl Replica {
         let mut may_have_committed = is_retry;
         for _ in 0..ATTEMPTS_MAX {
             let attempt = if may_have_committed {
-                let again = self.attempt(request, &keys, timestamps, true);
+                let again = self.attempt((request, outside), &keys, timestamps, true);
                 let again = self.runtime.timeout(self.time_limit, again).boxed().await;
                 again.unwrap_or(Err(Error::Ambiguous.into()))
             } else {
-                self.attempt(request, &keys, timestamps, false)
+                self.attempt((request, outside), &keys, timestamps, false)
                     .boxed()
                     .await
             };
@@ -578,7 +585,7 @@ impl Replica {
     /// have committed.
     async fn attempt(
         &self,
-        request: &CommitRequest,
+        (request, outside): (&CommitRequest, Option<OutsideValidation<'_>>),
         keys: &Arc<[Bytes]>,
         timestamps: &dyn TimestampSource,
         retry: bool,
@@ -645,16 +652,7 @@ impl Replica {
                 && request.writes.values().all(|write| write.base < commit),
             "Invariant: a commit timestamp is above everything the transaction has read"
         );
-        let validates = !self.state.planted.has(Fault::SkipValidation);
-        if validates && !request.reads.is_empty() {
-            for read in &request.reads {
-                // A transaction that starts after `commit` also commits after it.
-                if let Some(foreign) = self.foreign_intent(&read.span, request.start, commit)? {
-                    return Err(Refusal::Intent(foreign));
-                }
-            }
-            evaluate::validate(&self.state, &request.reads, timestamps)?;
-        }
+        self.validate_latched(request, commit, timestamps)?;
         if request
             .catalog_at
             .is_some_and(|at| !reading.catalog_unchanged_since(at))
@@ -662,12 +660,34 @@ impl Replica {
             return Err(Refusal::CatalogChange);
         }
         guard.release_reads();
+        if let Some(validate) = outside {
+            validate(commit).await?;
+        }
         let body = Body::Commit(evaluate::rows(request, replaced, commit));
         Ok(match self.propose_latched(guard, leadership, body).await? {
             ProposalOutcome::Done => Attempt::Committed(commit),
             ProposalOutcome::Refused => Attempt::Again,
             ProposalOutcome::Unknown => Attempt::Unknown,
         })
+    }
+
+    /// Checks that the reads of `request` are unchanged at `commit`. The caller holds latches on them.
+    fn validate_latched(
+        &self,
+        request: &CommitRequest,
+        commit: Timestamp,
+        timestamps: &dyn TimestampSource,
+    ) -> Result<(), Refusal> {
+        if request.reads.is_empty() || self.state.planted.has(Fault::SkipValidation) {
+            return Ok(());
+        }
+        for read in &request.reads {
+            // A transaction that starts after `commit` also commits after it.
+            if let Some(foreign) = self.foreign_intent(&read.span, request.start, commit)? {
+                return Err(Refusal::Intent(foreign));
+            }
+        }
+        Ok(evaluate::validate(&self.state, &request.reads, timestamps)?)
     }
 
     /// Replicates a command evaluated under `guard` in `leadership`. The latches are released on apply.
@@ -834,7 +854,7 @@ pub(crate) fn into_error(refusal: Refusal) -> Error {
         Refusal::CatalogChange => Error::Conflict {
             reason: ConflictReason::ReadWrite,
         },
-        Refusal::NotServed => Error::Unavailable {
+        Refusal::NotServed | Refusal::NeedsTwoPhases => Error::Unavailable {
             message: "the range does not hold the key any more".into(),
         },
         Refusal::NotLeader(leader) => Error::Unavailable {

@@ -30,7 +30,7 @@ use crate::oracle::{OracleReading, TimestampSource};
 use crate::range::command::{Body, Prewrite, RecordChange, Resolve};
 use crate::range::intents::ForeignIntent;
 use crate::range::replica::{ATTEMPTS_MAX, ProposalOutcome, RETRY, Refusal, Replica};
-use crate::range::writes::{WriteEntry, Writes};
+use crate::range::writes::Writes;
 use crate::storage::{Lookup, Space};
 use crate::timestamp::Timestamp;
 
@@ -70,6 +70,21 @@ pub enum DecidedBy {
     },
 }
 
+impl DecidedBy {
+    /// [`Self::AllIntents`] for a transaction with these writes.
+    pub(crate) fn all_intents(
+        writes: &Writes,
+        primary: &Bytes,
+        catalog_at: Option<Timestamp>,
+    ) -> Self {
+        let others = writes.keys().filter(|key| *key != primary);
+        Self::AllIntents {
+            others: others.cloned().collect(),
+            catalog_at,
+        }
+    }
+}
+
 /// The result of a prewrite.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Prewritten {
@@ -82,11 +97,7 @@ pub enum Prewritten {
 impl PrewriteRequest {
     /// Bytes of storage that it needs, for the intents and the versions they become.
     pub(crate) fn bytes(&self) -> u64 {
-        let bytes = |(key, write): (&Bytes, &WriteEntry)| {
-            let value = write.value.as_ref().map_or(0, Bytes::len);
-            (2 * (key.len() + value) + self.primary.len()) as u64
-        };
-        self.writes.iter().map(bytes).sum()
+        self.writes.intent_bytes(&self.primary)
     }
 
     /// The commit protocol as the primary intent stores it, for a prewrite at `now`.
@@ -111,7 +122,7 @@ pub(super) enum Evaluated<T> {
     Replicate(Body, Timestamp, T),
 }
 
-fn write_latches(writes: Arc<[Bytes]>) -> LatchRequest {
+pub(super) fn write_latches(writes: Arc<[Bytes]>) -> LatchRequest {
     let reads = Vec::new();
     LatchRequest { writes, reads }
 }
@@ -183,15 +194,16 @@ impl Replica {
             self.await_leadership().await?;
         }
         let guard = self.latched(latches.clone()).await;
-        let reading = match timestamps {
-            Some(timestamps) => timestamps.next_reading().await?,
-            None => OracleReading::with_unknown_catalog(Timestamp::ZERO),
-        };
         // The epoch changes when a snapshot replaces the rows or the replica is removed.
         let epoch = self.rows_epoch();
         // Check leadership under the latches: the state read below is from this term or later.
         let (Some(guard), Some(leadership)) = (guard, self.leadership()) else {
             return Ok((ProposalOutcome::Refused, None));
+        };
+        // Invariant: the timestamp is taken in the term of the entry. Another leader could serve reads above it.
+        let reading = match timestamps {
+            Some(timestamps) => timestamps.next_reading().await?,
+            None => OracleReading::with_unknown_catalog(Timestamp::ZERO),
         };
         let evaluated = evaluate(reading);
         if epoch != self.rows_epoch() {
@@ -230,7 +242,7 @@ impl Replica {
             .await
     }
 
-    fn evaluate_prewrite(
+    pub(super) fn evaluate_prewrite(
         &self,
         request: &PrewriteRequest,
         reading: OracleReading,

@@ -54,6 +54,15 @@ impl Writes {
         Self(writes)
     }
 
+    /// Bytes of storage for the intents that name `primary`, and for the versions that they become.
+    pub(crate) fn intent_bytes(&self, primary: &[u8]) -> u64 {
+        let bytes = |(key, write): (&Bytes, &WriteEntry)| {
+            let value = write.value.as_ref().map_or(0, Bytes::len);
+            (2 * (key.len() + value) + primary.len()) as u64
+        };
+        self.iter().map(bytes).sum()
+    }
+
     /// Takes writes in the order in which they were made.
     pub(crate) fn from_unsorted(mut writes: Vec<(Bytes, WriteEntry)>) -> Self {
         if !writes.is_sorted_by(|(a, _), (b, _)| a < b) {

@@ -32,9 +32,10 @@ impl Evaluate for CommitInRange {
         let Leader {
             replica,
             timestamps,
+            ..
         } = leader;
         let commit = replica
-            .commit(&self.request, self.is_retry, timestamps)
+            .commit((&self.request, None), self.is_retry, timestamps)
             .await?;
         if let Some(locks) = replica.row_locks() {
             locks.release_remote(self.request.start);

@@ -13,18 +13,20 @@ use crate::range::{
     PrewriteRequest, Prewritten, Probe, Refusal, Replica, SamplePage, Status, StoredBytes,
 };
 use crate::requests::{
-    CloseTimestamp, CommitInRange, Decide, DecideMerge, FinishPrewrites, Freeze, Get, GetMany,
-    GetWriter, HeartbeatTxn, LastWritten, ListBlockers, ListWriters, ListWritten, MeasureSpan,
-    ProbeKey, PushTxn, RaiseMinCommit, ReadOrClose, ReleaseLocks, RemoveRecord, ResolveIntents,
-    RowPage, SampleSpan, ScanPage, ScanPages, SplitRange, Unfreeze, Validate,
+    CloseTimestamp, CommitInRange, CommitReceipt, CommitWithReads, Decide, DecideMerge,
+    FinishPrewrites, Freeze, Get, GetMany, GetWriter, HeartbeatTxn, JointPrewrite, LastWritten,
+    ListBlockers, ListWriters, ListWritten, MeasureSpan, OtherRanges, ProbeKey, PushTxn,
+    RaiseMinCommit, ReadOrClose, ReleaseLocks, RemoveRecord, ResolveIntents, RowPage, SampleSpan,
+    ScanPage, ScanPages, SplitRange, Unfreeze, Validate,
 };
 use crate::timestamp::Timestamp;
 
-/// The replica that evaluates a request, with its node's source of timestamps.
+/// The replica that evaluates a request, with its node's source of timestamps and way to other ranges.
 #[derive(Clone, Copy)]
 pub(crate) struct Leader<'a> {
     pub(crate) replica: &'a Replica,
     pub(crate) timestamps: &'a dyn TimestampSource,
+    pub(crate) others: &'a dyn OtherRanges,
 }
 
 /// What a request does. It may be evaluated twice, and after its sender has given up.
@@ -76,6 +78,8 @@ pub enum Request {
     ListWriters(ListWriters),
     Load(LoadRequest),
     ListWritten(ListWritten),
+    CommitWithReads(CommitWithReads),
+    JointPrewrite(JointPrewrite),
 }
 
 /// Any reply of a range.
@@ -110,6 +114,7 @@ pub enum Response {
     Writers(Vec<LockInfo>),
     Loaded(bool),
     Written(WrittenPage),
+    Receipt(CommitReceipt),
 }
 
 /// Pairs each variant of [`Request`] with the variant of [`Response`] that carries its reply.
@@ -174,12 +179,14 @@ replies! {
     ListWriters(ListWriters) -> Writers,
     Load(LoadRequest) -> Loaded,
     ListWritten(ListWritten) -> Written,
+    CommitWithReads(CommitWithReads) -> Receipt,
+    JointPrewrite(JointPrewrite) -> Receipt,
 }
 
 impl Request {
     /// Marks the request as a retry of an attempt that may have been executed.
     pub(crate) fn mark_retry(&mut self) {
-        if let Self::Commit(commit) = self {
+        if let Self::Commit(commit) | Self::CommitWithReads(CommitWithReads { commit, .. }) = self {
             commit.is_retry = true;
         }
     }
@@ -189,6 +196,7 @@ impl Request {
         match self {
             Self::Get(_) | Self::GetMany(_) | Self::ScanPage(_) | Self::ScanPages(_) => 1,
             Self::ReadOrClose(_) | Self::Commit(_) | Self::Prewrite(_) => 1,
+            Self::CommitWithReads(_) | Self::JointPrewrite(_) => 1,
             Self::Prefetch(request) => request.rows.len() as u64,
             _ => 0,
         }
@@ -197,7 +205,10 @@ impl Request {
     /// Approximate bytes that it writes.
     pub(crate) fn written_bytes(&self) -> u64 {
         match self {
-            Self::Commit(commit) => commit.request.bytes(),
+            Self::Commit(commit) | Self::CommitWithReads(CommitWithReads { commit, .. }) => {
+                commit.request.bytes()
+            }
+            Self::JointPrewrite(request) => request.writes.intent_bytes(&request.primary),
             Self::Prewrite(request) => request.bytes(),
             Self::Load(request) => request.rows.packed.len() as u64,
             _ => 0,
@@ -206,6 +217,9 @@ impl Request {
 
     /// Whether it commits a transaction, so that an unknown outcome must be reported as ambiguous.
     pub(crate) fn decides(&self) -> bool {
-        matches!(self, Self::Commit(_) | Self::Decide(_))
+        matches!(
+            self,
+            Self::Commit(_) | Self::Decide(_) | Self::CommitWithReads(_) | Self::JointPrewrite(_)
+        )
     }
 }

@@ -5,6 +5,7 @@
 //!
 //! * `Leader`: the replica that evaluates a request, with its source of timestamps.
 //! * `Validate`: checks that a read set is unchanged.
+//! * `CommitWithReads`, `JointPrewrite`: commits that validate reads in other ranges under their latches.
 //! * `Decide`: commits a multi-range transaction by writing its record.
 //! * `PushTxn`: queries a transaction's status, and may roll the transaction back.
 //! * `ProbeKey`: finds an intent of an async commit (committed once all its intents are written), or prevents
@@ -18,6 +19,7 @@
 //! * `LastWritten`: the last commit timestamp of each key. `MeasureSpan`: estimates a span's storage size.
 
 mod commit;
+mod latched;
 mod lock;
 mod message;
 mod read;
@@ -27,6 +29,8 @@ pub use commit::{
     CommitInRange, Decide, FinishPrewrites, HeartbeatTxn, ProbeKey, PushTxn, RaiseMinCommit,
     RemoveRecord, ResolveIntents,
 };
+pub(crate) use latched::OtherRanges;
+pub use latched::{CommitReceipt, CommitWithReads, JointPrewrite, LockedRanges};
 pub use lock::{ListBlockers, ListWriters, ReleaseLocks};
 pub(crate) use message::{Evaluate, Leader, RangeRequest};
 pub use message::{Request, Response};

@@ -236,7 +236,10 @@ impl Router {
     ) -> BoxFuture<'a, Result<Committed, Refusal>> {
         Box::pin(async move {
             if let Some(replica) = self.local_leader(route, deadline).await? {
-                let timestamp = match replica.commit(request, false, &*self.timestamps).await {
+                let timestamp = match replica
+                    .commit((request, None), false, &*self.timestamps)
+                    .await
+                {
                     Err(Refusal::Error(Error::Ambiguous))
                         if self.remote_leader(replica).is_some() =>
                     {

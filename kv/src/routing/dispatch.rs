@@ -43,7 +43,10 @@ pub(super) fn is_permanent(refusal: &Refusal) -> bool {
 /// Updates the presumed leader of a range from the response of `recipient`.
 fn note_response(remote: &RemoteRange, recipient: NodeId, answer: &Result<CallAnswer, PeerError>) {
     match answer {
-        Ok(_) | Err(PeerError::Refused(Refusal::Intent(_) | Refusal::CatalogChange)) => {
+        Ok(_)
+        | Err(PeerError::Refused(
+            Refusal::Intent(_) | Refusal::CatalogChange | Refusal::NeedsTwoPhases,
+        )) => {
             remote.answered(recipient);
         }
         Err(PeerError::Refused(Refusal::NotLeader(leader))) => {
@@ -93,7 +96,7 @@ impl Router {
     ///
     /// # Errors
     /// [`Error::Unavailable`] if no attempt succeeded; [`Error::Ambiguous`] if a request that commits a
-    /// transaction (a single-range commit, or the last step of a two-phase commit) has an unknown outcome.
+    /// transaction (a single-range commit, a joint prewrite, or the last step of a two-phase commit) has an unknown outcome.
     pub(crate) async fn send<R: RangeRequest>(
         &self,
         route: &Route,
@@ -177,9 +180,12 @@ impl Router {
                     format!("range {} has no leader", route.range())
                 }
                 // The rejection is not final: an earlier attempt may still arrive and succeed. Only a
-                // conflict would reject that attempt too.
+                // conflict would reject that attempt too, but not the intents that it has written.
                 Err(PeerError::Refused(refusal))
-                    if maybe_executed && request.decides() && !is_permanent(&refusal) =>
+                    if maybe_executed
+                        && request.decides()
+                        && (!is_permanent(&refusal)
+                            || matches!(request, Request::JointPrewrite(_))) =>
                 {
                     return Err(Error::Ambiguous.into());
                 }
@@ -403,6 +409,7 @@ impl Router {
         Leader {
             replica,
             timestamps: &*self.timestamps,
+            others: self,
         }
     }
 }

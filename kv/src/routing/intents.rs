@@ -1,6 +1,5 @@
 //! Intent resolution: for intents that block a request, that belong to finished transactions, or
-//! that are abandoned. Also recording a commit, recovering an async commit, and validating a read set across
-//! ranges.
+//! that are abandoned. Also recording a commit, and recovering an async commit.
 //!
 //! A transaction is identified by its `start` timestamp; the range of its `primary` key holds its record.
 //! A *push* asks that range for the transaction's status, and may abort it. An *async commit* is committed once
@@ -20,7 +19,7 @@ use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys::{self, Span, after};
 use crate::mvcc::Outcome;
-use crate::range::{ForeignIntent, Probe, Push, ReadEntry, Refusal, Replica, Status, into_error};
+use crate::range::{ForeignIntent, Probe, Push, Refusal, Replica, Status, into_error};
 use crate::requests::{Decide, ProbeKey, PushTxn, RaiseMinCommit, RemoveRecord, ResolveIntents};
 use crate::routing::{Deadline, Router};
 use crate::timestamp::Timestamp;
@@ -311,49 +310,6 @@ impl Router {
         }
     }
 
-    /// Validates the read set of the transaction that started at `own`, range by range, after waiting for the
-    /// commits up to `upto`: no key may have a commit after its read ([`ReadEntry::at`]) and at or before
-    /// `upto`. With `force`, younger transactions that block it are aborted.
-    ///
-    /// Invariant: every part of every read is checked in the range that holds it.
-    pub(crate) fn validate<'a>(
-        &'a self,
-        reads: &'a [ReadEntry],
-        own: Timestamp,
-        upto: Timestamp,
-        force: bool,
-    ) -> BoxFuture<'a, Result<(), Error>> {
-        Box::pin(async move {
-            let mut left: Vec<ReadEntry> = reads.to_vec();
-            let deadline = &self.deadline();
-            while let Some(next) = left.first() {
-                let Ok(route) = self.route(next.span.first_key()) else {
-                    self.wait_for_ranges(deadline).await?;
-                    continue;
-                };
-                let (inside, elsewhere) = partition_reads(left.clone(), &route.span());
-                match self.validate_in(&route, &inside, own, upto, deadline).await {
-                    Ok(()) if inside.is_empty() => self.wait_for_ranges(deadline).await?,
-                    Ok(()) => {
-                        left = elsewhere;
-                        deadline.reset();
-                    }
-                    Err(Refusal::NotServed | Refusal::NotLeader(_)) => {
-                        self.wait_for_ranges(deadline).await?;
-                    }
-                    Err(Refusal::Intent(foreign)) => {
-                        let force = force && own < foreign.start;
-                        self.wait_for_intent(&foreign, PushPolicy { upto, force })
-                            .await?;
-                        deadline.reset();
-                    }
-                    Err(refusal) => return Err(into_error(refusal)),
-                }
-            }
-            Ok(())
-        })
-    }
-
     /// Cleans up after a transaction: aborts it if it is undecided, resolves its intents in `spans`
     /// and, if it committed, deletes its record. `ending` is its outcome, if the caller knows it.
     pub(crate) async fn clean_up(
@@ -478,17 +434,6 @@ pub(crate) fn unambiguous(error: Error) -> Error {
         },
         other => other,
     }
-}
-
-/// Splits reads into the parts inside and outside `span`.
-fn partition_reads(reads: Vec<ReadEntry>, span: &Span) -> (Vec<ReadEntry>, Vec<ReadEntry>) {
-    let (mut inside, mut elsewhere) = (Vec::new(), Vec::new());
-    for ReadEntry { span: read, at } in reads {
-        inside.extend(read.within(span).map(|span| ReadEntry { span, at }));
-        let rest = read.outside(span).into_iter();
-        elsewhere.extend(rest.map(|span| ReadEntry { span, at }));
-    }
-    (inside, elsewhere)
 }
 
 #[cfg(test)]

@@ -16,7 +16,8 @@
 //! Row locks are requested the same way ([`crate::range::LockRequest`]). They are an optimization: a lost
 //! lock costs at most a conflict. The leader releases a transaction's locks if the node that runs it dies.
 //!
-//! * `direct`: routes reads, validation and single-range commits.
+//! * `direct`: routes reads and single-range commits. `validation`: checks a read set across ranges.
+//! * `latched`: commits that do so under the latches of their writes. `RangeWrites`: the writes to one range.
 //! * `rows`: `ScannedRows`, the result of a local or remote scan. `voters`: lists the voters of each range.
 //! * `SweepTimes`: the times of recent sweeps for abandoned intents.
 //! * `unambiguous`: turns an unknown result of resolving another transaction's intents into a definite error.
@@ -30,12 +31,15 @@ mod dispatch;
 #[cfg(test)]
 mod dispatch_tests;
 mod intents;
+mod latched;
 mod lookup;
 mod nodes;
 mod range_cache;
+mod range_writes;
 mod router;
 mod rows;
 mod timestamps;
+mod validation;
 mod voters;
 
 pub(crate) use deadline::Deadline;
@@ -44,9 +48,11 @@ pub(crate) use dispatch::unexpected_response;
 pub(crate) use intents::{PushPolicy, SweepTimes, unambiguous};
 pub(crate) use nodes::CallHandler;
 pub(crate) use range_cache::{RangeCache, Route};
+pub(crate) use range_writes::RangeWrites;
 pub use router::Router;
 pub(crate) use rows::ScannedRows;
 pub(crate) use timestamps::ClusterTimestamps;
 pub use timestamps::OracleService;
+pub(crate) use validation::partition_reads;
 pub use voters::RangeVoters;
 pub(crate) use voters::voters_of;

@@ -38,6 +38,7 @@
 //! * `events` tests the event log.
 //! * `cached_span` checks span watches, which record the keys written in a span.
 //! * `deadline` tests that a request's retries share one deadline, and `session_locks` advisory locks.
+//! * `ordering` checks every read of transactions that span ranges against the order of the timestamps.
 //! * `clocks` makes wall clocks jump, and checks timestamps and retention against true time.
 //! * `fence` tests that no write commits after its session's lock has passed to another session.
 
@@ -60,6 +61,7 @@ mod hanging_disks;
 mod invariants;
 mod loads;
 mod locks;
+mod ordering;
 mod panics;
 mod past;
 mod queue;

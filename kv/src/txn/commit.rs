@@ -1,4 +1,4 @@
-//! Commit and rollback. A transaction within one range commits with one Raft command. One that spans ranges
+//! Commit and rollback. A transaction that writes one range commits with one Raft command. One that writes several
 //! first writes intents ([`multi_range`]); a large one does so too, in batches read from its spill files.
 //! So does one that session locks fence: its gateway has to check them after it takes the commit timestamp.
 
@@ -11,14 +11,15 @@ use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys;
 use crate::range::{COMMAND_BYTES_MAX, CommitRequest, ReadEntry, Refusal};
-use crate::routing::{Deadline, PushPolicy, Route};
+use crate::requests::{CommitInRange, CommitWithReads, LockedRanges};
+use crate::routing::{Deadline, PushPolicy, Route, partition_reads};
 use crate::timestamp::Timestamp;
 use crate::txn::TxnContext;
 use crate::txn::api::CommitInfo;
 use crate::txn::catalog_dependencies::CatalogDependencies;
 use crate::txn::large::bytes_in_flight;
 use crate::txn::locking::session_lock::{SessionLock, check_held};
-use crate::txn::multi_range::{self, WriteSet};
+use crate::txn::multi_range::{self, WriteSet, may_commit_under_latches};
 use crate::txn::state::{HeldLocks, State};
 use crate::txn::transaction::Txn;
 use crate::txn::writing::buffer::{WriteBuffer, WriteView};
@@ -68,6 +69,13 @@ impl State {
             catalog_at: dependencies.as_ref().map(|dependency| dependency.at),
         };
         (request, dependencies)
+    }
+}
+
+fn holds_reads(route: &Route, request: &CommitRequest) -> bool {
+    request.reads.is_empty() || {
+        let span = route.span();
+        request.reads.iter().all(|read| read.span.lies_in(&span))
     }
 }
 
@@ -161,25 +169,59 @@ impl Txn {
         let router = &self.inner.txn_context.router;
         let deadline = &router.deadline();
         let fence = self.needed_fence(fence)?;
-        let timestamp = match self.sole_range(&request)?.filter(|_| fence.is_empty()) {
-            Some(route) => match router.commit(&route, &request, deadline).await {
-                Ok(committed) => {
-                    if committed.unlocked {
-                        locks.note_released_in(route.range());
-                    }
-                    committed.timestamp
-                }
+        let timestamp = match self.written_range(&request)?.filter(|_| fence.is_empty()) {
+            Some(route) => match self
+                .commit_in_range(&route, &request, locks, deadline)
+                .await
+            {
+                Ok(timestamp) => timestamp,
                 Err(refused) => {
-                    self.retry_commit(request, dependencies, refused, deadline)
+                    self.retry_commit(request, dependencies, refused, locks, deadline)
                         .await?
                 }
             },
             None => {
-                self.commit_multi_range(request, dependencies, fence)
+                self.commit_multi_range(request, dependencies, fence, locks)
                     .await?
             }
         };
         Ok(CommitInfo { timestamp })
+    }
+
+    /// Commits in the range that holds all writes.
+    async fn commit_in_range(
+        &self,
+        route: &Route,
+        request: &CommitRequest,
+        locks: &mut HeldLocks<'_>,
+        deadline: &Deadline,
+    ) -> Result<Timestamp, Refusal> {
+        let router = &self.inner.txn_context.router;
+        if !holds_reads(route, request)
+            && may_commit_under_latches(self.txn_context(), &request.writes)
+        {
+            let (reads, outside) = partition_reads(&request.reads, &route.span());
+            let request = CommitRequest {
+                reads,
+                writes: Arc::clone(&request.writes),
+                ..*request
+            };
+            let request = CommitWithReads {
+                commit: CommitInRange {
+                    request,
+                    is_retry: false,
+                },
+                outside,
+                locks: locks.remote_ranges(),
+            };
+            let receipt = Box::pin(router.send(route, request, deadline)).await?;
+            return Ok(locks.note_commit(&receipt));
+        }
+        let committed = router.commit(route, request, deadline).await?;
+        if committed.unlocked {
+            locks.note_released_in(route.range());
+        }
+        Ok(committed.timestamp)
     }
 
     /// The locks that the commit has to check; fails early if one is lost. A standalone node needs no fence: it
@@ -251,9 +293,17 @@ impl Txn {
             let _turn = txn_context.write_memory.commit_turn(in_flight).await;
             let written = WriteSet::Large(writes);
             let fence = self.needed_fence(fence)?;
-            let timestamp =
-                multi_range::commit(txn_context, start, &written, &reads, dependencies, fence)
-                    .await?;
+            let none = LockedRanges::default();
+            let committed = multi_range::commit(
+                txn_context,
+                start,
+                &written,
+                &reads,
+                dependencies,
+                fence,
+                none,
+            );
+            let timestamp = committed.await?.timestamp;
             Ok(CommitInfo { timestamp })
         })
     }
@@ -269,15 +319,17 @@ impl Txn {
         let spill = move || Run::write(&*scratch, &[writes]);
         let run = txn_context.runtime.try_blocking(spill).await?;
         let written = WriteSet::Large(WriteView::of_run(run));
-        multi_range::commit(
+        let (start, none) = (request.start, LockedRanges::default());
+        let committed = multi_range::commit(
             txn_context,
-            request.start,
+            start,
             &written,
             &request.reads,
             dependencies,
             &[],
-        )
-        .await
+            none,
+        );
+        Ok(committed.await?.timestamp)
     }
 
     /// Retries a commit after a blocking intent, a moved range, a possible catalog change or a refusal of its size.
@@ -286,6 +338,7 @@ impl Txn {
         mut request: CommitRequest,
         mut dependencies: Option<CatalogDependencies>,
         mut refused: Refusal,
+        locks: &'a mut HeldLocks<'_>,
         deadline: &'a Deadline,
     ) -> BoxFuture<'a, Result<Timestamp, Error>> {
         Box::pin(async move {
@@ -296,6 +349,7 @@ impl Txn {
                         return self.commit_in_pieces(request, dependencies).await;
                     }
                     Refusal::Error(error) => return Err(error),
+                    Refusal::NeedsTwoPhases => break,
                     Refusal::NotServed | Refusal::NotLeader(_) => {
                         txn_context.router.wait_for_ranges(deadline).await?
                     }
@@ -316,14 +370,19 @@ impl Txn {
                             .extend(reads.iter().flat_map(CatalogDependencies::reads));
                     }
                 }
-                let Some(route) = self.sole_range(&request)? else {
-                    return self.commit_multi_range(request, dependencies, &[]).await;
+                let Some(route) = self.written_range(&request)? else {
+                    break;
                 };
-                match txn_context.router.commit(&route, &request, deadline).await {
-                    Ok(committed) => return Ok(committed.timestamp),
+                match self
+                    .commit_in_range(&route, &request, locks, deadline)
+                    .await
+                {
+                    Ok(timestamp) => return Ok(timestamp),
                     Err(again) => refused = again,
                 }
             }
+            self.commit_multi_range(request, dependencies, &[], locks)
+                .await
         })
     }
 
@@ -332,6 +391,7 @@ impl Txn {
         request: CommitRequest,
         dependencies: Option<CatalogDependencies>,
         fence: &'a [Arc<SessionLock>],
+        locks: &'a mut HeldLocks<'_>,
     ) -> BoxFuture<'a, Result<Timestamp, Error>> {
         Box::pin(async move {
             let CommitRequest {
@@ -341,30 +401,30 @@ impl Txn {
                 ..
             } = request;
             let written = WriteSet::Small(writes);
-            multi_range::commit(
-                &self.inner.txn_context,
+            let (txn_context, remote) = (&self.inner.txn_context, locks.remote_ranges());
+            let committed = multi_range::commit(
+                txn_context,
                 start,
                 &written,
                 &reads,
                 dependencies,
                 fence,
-            )
-            .await
+                remote,
+            );
+            Ok(locks.note_commit(&committed.await?))
         })
     }
 
-    /// The range that holds every key written and all that is to be validated, if there is one.
-    ///
-    /// Invariant: a read is validated in the range that holds it.
-    fn sole_range(&self, request: &CommitRequest) -> Result<Option<Route>, Error> {
-        let CommitRequest { writes, reads, .. } = request;
+    /// The range that holds every key written, if there is one and its leader can validate all reads.
+    fn written_range(&self, request: &CommitRequest) -> Result<Option<Route>, Error> {
+        let (writes, txn_context) = (&request.writes, self.txn_context());
         let Some((first, last)) = writes.first_key().zip(writes.last_key()) else {
             return Err(Error::Finished);
         };
-        let route = self.inner.txn_context.router.route(first).ok();
+        let route = txn_context.router.route(first).ok();
         Ok(route.filter(|route| {
-            let span = route.span();
-            span.contains(last) && reads.iter().all(|read| read.span.lies_in(&span))
+            route.span().contains(last)
+                && (holds_reads(route, request) || may_commit_under_latches(txn_context, writes))
         }))
     }
 

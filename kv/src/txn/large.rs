@@ -27,7 +27,7 @@ use crate::requests::FinishPrewrites;
 use crate::routing::unambiguous;
 use crate::timestamp::Timestamp;
 use crate::txn::TxnContext;
-use crate::txn::multi_range::{Commit, group_by_range};
+use crate::txn::multi_range::Commit;
 use crate::txn::writing::backlog::wait_for_compaction;
 use crate::txn::writing::buffer::WriteBuffer;
 
@@ -291,7 +291,7 @@ impl Commit {
         let piece = Arc::new(piece);
         let deadline = &self.txn_context.router.deadline();
         let prewritten = || async {
-            let parts = group_by_range(&self.txn_context, &piece)?;
+            let parts = self.txn_context.router.group_by_range(&piece)?;
             self.record_spans(&parts);
             for part in &parts {
                 self.prewrite(part, &DecidedBy::RecordLater, deadline)

@@ -13,7 +13,8 @@
 //!
 //! With few keys and nothing to validate, the client waits only for step 1 (*async commit*): each range takes
 //! a timestamp under its prewrite latches, the largest is c, and the record is written after the
-//! acknowledgement. Spilled writes are prewritten in batches ([`super::large`]).
+//! acknowledgement. So it does with reads to validate, if one node leads all written ranges: that node validates
+//! them under the latches of a *joint prewrite*. Spilled writes are prewritten in batches ([`super::large`]).
 //!
 //! Invariant: c is taken when all intents are applied or latched. So of two transactions, the one with the
 //! larger timestamp sees the other's intents or versions when it validates.
@@ -24,26 +25,28 @@
 //! versions if recovery has completed the commit meanwhile.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 #[cfg(test)]
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::try_join_all;
+use futures::future::{Either, select, try_join_all};
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 
+use crate::Feature;
 use crate::error::{ConflictReason, Error};
 use crate::fault::Fault;
-use crate::keys::{self, Span, after};
+use crate::keys::{self, Span};
 use crate::mvcc::Outcome;
 use crate::range::{
     DecidedBy, HEARTBEAT_INTERVAL, PrewriteRequest, Prewritten, Push, ReadEntry, Refusal, Status,
     Writes, commit_reading, into_error,
 };
-use crate::requests::HeartbeatTxn;
-use crate::routing::{Deadline, PushPolicy, Route, unambiguous};
+use crate::requests::{CommitReceipt, HeartbeatTxn, JointPrewrite, LockedRanges};
+use crate::routing::{Deadline, PushPolicy, RangeWrites, unambiguous};
 use crate::timestamp::Timestamp;
 use crate::txn::TxnContext;
 use crate::txn::catalog_dependencies::CatalogDependencies;
@@ -101,23 +104,6 @@ impl WriteSet {
     }
 }
 
-/// The writes of a transaction to one range.
-pub(super) struct RangeWrites {
-    route: Route,
-    writes: Arc<Writes>,
-}
-
-impl RangeWrites {
-    /// A span that holds all of its keys.
-    fn span(&self) -> Option<Span> {
-        let (first, last) = self.writes.first_key().zip(self.writes.last_key())?;
-        Some(Span {
-            start: first.clone(),
-            end: after(last),
-        })
-    }
-}
-
 /// A multi-range commit in progress. Dropping it cleans up its intents and record in the background.
 pub(super) struct Commit {
     pub(super) txn_context: Arc<TxnContext>,
@@ -134,7 +120,7 @@ pub(super) struct Commit {
 }
 
 /// Commits a transaction whose reads and writes span several ranges, whose writes have spilled, or that has a
-/// `fence`, and returns its commit timestamp. `start` is its start timestamp.
+/// `fence`. `start` is its start timestamp. A leader may release `locks` with the commit.
 ///
 /// # Errors
 /// [`Error::Conflict`] on a conflict with another transaction; [`Error::Ambiguous`] when the decision was
@@ -146,7 +132,8 @@ pub(super) async fn commit(
     reads: &[ReadEntry],
     dependencies: Option<CatalogDependencies>,
     fence: &[Arc<SessionLock>],
-) -> Result<Timestamp, Error> {
+    locks: LockedRanges,
+) -> Result<CommitReceipt, Error> {
     let mut commit = Commit {
         txn_context: Arc::clone(txn_context),
         start,
@@ -156,32 +143,39 @@ pub(super) async fn commit(
         known_outcome: None,
         unrecorded: false,
     };
-    commit.run(written, reads, dependencies, fence).await
+    if let Some(writes) = written.async_writes()
+        && !reads.is_empty()
+        && fence.is_empty()
+        && may_commit_under_latches(txn_context, writes)
+        && commit.is_catalog_unchanged(dependencies.as_ref())
+    {
+        let request = JointPrewrite {
+            start,
+            primary: commit.primary.clone(),
+            writes: Arc::clone(writes),
+            reads: reads.to_vec(),
+            catalog_at: dependencies.as_ref().map(|dependencies| dependencies.at),
+            locks,
+        };
+        if let Some(receipt) = commit.prewrite_jointly(request).boxed().await? {
+            return Ok(receipt);
+        }
+    }
+    Ok(commit
+        .run(written, reads, dependencies, fence)
+        .await?
+        .into())
 }
 
-/// Groups writes by range.
-pub(super) fn group_by_range(
-    txn_context: &TxnContext,
-    writes: &Arc<Writes>,
-) -> Result<Vec<RangeWrites>, Refusal> {
-    let (mut parts, mut left) = (Vec::<RangeWrites>::new(), writes.as_slice());
-    while let Some((first, _)) = left.first() {
-        let route = txn_context.router.route(first)?;
-        let end = route.span().end;
-        let (here, rest) = left.split_at(left.partition_point(|(key, _)| *key < end));
-        // The range was split or merged during the loop.
-        if here.is_empty() || parts.iter().any(|part| part.route.range() == route.range()) {
-            return Err(Refusal::NotServed);
-        }
-        let writes = match here.len() == writes.len() {
-            true => Arc::clone(writes),
-            false => Arc::new(Writes::from_sorted(here.to_vec())),
-        };
-        parts.push(RangeWrites { route, writes });
-        left = rest;
-    }
-    parts.sort_by_key(|part| part.route.range());
-    Ok(parts)
+/// Whether the leader of `writes` may validate reads in other ranges while it holds their latches.
+pub(super) fn may_commit_under_latches(txn_context: &TxnContext, writes: &Writes) -> bool {
+    let router = &txn_context.router;
+    router
+        .view_cache
+        .cluster_version()
+        .supports(Feature::LatchedCommits)
+        && !writes.contains_key(keys::CATALOG_VERSION)
+        && !router.planted.needs_two_phases()
 }
 
 fn conflict() -> Error {
@@ -190,6 +184,51 @@ fn conflict() -> Error {
 }
 
 impl Commit {
+    /// A known catalog change needs validation, which rules out an async commit. A change that this node has not seen
+    /// yet makes the leaders refuse one.
+    fn is_catalog_unchanged(&self, dependencies: Option<&CatalogDependencies>) -> bool {
+        let catalog_changed_at = self.txn_context.last_catalog_change();
+        dependencies.is_none_or(|dependencies| catalog_changed_at <= dependencies.at)
+    }
+
+    /// An async commit in one request, if one node leads all written ranges. `None` if it needs two phases.
+    ///
+    /// Invariant: two phases follow only if no joint prewrite has had or can have an effect. Recovery would take
+    /// their unvalidated intents for those of the async commit.
+    async fn prewrite_jointly(
+        &mut self,
+        request: JointPrewrite,
+    ) -> Result<Option<CommitReceipt>, Error> {
+        let txn_context = Arc::clone(&self.txn_context);
+        let (router, primary) = (&txn_context.router, request.primary.clone());
+        let parts = router.group_by_range(&request.writes).unwrap_or_default();
+        if parts.len() < 2 || !router.have_one_leader(&parts) {
+            return Ok(None);
+        }
+        let part = self.note_parts(&parts).map_err(into_error)?;
+        let (heartbeats, deadline) = (
+            send_txn_heartbeats(&txn_context, &primary, self.start),
+            router.deadline(),
+        );
+        match while_sending(heartbeats, router.send(&part.route, request, &deadline)).await {
+            Ok(receipt) => {
+                self.unrecorded = true;
+                self.end(Outcome::Committed(receipt.timestamp))?;
+                Ok(Some(receipt))
+            }
+            Err(Refusal::Error(Error::Ambiguous)) => {
+                Ok(Some(self.resolve_outcome(Error::Ambiguous).await?.into()))
+            }
+            Err(refusal) => {
+                self.spans.lock().clear();
+                match refusal {
+                    Refusal::Error(error) => Err(error),
+                    _ => Ok(None),
+                }
+            }
+        }
+    }
+
     async fn run(
         &mut self,
         written: &WriteSet,
@@ -198,12 +237,7 @@ impl Commit {
         fence: &[Arc<SessionLock>],
     ) -> Result<Timestamp, Error> {
         let changes_catalog = written.changes_catalog()?;
-        // A known catalog change needs validation, which rules out an async commit. A change that this node
-        // has not seen yet makes the async commit fail with a conflict.
-        let catalog_changed_at = self.txn_context.last_catalog_change();
-        let is_catalog_unchanged = dependencies
-            .as_ref()
-            .is_none_or(|dependencies| catalog_changed_at <= dependencies.at);
+        let is_catalog_unchanged = self.is_catalog_unchanged(dependencies.as_ref());
         let validates = !reads.is_empty() || !fence.is_empty();
         let async_writes = match !validates && !changes_catalog && is_catalog_unchanged {
             true => written.async_writes(),
@@ -224,12 +258,7 @@ impl Commit {
                     }
                 }
             };
-            let (heartbeats, working) =
-                (std::pin::pin!(heartbeats), std::pin::pin!(working.boxed()));
-            match futures::future::select(heartbeats, working).await {
-                futures::future::Either::Left((never, _)) => match never {},
-                futures::future::Either::Right((outcome, _)) => outcome,
-            }
+            while_sending(heartbeats, working.boxed()).await
         };
         match outcome {
             Ok(decided_outcome) => {
@@ -260,11 +289,8 @@ impl Commit {
         writes: &Arc<Writes>,
         dependencies: Option<CatalogDependencies>,
     ) -> Result<Outcome, Error> {
-        let others = writes.keys().filter(|key| **key != self.primary);
-        let by = DecidedBy::AllIntents {
-            others: others.cloned().collect(),
-            catalog_at: dependencies.map(|dependencies| dependencies.at),
-        };
+        let catalog_at = dependencies.map(|dependencies| dependencies.at);
+        let by = DecidedBy::all_intents(writes, &self.primary, catalog_at);
         self.prewrite_all(writes, &by).await.map(Outcome::Committed)
     }
 
@@ -343,17 +369,8 @@ impl Commit {
         by: &DecidedBy,
         deadline: &Deadline,
     ) -> Result<Timestamp, Refusal> {
-        let mut parts = group_by_range(&self.txn_context, writes)?;
-        self.record_spans(&parts);
-        let primary_range_keys = parts
-            .iter()
-            .find(|part| part.writes.contains_key(&self.primary));
-        *self.primary_range_keys.lock() = primary_range_keys
-            .ok_or(Refusal::NotServed)?
-            .writes
-            .keys()
-            .cloned()
-            .collect();
+        let mut parts = self.txn_context.router.group_by_range(writes)?;
+        self.note_parts(&parts)?;
         if self.txn_context.router.planted.has(Fault::DecidesEarly) {
             parts.retain(|part| part.writes.contains_key(&self.primary));
         }
@@ -362,6 +379,17 @@ impl Commit {
             .map(|part| self.prewrite(part, by, deadline).boxed());
         let timestamps = try_join_all(prewrites).await?;
         Ok(timestamps.into_iter().max().unwrap_or_default())
+    }
+
+    /// Notes all parts of the writes for the cleanup, and returns that of the primary key.
+    fn note_parts<'p>(&self, parts: &'p [RangeWrites]) -> Result<&'p RangeWrites, Refusal> {
+        self.record_spans(parts);
+        let part = parts
+            .iter()
+            .find(|part| part.writes.contains_key(&self.primary));
+        let part = part.ok_or(Refusal::NotServed)?;
+        *self.primary_range_keys.lock() = part.writes.keys().cloned().collect();
+        Ok(part)
     }
 
     /// Notes where intents are about to be written.
@@ -441,6 +469,16 @@ impl Commit {
 }
 
 enum Never {}
+
+async fn while_sending<T>(
+    heartbeats: impl Future<Output = Never>,
+    work: impl Future<Output = T>,
+) -> T {
+    match select(pin!(heartbeats), pin!(work)).await {
+        Either::Left((never, _)) => match never {},
+        Either::Right((done, _)) => done,
+    }
+}
 
 /// Sends the heartbeats of a large commit until it is dropped. The commit's own task may not be polled for seconds: it
 /// reads files, and the thread of a long statement has a low priority.

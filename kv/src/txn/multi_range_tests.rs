@@ -20,7 +20,9 @@ use crate::mvcc::Outcome;
 use crate::range::{
     Body, DecidedBy, PrewriteRequest, Prewritten, Push, Status, WriteEntry, Writes, into_error,
 };
+use crate::requests::LockedRanges;
 use crate::timestamp::Timestamp;
+use crate::txn::ScanOptions;
 use crate::txn::multi_range::{self, WriteSet};
 
 /// A store whose ranges begin at these names, on the runtime of the test.
@@ -129,14 +131,14 @@ async fn many_keys_of_several_ranges_are_read_in_the_order_asked() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_catalog_dependency_costs_a_raft_round_only_after_a_reported_change() {
+async fn a_catalog_dependency_costs_no_raft_round() {
     let db = split_at(&["h"]).await;
     change_catalog(&db, "1").await;
     let replica = db.node().router.ranges.at(&key("x")).unwrap();
     let entries = || replica.state().applied().position.map_or(0, |at| at.index);
-    for (name, is_change_attempted, log_entries) in [("x", false, 1), ("y", true, 2)] {
+    for (name, is_change_attempted) in [("x", false), ("y", true)] {
         let (txn, other) = (begin(&db).await, begin(&db).await);
-        // The oracle also reports a catalog change that fails. That costs `txn` a round, but no conflict.
+        // The oracle also reports a catalog change that fails. That costs `txn` a validation, but no conflict.
         other.put(keys::CATALOG_VERSION.into(), "2".into()).unwrap();
         other.get(&key("a")).await.unwrap();
         txn.require_unchanged_catalog();
@@ -148,7 +150,7 @@ async fn a_catalog_dependency_costs_a_raft_round_only_after_a_reported_change() 
         let before = entries();
         txn.commit().await.unwrap();
         assert_eq!(get(&begin(&db).await, name).await.as_deref(), Some("new"));
-        assert_eq!(entries() - before, log_entries, "{name}");
+        assert_eq!(entries() - before, 1, "{name}");
         await_cleanup(&db).await;
     }
     let writer = begin(&db).await;
@@ -197,6 +199,68 @@ async fn a_read_in_another_range_is_validated() {
         let done = txn.commit().await;
         let conflict = matches!(done, Err(Error::Conflict { .. }));
         assert_eq!(conflict, written_meanwhile, "{done:?}");
+        await_no_intents(&db).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_in_another_range_costs_no_second_round_of_consensus() {
+    let db = split_at(&["h", "p"]).await;
+    let records = |name| {
+        db.node()
+            .router
+            .ranges
+            .at(&key(name))
+            .unwrap()
+            .records(9)
+            .unwrap()
+            .len()
+    };
+    // One written range needs no intent. Several need no record before the answer.
+    for (written, intents) in [(&["a", "b"][..], 0), (&["a", "i"], 2)] {
+        let txn = begin(&db).await;
+        get(&txn, "x").await;
+        // A scan of its own keys does not wait for its own latches.
+        let mut scan = txn.scan(
+            keys::Span {
+                start: key("a"),
+                end: key("z"),
+            },
+            ScanOptions::default(),
+        );
+        while scan.next_batch().await.unwrap().is_some() {}
+        for name in written {
+            txn.put(key(name), "new".into()).unwrap();
+        }
+        txn.commit().await.unwrap();
+        assert_eq!((db.stats().intents, records("a")), (intents, 0));
+        await_cleanup(&db).await;
+        for name in written {
+            assert_eq!(get(&begin(&db).await, name).await.as_deref(), Some("new"));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_validation_that_meets_an_intent_waits_without_its_latches() {
+    for written in [&["a"][..], &["a", "i"]] {
+        let db = split_at(&["h", "p"]).await;
+        let (older, txn) = (db.now().await.unwrap(), begin(&db).await);
+        get(&txn, "x").await;
+        for name in written {
+            txn.put(key(name), "new".into()).unwrap();
+        }
+        leave_intent(&db, older, "x", "x").await.unwrap();
+        let meanwhile = async {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            assert_eq!(db.stats().latched_requests, 0);
+            db.node()
+                .router
+                .push(&key("x"), older, Push::End)
+                .await
+                .unwrap();
+        };
+        tokio::join!(txn.commit(), meanwhile).0.unwrap();
         await_no_intents(&db).await;
     }
 }
@@ -344,9 +408,12 @@ async fn an_older_writer_rolls_a_younger_one_back_and_a_younger_one_waits() {
 #[tokio::test(start_paused = true)]
 async fn a_cancelled_commit_is_atomic() {
     // The future is dropped after `polls` polls.
-    for polls in 0..40 {
+    for (polls, has_read) in (0..40).flat_map(|polls| [(polls, false), (polls, true)]) {
         let db = split_at(&["h"]).await;
         let txn = begin(&db).await;
+        if has_read {
+            get(&txn, "b").await;
+        }
         txn.put(key("a"), "1".into()).unwrap();
         txn.put(key("x"), "1".into()).unwrap();
         {
@@ -419,9 +486,17 @@ async fn retrying_a_complete_async_commit_returns_its_commit_timestamp() {
         }
         let writes = ["a", "x"].map(|name| (key(name), intent_based_on(start)));
         let written = WriteSet::Small(Arc::new(Writes::from_unsorted(writes.into())));
-        let again =
-            multi_range::commit(&db.node().txn_context, start, &written, &[], None, &[]).await;
-        assert_eq!(again.unwrap(), last);
+        let again = multi_range::commit(
+            &db.node().txn_context,
+            start,
+            &written,
+            &[],
+            None,
+            &[],
+            LockedRanges::default(),
+        )
+        .await;
+        assert_eq!(again.unwrap().timestamp, last);
         await_cleanup(&db).await;
     }
 }

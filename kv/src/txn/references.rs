@@ -21,13 +21,15 @@
 //! Row locks make the second transaction wait instead of fail. Correctness does not depend on them.
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use xxhash_rust::xxh3::xxh3_128;
 
+use crate::Feature;
 use crate::concurrency::{LockStrength, LockWait};
 use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys::{Key, Span};
-use crate::range::ReadEntry;
+use crate::range::{PrefetchLock, PrefetchRow, ReadEntry};
 use crate::timestamp::Timestamp;
 use crate::txn::locking::lock::NewestVersion;
 use crate::txn::reading::reads::ReadSet;
@@ -38,6 +40,8 @@ use crate::txn::writing::private::private_index;
 const MARKER_KEY_BYTES: usize = 64;
 /// Parents that a transaction remembers as locked. Others are looked up again.
 const REFERENCED_MAX: usize = 32_768;
+/// Parents that one prefetch reads and locks.
+const PREFETCHED_MAX: usize = 64;
 
 /// The key prefixes of one foreign key relationship.
 #[derive(Clone, Debug)]
@@ -151,6 +155,11 @@ impl Txn {
                 }
             }
         }
+        if snapshot == ParentSnapshot::Own
+            && let Some(prefetch) = self.prefetch_parents(relationship, &to_look_up)
+        {
+            prefetch.await;
+        }
         let values = reader.multi_get(&to_look_up).await?;
         let (mut missing, mut found, mut rows) = (Vec::new(), Vec::new(), Vec::new());
         for ((key, position), value) in to_look_up.into_iter().zip(positions).zip(values) {
@@ -183,6 +192,23 @@ impl Txn {
             }
         }
         Ok(ParentLookup::Missing(missing))
+    }
+
+    /// Reads and locks remote parents in one request.
+    fn prefetch_parents(
+        &self,
+        relationship: &ForeignKeyMarkerPrefixes,
+        parents: &[Key],
+    ) -> Option<BoxFuture<'_, ()>> {
+        // The batches of a bulk write share their requests anyway.
+        if parents.len() > PREFETCHED_MAX || !self.supports(Feature::PrefetchedParents) {
+            return None;
+        }
+        self.prefetch(parents.iter().map(|key| PrefetchRow {
+            key: key.clone(),
+            row_key_prefix: relationship.row_prefix.clone(),
+            lock: PrefetchLock::KeyShare,
+        }))
     }
 
     /// Locks the rows of parents and has the commit validate that none was removed. False when one was. They were

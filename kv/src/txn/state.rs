@@ -11,6 +11,7 @@ use smallvec::SmallVec;
 use crate::keys::{Key, Value};
 use crate::oracle::OracleReading;
 use crate::range::{ReadEntry, Unlock, WriteEntry};
+use crate::requests::{CommitReceipt, LockedRanges};
 use crate::routing::Route;
 use crate::timestamp::Timestamp;
 use crate::txn::TxnContext;
@@ -239,6 +240,21 @@ impl<'a> HeldLocks<'a> {
         if self.inner.holder == self.inner.start {
             self.remote.retain(|remote| remote.range() != range);
         }
+    }
+
+    /// The ranges with remote leaders, for a commit that may release the locks there.
+    pub(super) fn remote_ranges(&self) -> LockedRanges {
+        LockedRanges {
+            holder: self.inner.holder,
+            ranges: self.remote.iter().map(Route::range).collect(),
+        }
+    }
+
+    /// Records the locks that a commit has released, and returns its timestamp.
+    pub(super) fn note_commit(&mut self, receipt: &CommitReceipt) -> Timestamp {
+        self.remote
+            .retain(|remote| !receipt.unlocked.contains(&remote.range()));
+        receipt.timestamp
     }
 
     /// Releases the locks, and waits for the leaders on other nodes. After a cancellation the drop tells them again.

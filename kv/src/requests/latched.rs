@@ -1,0 +1,113 @@
+//! Requests that commit with one round of consensus although reads in several ranges need validation. The node that
+//! leads all written ranges validates them while it holds the latches of the writes. Both need
+//! [`crate::Feature::LatchedCommits`].
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use serde::{Deserialize, Serialize};
+
+use crate::range::{ReadEntry, Refusal, Writes};
+use crate::requests::{CommitInRange, Evaluate, Leader};
+use crate::timestamp::Timestamp;
+
+/// What such a request needs of the other ranges.
+pub(crate) trait OtherRanges: Sync {
+    /// Validates the reads of the transaction that started at `own`, for its commit at `commit`. It waits for no
+    /// intent, and not for long.
+    fn validate_for<'a>(
+        &'a self,
+        reads: &'a [ReadEntry],
+        own: Timestamp,
+        commit: Timestamp,
+    ) -> BoxFuture<'a, Result<(), Refusal>>;
+
+    /// Writes all intents, and returns the commit timestamp. Only [`crate::Error::Ambiguous`] may follow an effect.
+    fn prewrite_jointly<'a>(
+        &'a self,
+        request: &'a JointPrewrite,
+    ) -> BoxFuture<'a, Result<Timestamp, Refusal>>;
+
+    /// Releases the locks in those of the ranges that this node leads, and returns these.
+    fn release(&self, locks: &LockedRanges) -> Vec<u64>;
+}
+
+/// The ranges in which a transaction of another node may hold row locks.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct LockedRanges {
+    /// The owner of the locks.
+    pub(crate) holder: Timestamp,
+    pub(crate) ranges: Vec<u64>,
+}
+
+/// The reply to a commit.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct CommitReceipt {
+    pub(crate) timestamp: Timestamp,
+    /// The ranges in which the transaction's row locks are released.
+    pub(crate) unlocked: Vec<u64>,
+}
+
+impl From<Timestamp> for CommitReceipt {
+    fn from(timestamp: Timestamp) -> Self {
+        let unlocked = Vec::new();
+        Self {
+            timestamp,
+            unlocked,
+        }
+    }
+}
+
+/// Commits a transaction that writes one range, and has read others.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct CommitWithReads {
+    pub(crate) commit: CommitInRange,
+    /// The reads beyond the written range.
+    pub(crate) outside: Vec<ReadEntry>,
+    pub(crate) locks: LockedRanges,
+}
+
+impl Evaluate for CommitWithReads {
+    type Reply = CommitReceipt;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        let CommitInRange { request, is_retry } = &self.commit;
+        let outside = |commit| {
+            leader
+                .others
+                .validate_for(&self.outside, request.start, commit)
+        };
+        let committed =
+            leader
+                .replica
+                .commit((request, Some(&outside)), *is_retry, leader.timestamps);
+        Ok(CommitReceipt {
+            timestamp: committed.await?,
+            unlocked: leader.others.release(&self.locks),
+        })
+    }
+}
+
+/// Writes all intents of an async commit, in ranges with one leader, unless its reads have changed.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct JointPrewrite {
+    pub(crate) start: Timestamp,
+    pub(crate) primary: Bytes,
+    pub(crate) writes: Arc<Writes>,
+    pub(crate) reads: Vec<ReadEntry>,
+    /// The timestamp at which it read the SQL catalog. The request fails if that may have changed since.
+    pub(crate) catalog_at: Option<Timestamp>,
+    pub(crate) locks: LockedRanges,
+}
+
+impl Evaluate for JointPrewrite {
+    type Reply = CommitReceipt;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        Ok(CommitReceipt {
+            timestamp: leader.others.prewrite_jointly(&self).await?,
+            unlocked: leader.others.release(&self.locks),
+        })
+    }
+}

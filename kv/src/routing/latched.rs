@@ -1,0 +1,117 @@
+//! The leader's side of a commit that validates reads in several ranges under the latches of its writes.
+//!
+//! ```text
+//!  latch the writes, range by range --> timestamp c --> validate the reads below c --> propose in all ranges
+//! ```
+//!
+//! Invariant: every intent or version is proposed after a validation up to its timestamp, and its key is latched
+//! from before that timestamp is taken.
+//! Invariant: no cycle of waits. Latches are taken in key order, and block no reader until the request has all. It then
+//! waits only for the oracle and for commits below c.
+
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::{BoxFuture, join_all};
+
+use crate::error::Error;
+use crate::fault::Fault;
+use crate::range::{DecidedBy, LatchedPrewrite, PrewriteRequest, ReadEntry, Refusal};
+use crate::requests::{JointPrewrite, LockedRanges, OtherRanges};
+use crate::routing::Router;
+use crate::timestamp::Timestamp;
+
+/// How long latches wait for a validation. Two phases then hold up no split, and no other writer of the range.
+const VALIDATION_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Router {
+    async fn prewrite_under_latches(&self, joint: &JointPrewrite) -> Result<Timestamp, Refusal> {
+        let by = DecidedBy::all_intents(&joint.writes, &joint.primary, joint.catalog_at);
+        let request = |writes| PrewriteRequest {
+            start: joint.start,
+            primary: joint.primary.clone(),
+            writes,
+            by: by.clone(),
+        };
+        let parts = self.group_by_range(&joint.writes)?.into_iter();
+        let parts = Vec::from_iter(parts.map(|part| (part.route, request(part.writes))));
+        let mut replicas = Vec::with_capacity(parts.len());
+        for (route, _) in &parts {
+            // Before any latch, since a quiescent range has to confirm its leadership.
+            let leader = self.local_leader(route, &self.deadline()).await?;
+            replicas.push(leader.ok_or(Refusal::NeedsTwoPhases)?);
+        }
+        let mut latched = Vec::with_capacity(parts.len());
+        for (replica, (_, request)) in replicas.into_iter().zip(&parts) {
+            latched.push(replica.latch_prewrite(request).await?);
+        }
+        if !self.planted.has(Fault::AdmitsLateReaders) {
+            latched.iter().for_each(LatchedPrewrite::block_readers);
+        }
+        let reading = self.timestamps.next_reading().await?;
+        let mut commit = Timestamp::ZERO;
+        for part in &mut latched {
+            commit = commit.max(part.evaluate(reading)?);
+        }
+        self.validate_for(&joint.reads, joint.start, reading.at)
+            .await?;
+        let proposed = join_all(latched.into_iter().map(LatchedPrewrite::propose)).await;
+        match proposed
+            .iter()
+            .all(|is_written| matches!(is_written, Ok(true)))
+        {
+            true => Ok(commit),
+            false => Err(Error::Ambiguous.into()),
+        }
+    }
+}
+
+/// Two phases can wait for ranges that move.
+fn or_two_phases(refusal: Refusal) -> Refusal {
+    match refusal {
+        Refusal::NotServed | Refusal::NotLeader(_) => Refusal::NeedsTwoPhases,
+        other => other,
+    }
+}
+
+impl OtherRanges for Router {
+    fn validate_for<'a>(
+        &'a self,
+        reads: &'a [ReadEntry],
+        own: Timestamp,
+        commit: Timestamp,
+    ) -> BoxFuture<'a, Result<(), Refusal>> {
+        Box::pin(async move {
+            if self.planted.has(Fault::SkipsOutsideReads) {
+                return Ok(());
+            }
+            // No other commit has this timestamp, and the caller's own latches must not block it.
+            let upto = Timestamp(commit.0.saturating_sub(1));
+            let (mut left, deadline) = (reads.to_vec(), self.deadline());
+            let validated = self.try_validate(&mut left, own, upto, &deadline);
+            let validated = self.runtime.timeout(VALIDATION_TIMEOUT, validated).await;
+            validated
+                .unwrap_or(Err(Refusal::NeedsTwoPhases))
+                .map_err(or_two_phases)
+        })
+    }
+
+    fn prewrite_jointly<'a>(
+        &'a self,
+        request: &'a JointPrewrite,
+    ) -> BoxFuture<'a, Result<Timestamp, Refusal>> {
+        let prewritten = self.prewrite_under_latches(request);
+        prewritten.map(|done| done.map_err(or_two_phases)).boxed()
+    }
+
+    fn release(&self, locks: &LockedRanges) -> Vec<u64> {
+        let release = |range: &u64| {
+            self.ranges
+                .of(*range)?
+                .row_locks()?
+                .release_remote(locks.holder);
+            Some(*range)
+        };
+        locks.ranges.iter().filter_map(release).collect()
+    }
+}
