@@ -332,7 +332,7 @@ fn skipped_read_validation_is_found() {
 
 #[test]
 fn missed_span_watch_events_are_found() {
-    assert_found(THREE, Bug::Protocol(Fault::SkipWatchEvents), 7);
+    assert_found(THREE, Bug::Protocol(Fault::SkipWatchEvents), 8);
 }
 
 #[test]
@@ -367,7 +367,7 @@ fn reads_that_use_a_lagging_follower_are_found() {
 
 #[test]
 fn commit_timestamps_taken_before_intents_are_written_are_found() {
-    assert_found(THREE_SPLIT, Bug::Protocol(Fault::EarlyTimestamps), 10);
+    assert_found(THREE_SPLIT, Bug::Protocol(Fault::EarlyTimestamps), 24);
 }
 
 #[test]
@@ -443,7 +443,7 @@ fn rollbacks_that_leave_no_record_are_found() {
 
 #[test]
 fn intents_written_after_a_rollback_are_found() {
-    assert_found(THREE_SPLIT, Bug::Protocol(Fault::IntentAfterRollback), 248);
+    assert_found(THREE_SPLIT, Bug::Protocol(Fault::IntentAfterRollback), 417);
 }
 
 #[test]
@@ -473,5 +473,5 @@ fn reads_that_skip_a_committing_large_transaction_are_found() {
 
 #[test]
 fn async_commit_recoveries_without_probes_are_found() {
-    assert_found(THREE_SPLIT, Bug::Protocol(Fault::SkipsProbes), 3);
+    assert_found(THREE_SPLIT, Bug::Protocol(Fault::SkipsProbes), 6);
 }

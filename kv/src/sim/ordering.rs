@@ -168,7 +168,7 @@ fn the_order_of_timestamps_explains_every_read() {
 fn faults_of_commits_under_latches_are_found() {
     for (fault, shape, known) in [
         (Fault::SkipsOutsideReads, THREE_SPLIT, 0),
-        (Fault::AdmitsLateReaders, THREE_SPLIT, 0),
+        (Fault::AdmitsLateReaders, THREE_SPLIT, 30),
     ] {
         let failure = |seed| simulate(run(shape, seed, Bug::Protocol(fault))).err();
         let found = super::search_from(known).find_map(|seed| Some((seed, failure(seed)?)));
