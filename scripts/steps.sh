@@ -19,7 +19,7 @@ SKIPPED=77
 chosen=$*
 results=$(mktemp -d)
 trap 'rm -rf "$results"' EXIT
-touch "$results/table" "$results/skips"
+touch "$results/table" "$results/skips" "$results/failures"
 
 slt() { "$CARGO_TARGET_DIR/debug/slt" "$@"; }
 
@@ -64,6 +64,7 @@ run_step() {
     outcome=skipped
   elif ((status != 0 || bad > 0 || (totals > 0 && ok == 0))); then
     outcome=FAILED bad=$((bad > 0 ? bad : 1))
+    grep . "$results/$name.log" | tail -n 12 | cut -c -300 | sed "s/^/FAILED in $name: /" >>"$results/failures"
   elif ((totals == 0)); then
     ok=1
   fi
@@ -114,10 +115,10 @@ two_at_a_time() {
   wait "$worker" || echo "FAILED worker 0 0 1 0 0" >>"$results/table"
 }
 
-# finish: prints the times and the counts, and exits with 1 if a step has failed.
+# finish: prints the last lines of each failed step, the times and the counts, and exits with 1 if a step has failed.
 finish() {
   say "$0 after $((SECONDS / 60)) min $((SECONDS % 60)) s"
-  cat "$results/skips"
+  cat "$results/skips" "$results/failures"
   awk '
     BEGIN { printf "%35s %7s %7s %7s %7s\n", "time", "passed", "failed", "known", "skipped" }
     {
