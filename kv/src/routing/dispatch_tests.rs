@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use pontoon_raft::{NodeId, Peer};
 
 use super::Route;
 use crate::cluster::RangeLocation;
@@ -49,4 +50,26 @@ async fn split_off_keys_are_not_routed_to_a_replica_that_lags_the_split() {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     assert!(routes_locally(&left_key));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_without_a_replica_is_no_voter_whatever_the_location_says() {
+    let node = start_in_memory(DbConfig::default(), None).await.unwrap();
+    let user = keys::user_span();
+    let local = node.router.ranges.at(&user.start).unwrap();
+    let mut descriptor = local.state().descriptor();
+    descriptor.range += 100;
+    descriptor.span = keys::Span {
+        end: keys::after(&user.end),
+        start: user.end,
+    };
+    let mut other: Peer = node.router.me;
+    other.node_store.node = NodeId(9);
+    node.router.learn_location(RangeLocation {
+        descriptor,
+        members: vec![node.router.me, other],
+        position: None,
+    });
+    let voters = node.router.range_voters().pop().unwrap();
+    assert_eq!(voters.configs, [[NodeId(9)]]);
 }

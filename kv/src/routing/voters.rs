@@ -45,15 +45,21 @@ impl Router {
                 configs: voters_of(&replica),
             })
             .collect();
-        let remote = self.range_cache.locations().into_iter().filter(|location| {
+        for location in self.range_cache.locations() {
             let local = self.ranges.at(&location.descriptor.span.start);
-            local.is_none_or(|replica| !replica.state().is_initialized())
-        });
-        ranges.extend(remote.map(|location| RangeVoters {
-            range: location.descriptor.range,
-            span: location.descriptor.span,
-            configs: vec![location.members.iter().map(|peer| peer.node_store.node).collect()],
-        }));
+            let is_initialized = local.map(|replica| replica.state().is_initialized());
+            if is_initialized == Some(true) {
+                continue;
+            }
+            // A leader may have died between the removal of this node and the publication of that.
+            let is_member = |node: &NodeId| *node != self.id() || is_initialized.is_some();
+            let listed = location.members.iter().map(|peer| peer.node_store.node);
+            ranges.push(RangeVoters {
+                range: location.descriptor.range,
+                span: location.descriptor.span,
+                configs: vec![listed.filter(is_member).collect()],
+            });
+        }
         ranges.sort_by(|a, b| a.span.start.cmp(&b.span.start));
         ranges
     }
