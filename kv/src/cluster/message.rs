@@ -161,6 +161,8 @@ pub enum Call {
         /// The replica.
         replica: ReplicaId,
     },
+    /// A starting node passes on a view that lists it as alive, ahead of the receiver's next heartbeat.
+    Introduce(View),
 }
 
 /// SHA-256 of the secret of a join token.

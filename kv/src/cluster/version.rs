@@ -44,6 +44,7 @@ impl ClusterVersion {
             Feature::ReturnedSequenceValues => Self(4),
             Feature::LatchedCommits => Self(4),
             Feature::PrefetchedParents => Self(4),
+            Feature::Introductions => Self(4),
         }
     }
 
@@ -129,6 +130,8 @@ pub enum Feature {
     LatchedCommits,
     /// A prefetch locks rows `FOR KEY SHARE`.
     PrefetchedParents,
+    /// A starting node introduces itself to the others.
+    Introductions,
 }
 
 impl NodeRow {

@@ -11,10 +11,12 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join_all;
 use pontoon_raft::LogPosition;
 
 use crate::cluster::{
-    Call, CallAnswer, PeerError, RangeLocation, Recipient, Report, View, decode_row, encode_row,
+    Call, CallAnswer, Feature, PeerError, RangeLocation, Recipient, Report, View, decode_row,
+    encode_row,
 };
 use crate::coordinator::Coordinator;
 use crate::error::Error;
@@ -29,6 +31,10 @@ const INTERVAL: Duration = Duration::from_millis(500);
 const RPC_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// Timeout for a forwarded heartbeat; the original sender waits for [`RPC_TIMEOUT`].
 const RELAY_TIMEOUT: Duration = Duration::from_millis(700);
+/// How long a starting node waits to appear in the coordinator's view.
+const INTRODUCTION_TIMEOUT: Duration = Duration::from_secs(3);
+/// The interval of its heartbeats during that wait.
+const INTRODUCTION_INTERVAL: Duration = Duration::from_millis(100);
 
 /// By range id: the descriptor generation and the membership's log position that were last published.
 type PublishedVersions = BTreeMap<u64, (u64, Option<LogPosition>)>;
@@ -66,6 +72,33 @@ pub(crate) async fn send_heartbeats(coordinator: Weak<Coordinator>) {
 }
 
 impl Coordinator {
+    /// See [`crate::Node::introduce`].
+    pub(crate) async fn introduce(&self) {
+        let (me, cache) = (self.router.id(), &self.router.view_cache);
+        if cache.node_count() < 2 || !cache.cluster_version().supports(Feature::Introductions) {
+            return;
+        }
+        let listed = async {
+            // The cached view does not tell: that of a join or a restart lists this node in any case.
+            while !self.send_heartbeat(self.store.report()).await {
+                self.runtime.sleep(INTRODUCTION_INTERVAL).await;
+            }
+        };
+        if self
+            .runtime
+            .timeout(INTRODUCTION_TIMEOUT, listed)
+            .await
+            .is_some()
+        {
+            let others = cache.alive().into_iter().filter(|node| *node != me);
+            let tell = |node| {
+                self.router
+                    .try_call_node(node, Call::Introduce(cache.view()))
+            };
+            join_all(others.map(tell)).await;
+        }
+    }
+
     /// Writes the changed locations of the ranges that this node leads to the system range.
     async fn publish_locations(
         &self,
@@ -122,7 +155,8 @@ impl Coordinator {
 
     /// Sends a heartbeat to the coordinator, which may be this node. The response updates the cluster view
     /// and renews the node's lease, which keeps its session locks (advisory locks) valid.
-    async fn send_heartbeat(&self, report: Report) {
+    /// Returns whether the response lists this node.
+    async fn send_heartbeat(&self, report: Report) -> bool {
         let sent_at = self.runtime.monotonic();
         let led_system_replica = self
             .router
@@ -132,7 +166,7 @@ impl Coordinator {
             (Some(_), _) => self.receive_report(report),
             (None, Some(peers)) => {
                 let Some(recipient) = self.router.next_coordinator() else {
-                    return;
+                    return false;
                 };
                 let called = peers.call(recipient.clone(), Call::Heartbeat(report));
                 match self.runtime.timeout(RPC_TIMEOUT, called).await {
@@ -145,24 +179,28 @@ impl Coordinator {
                         self.router
                             .coordinator_hint
                             .redirected(&recipient, redirect);
-                        return;
+                        return false;
                     }
                     _ => {
                         self.router.coordinator_hint.failed(&recipient);
-                        return;
+                        return false;
                     }
                 }
             }
-            (None, None) => return,
+            (None, None) => return false,
         };
         match response {
             Ok(view) => {
                 self.txn_context.renew_lease(sent_at);
                 *self.heartbeat_answered_at.lock() = self.runtime.monotonic();
+                let mut rows = view.nodes.iter().map(|status| &status.row);
+                let is_listed = rows.any(|row| row.node_store == self.router.me.node_store);
                 self.learn(view).await;
+                is_listed
             }
             Err(refusal) => {
                 tracing::debug!(error = %crate::range::into_error(refusal), "heartbeat failed");
+                false
             }
         }
     }
@@ -188,7 +226,7 @@ impl Coordinator {
     }
 
     /// Installs the coordinator's view and persists it for restarts.
-    pub(super) async fn learn(&self, view: View) {
+    pub(crate) async fn learn(&self, view: View) {
         // A new coordinator has not loaded the node rows yet.
         if view.nodes.is_empty() {
             return;

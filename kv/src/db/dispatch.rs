@@ -154,6 +154,10 @@ impl Node {
                 digest.await.map(CallAnswer::Digest)
             }
             Call::RemoveDamaged { range, replica } => self.remove_damaged(range, replica).await,
+            Call::Introduce(view) => {
+                self.coordinator.learn(view).await;
+                Ok(CallAnswer::Done)
+            }
             Call::Drain => {
                 let remaining = self.store.drain(DRAIN_TIMEOUT).await;
                 Ok(CallAnswer::Drained(remaining as u64))

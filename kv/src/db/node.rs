@@ -123,6 +123,12 @@ impl Node {
         Ok(node)
     }
 
+    /// Waits until the other live nodes know this one, for a few seconds at most. A node does so before it serves
+    /// clients: a request to all nodes, such as that of `setval`, goes only to those that its sender knows.
+    pub async fn introduce(&self) {
+        self.coordinator.introduce().await;
+    }
+
     fn start_event_tasks(&self) -> Vec<JoinHandle<()>> {
         let (runtime, queue) = (&self.router.runtime, Arc::clone(&self.router.event_queue));
         let writer =

@@ -389,6 +389,7 @@ async fn open(
     engine.start_jobs();
     pontoon_sql::start_migrating_definitions(&engine).await;
     slot.get_or_init(|| Arc::downgrade(&engine));
+    db.node().introduce().await;
     Ok((monitor, engine))
 }
 
