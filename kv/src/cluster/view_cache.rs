@@ -85,6 +85,13 @@ impl ViewCache {
         self.view.read().nodes.len()
     }
 
+    /// Whether there are other nodes than `me`, whose cache this is.
+    #[inline]
+    pub(crate) fn has_peers(&self, me: NodeId) -> bool {
+        // The first views of a node that has joined are empty, or list only the coordinator.
+        self.node_count() > 1 || (me.0 > 1 && self.highest_node() < me)
+    }
+
     /// The highest node id.
     pub fn highest_node(&self) -> NodeId {
         let view = self.view.read();

@@ -75,7 +75,7 @@ impl Coordinator {
     /// See [`crate::Node::introduce`].
     pub(crate) async fn introduce(&self) {
         let (me, cache) = (self.router.id(), &self.router.view_cache);
-        if cache.node_count() < 2 || !cache.cluster_version().supports(Feature::Introductions) {
+        if !cache.has_peers(me) || !cache.cluster_version().supports(Feature::Introductions) {
             return;
         }
         let listed = async {

@@ -174,9 +174,8 @@ impl Db {
     /// Whether this node knows of other nodes, which may lead ranges.
     #[inline]
     pub fn has_peers(&self) -> bool {
-        let (view, id) = (&self.node.router.view_cache, self.node.router.id());
-        // A node that has joined has no view until its first heartbeat is answered.
-        view.node_count() > 1 || (id.0 > 1 && view.highest_node() < id)
+        let router = &self.node.router;
+        router.view_cache.has_peers(router.id())
     }
 
     /// The underlying node.
