@@ -88,15 +88,19 @@ impl Coordinator {
             .runtime
             .timeout(INTRODUCTION_TIMEOUT, listed)
             .await
-            .is_some()
+            .is_none()
         {
-            let others = cache.alive().into_iter().filter(|node| *node != me);
-            let tell = |node| {
-                self.router
-                    .try_call_node(node, Call::Introduce(cache.view()))
-            };
-            join_all(others.map(tell)).await;
+            tracing::warn!("no coordinator answers yet; the other nodes learn of this one later");
+            return;
         }
+        let others = cache.alive().into_iter().filter(|node| *node != me);
+        let tell = |node| async move {
+            let call = Call::Introduce(cache.view());
+            if self.router.try_call_node(node, call).await.is_none() {
+                tracing::warn!("node {node} does not answer; it learns of this node later");
+            }
+        };
+        join_all(others.map(tell)).await;
     }
 
     /// Writes the changed locations of the ranges that this node leads to the system range.
