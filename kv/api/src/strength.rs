@@ -3,10 +3,13 @@
 //! Invariant: for any two there is a [union](LockStrength::union) that has exactly the conflicts of both. So a
 //! holder has one strength for each key.
 
+use std::cmp::Ordering;
+
 use serde::{Deserialize, Serialize};
 
-/// Strength of a row lock, as in `SELECT ... FOR`. The order of the first four is that of their conflicts.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+/// Strength of a row lock, as in `SELECT ... FOR`. Those of rows compare by their conflicts. The variant order is
+/// part of the wire format.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum LockStrength {
     /// FOR KEY SHARE.
     KeyShare,
@@ -14,10 +17,35 @@ pub enum LockStrength {
     Share,
     /// FOR NO KEY UPDATE, and writes that remove no key.
     NoKeyUpdate,
-    /// FOR UPDATE, and writes that remove a key.
+    /// Writes that remove a key.
     Update,
     /// The key stands for an object, such as a table.
     Object(LockMode),
+    /// ON CONFLICT DO NOTHING, which waits only for [`Self::Update`].
+    Presence,
+    /// FOR UPDATE, which admits only [`Self::Presence`].
+    Exclusive,
+}
+
+impl Ord for LockStrength {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let rank = |strength: &Self| match *strength {
+            Self::Presence => (0, None),
+            Self::KeyShare => (1, None),
+            Self::Share => (2, None),
+            Self::NoKeyUpdate => (3, None),
+            Self::Exclusive => (4, None),
+            Self::Update => (5, None),
+            Self::Object(mode) => (6, Some(mode)),
+        };
+        rank(self).cmp(&rank(other))
+    }
+}
+
+impl PartialOrd for LockStrength {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 /// Mode of a lock on an object, as in `LOCK TABLE`.
@@ -89,11 +117,23 @@ impl LockStrength {
     /// Its mode on the key of an object.
     pub fn mode(self) -> LockMode {
         match self {
+            Self::Presence => LockMode::AccessShare,
             Self::KeyShare => LockMode::RowExclusive,
             Self::Share => LockMode::Share,
             Self::NoKeyUpdate => LockMode::ShareUpdateExclusive,
+            Self::Exclusive => LockMode::Exclusive,
             Self::Update => LockMode::AccessExclusive,
             Self::Object(mode) => mode,
+        }
+    }
+
+    /// A strength with at least its conflicts, for a cluster whose older nodes take FOR UPDATE for a removal.
+    #[must_use]
+    pub fn without_presence(self) -> Self {
+        match self {
+            Self::Presence => Self::KeyShare,
+            Self::Exclusive => Self::Update,
+            other => other,
         }
     }
 
@@ -101,7 +141,9 @@ impl LockStrength {
     pub fn conflicts_with(self, other: Self) -> bool {
         match (self.min(other), self.max(other)) {
             (weaker, Self::Object(mode)) => weaker.mode().conflicts_with(mode),
-            (_, Self::Update) | (Self::Share | Self::NoKeyUpdate, Self::NoKeyUpdate) => true,
+            (Self::Presence, stronger) => stronger == Self::Update,
+            (_, Self::Exclusive | Self::Update)
+            | (Self::Share | Self::NoKeyUpdate, Self::NoKeyUpdate) => true,
             _ => false,
         }
     }
@@ -118,6 +160,26 @@ impl LockStrength {
 #[cfg(test)]
 mod tests {
     use super::LockMode::*;
+
+    #[test]
+    fn a_stronger_row_lock_has_all_conflicts_of_a_weaker_one() {
+        use super::LockStrength::*;
+        let table = [
+            (Presence, ".....x"),
+            (KeyShare, "....xx"),
+            (Share, "...xxx"),
+            (NoKeyUpdate, "..xxxx"),
+            (Exclusive, ".xxxxx"),
+            (Update, "xxxxxx"),
+        ];
+        assert!(table.is_sorted_by_key(|(strength, _)| *strength));
+        for (a, conflicts) in table {
+            for ((b, _), mark) in table.into_iter().zip(conflicts.chars()) {
+                assert_eq!(a.conflicts_with(b), mark == 'x', "{a:?} {b:?}");
+                assert!(mark == '.' || a.without_presence().conflicts_with(b.without_presence()));
+            }
+        }
+    }
 
     #[test]
     fn modes_have_postgresqls_conflicts_and_exact_unions() {

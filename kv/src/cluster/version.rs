@@ -45,6 +45,7 @@ impl ClusterVersion {
             Feature::LatchedCommits => Self(4),
             Feature::PrefetchedParents => Self(4),
             Feature::Introductions => Self(4),
+            Feature::PresenceLocks => Self(4),
         }
     }
 
@@ -132,6 +133,8 @@ pub enum Feature {
     PrefetchedParents,
     /// A starting node introduces itself to the others.
     Introductions,
+    /// The lock of `FOR UPDATE` differs from that of a write which removes the key.
+    PresenceLocks,
 }
 
 impl NodeRow {

@@ -76,7 +76,7 @@ impl PrefetchRow {
 pub enum PrefetchLock {
     /// It is only read.
     None,
-    /// `FOR UPDATE`: locked for any change.
+    /// Locked for any change.
     Update,
     /// `FOR NO KEY UPDATE`: locked for a change that keeps the row's keys. Other transactions can still insert
     /// rows that reference the row.

@@ -223,7 +223,7 @@ impl Txn {
                     state.lock_strengths.count(),
                 )
             };
-            self.lock(keys, LockStrength::KeyShare, wait).await?;
+            self.lock(keys, LockStrength::Presence, wait).await?;
             let released = {
                 let state = &mut *self.inner.state.lock();
                 let released = state.locks.split_off(local.min(state.locks.len()));
@@ -258,6 +258,10 @@ impl Txn {
         if has_undone {
             Box::pin(self.release_undone_locks()).await;
         }
+        let strength = match strength.without_presence() {
+            older if older != strength && !self.supports(Feature::PresenceLocks) => older,
+            _ => strength,
+        };
         let policy = LockPolicy { strength, wait };
         let sorted;
         let keys = if keys.is_sorted() {

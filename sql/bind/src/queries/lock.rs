@@ -140,7 +140,7 @@ impl Binder<'_> {
                 (LockType::Share, true) => LockStrength::KeyShare,
                 (LockType::Share, false) => LockStrength::Share,
                 (LockType::Update, true) => LockStrength::NoKeyUpdate,
-                (LockType::Update, false) => LockStrength::Update,
+                (LockType::Update, false) => LockStrength::Exclusive,
             };
             let wait = match clause.nonblock {
                 None => LockWait::Wait(None),

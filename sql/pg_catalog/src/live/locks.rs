@@ -18,10 +18,10 @@ use crate::row::*;
 /// The mode in which PostgreSQL locks a tuple for a row lock of this strength.
 fn mode(strength: LockStrength) -> &'static str {
     match strength {
-        LockStrength::KeyShare => "AccessShareLock",
+        LockStrength::Presence | LockStrength::KeyShare => "AccessShareLock",
         LockStrength::Share => "RowShareLock",
         LockStrength::NoKeyUpdate => "ExclusiveLock",
-        LockStrength::Update => "AccessExclusiveLock",
+        LockStrength::Exclusive | LockStrength::Update => "AccessExclusiveLock",
         LockStrength::Object(mode) => object_mode(mode),
     }
 }
@@ -42,8 +42,10 @@ fn object_mode(mode: LockMode) -> &'static str {
 /// The mode of an advisory lock.
 fn advisory_mode(strength: LockStrength) -> &'static str {
     match strength {
-        LockStrength::KeyShare | LockStrength::Share => "ShareLock",
-        LockStrength::NoKeyUpdate | LockStrength::Update => "ExclusiveLock",
+        LockStrength::Presence | LockStrength::KeyShare | LockStrength::Share => "ShareLock",
+        LockStrength::NoKeyUpdate | LockStrength::Exclusive | LockStrength::Update => {
+            "ExclusiveLock"
+        }
         LockStrength::Object(mode) => object_mode(mode),
     }
 }
