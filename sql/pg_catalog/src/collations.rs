@@ -34,7 +34,7 @@ pub(crate) fn full_name(s: &CatalogSnapshot, collation: Oid) -> [Datum; 3] {
     found.map_or([NULL; 3], |collation| name_parts(s, collation))
 }
 
-fn name_parts(s: &CatalogSnapshot, collation: &CollationDesc) -> [Datum; 3] {
+pub(crate) fn name_parts(s: &CatalogSnapshot, collation: &CollationDesc) -> [Datum; 3] {
     let schema = s
         .schemas
         .get(&collation.schema)

@@ -26,7 +26,7 @@ pub(crate) fn all_domains(s: &CatalogSnapshot) -> impl Iterator<Item = (&TypeDes
     standard.chain(s.domains())
 }
 
-fn is_usable(s: &CatalogSnapshot, rights: &Rights<'_>, ty: Oid) -> bool {
+pub(crate) fn is_usable(s: &CatalogSnapshot, rights: &Rights<'_>, ty: Oid) -> bool {
     s.securable_of_type(ty)
         .is_none_or(|ty| is_accessible(rights, &ty))
 }

@@ -150,7 +150,7 @@ pub(crate) fn specific_name(f: &FunctionDesc) -> Datum {
     Datum::text(format!("{}_{}", f.name, f.oid.0))
 }
 
-fn schema_name<'a>(s: &'a CatalogSnapshot, f: &FunctionDesc) -> &'a str {
+pub(crate) fn schema_name<'a>(s: &'a CatalogSnapshot, f: &FunctionDesc) -> &'a str {
     match f.schema {
         PG_CATALOG => "pg_catalog",
         INFORMATION_SCHEMA => "information_schema",
@@ -200,7 +200,7 @@ pub(crate) fn all_routines(s: &CatalogSnapshot) -> impl Iterator<Item = Arc<Func
 }
 
 /// The functions that the current role owns or may call.
-fn accessible<'a>(
+pub(crate) fn accessible<'a>(
     s: &'a CatalogSnapshot,
     cx: &dyn EvalContext,
 ) -> impl Iterator<Item = Arc<FunctionDesc>> + 'a {

@@ -2,21 +2,22 @@
 //! role sees the uses of what it owns.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use pontoon_base::error::SqlError;
 use pontoon_base::privileges::Privileges;
 use pontoon_bind::{ViewText, stored_view_text};
+use pontoon_catalog::access::securable::Securable;
 use pontoon_catalog::desc::{CatalogSnapshot, RelationKind, TableDesc};
-use pontoon_catalog::listing::Listing;
 use pontoon_catalog::types::type_scope::types_in;
-use pontoon_types::acl::POSTGRES_ROLE;
+use pontoon_types::acl::{HeldPrivileges, POSTGRES_ROLE};
 use pontoon_types::registry::{EvalContext, registry};
 use pontoon_types::{Datum, Oid, PgType};
 
 use crate::definitions::with_bind_context;
-use crate::domains::{all_domains, full_name};
-use crate::functions::specific_name;
-use crate::information_schema::{catalog, qualified_name, standard_tables};
+use crate::domains::{all_domains, full_name, is_usable};
+use crate::functions::{accessible, schema_name, specific_name};
+use crate::information_schema::{catalog, qualified_name};
 use crate::row::*;
 use crate::system::system_tables::all_relations;
 use crate::tables::sparse_row;
@@ -137,27 +138,57 @@ pub(crate) fn domain_udt_usage(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Row
     Ok(rows.collect())
 }
 
-/// The element types of the columns that are arrays.
+/// The element types of the arrays among columns, domains, parameters and results.
 pub(crate) fn element_types(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let (mut rows, rights) = (Vec::new(), s.rights(cx.current_role()));
-    for table in standard_tables(s, &Listing::default(), &rights) {
+    let mut add = |(name, kind): (&[Datum], &str), position: i32, ty: Oid| {
+        let Some(element) = registry().element_of(ty) else {
+            return;
+        };
+        let data_type = shape(PgType::new(element)).data_type;
+        rows.push(sparse_row(
+            ("information_schema", "element_types"),
+            &[
+                ("object_catalog", name),
+                (
+                    "object_type",
+                    &[kind, &position.to_string(), &data_type].map(Datum::text),
+                ),
+                ("udt_catalog", &full_name(s, element)),
+                ("dtd_identifier", &[Datum::text(format!("a{position}"))]),
+            ],
+        ));
+    };
+    for table in all_relations(s).filter(|table| !table.is_materialized() && !table.is_composite())
+    {
+        let name = qualified_name(s, table, &table.name);
+        let whole = rights.held(&Securable::Relation(Arc::clone(table)));
         for (_, column) in table.live_columns() {
-            let Some(element) = registry().element_of(column.declared_type().oid) else {
-                continue;
-            };
-            let (attnum, ty) = (column.attnum, shape(PgType::new(element)).data_type);
-            rows.push(sparse_row(
-                ("information_schema", "element_types"),
-                &[
-                    ("object_catalog", &qualified_name(s, table, &table.name)),
-                    (
-                        "object_type",
-                        &["TABLE", &attnum.to_string(), &ty].map(Datum::text),
-                    ),
-                    ("udt_catalog", &full_name(s, element)),
-                    ("dtd_identifier", &[Datum::text(format!("a{attnum}"))]),
-                ],
-            ));
+            if whole | rights.held_on_column(table, column.attnum) != HeldPrivileges::default() {
+                add(
+                    (&name, "TABLE"),
+                    column.attnum.into(),
+                    column.declared_type().oid,
+                );
+            }
+        }
+    }
+    for (ty, domain) in all_domains(s).filter(|(ty, _)| is_usable(s, &rights, ty.oid)) {
+        add(
+            (&full_name(s, ty.oid), "DOMAIN"),
+            1,
+            domain.declared_base().oid,
+        );
+    }
+    for f in accessible(s, cx) {
+        let name = [
+            catalog(s),
+            Datum::text(schema_name(s, &f)),
+            specific_name(&f),
+        ];
+        let parameters = f.parameters().into_iter().map(|own| own.ty);
+        for (position, ty) in (0..).zip([f.result].into_iter().chain(parameters)) {
+            add((&name, "ROUTINE"), position, ty);
         }
     }
     Ok(rows)

@@ -116,3 +116,6 @@ CREATE FUNCTION same_row() RETURNS trigger LANGUAGE plpgsql AS $$ DECLARE r reco
 CREATE TRIGGER same BEFORE INSERT ON ranged FOR EACH ROW EXECUTE FUNCTION same_row()
 INSERT INTO ranged_high VALUES (0)
 INSERT INTO ranged_high VALUES (1)
+create domain days as date[]; create function spans(a int, b text[], out c date[]) language sql as 'select null::date[]'
+select object_type, collection_type_identifier, data_type, dtd_identifier from information_schema.element_types where object_name ~ '^(days|spans_[0-9]+|pg_proc)$' order by 1, 2
+select grantee, object_type, privilege_type from information_schema.usage_privileges where object_name = 'C'

@@ -10,6 +10,7 @@ use pontoon_types::acl::{Acl, AclItem, PUBLIC_ROLE};
 use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, Oid};
 
+use crate::collations::name_parts;
 use crate::information_schema::catalog;
 use crate::row::*;
 use crate::system::system_tables::all_relations;
@@ -158,7 +159,7 @@ pub(crate) fn column_privileges<const OF_PUBLIC: bool>(
     Ok(rows)
 }
 
-/// `usage_privileges` with `OF_PUBLIC`, else `role_usage_grants`, for sequences and domains.
+/// `usage_privileges` with `OF_PUBLIC`, else `role_usage_grants`, for sequences, domains and collations.
 pub(crate) fn usage_privileges<const OF_PUBLIC: bool>(
     s: &CatalogSnapshot,
     cx: &dyn EvalContext,
@@ -177,6 +178,14 @@ pub(crate) fn usage_privileges<const OF_PUBLIC: bool>(
                 .filter(|grant| grant.privilege == Privileges::USAGE)
                 .map(|grant| grant.row(Some(kind))),
         );
+    }
+    let rights = s.rights(cx.current_role());
+    for collation in s.all_collations() {
+        if OF_PUBLIC || rights.has_privileges_of(collation.owner) {
+            let roles = [s.roles.name_of(collation.owner).as_str(), "PUBLIC"].map(Datum::text);
+            let grant = ["COLLATION", "USAGE", "NO"].map(Datum::text);
+            rows.push([&roles[..], &name_parts(s, collation), &grant].concat());
+        }
     }
     Ok(rows)
 }
