@@ -279,11 +279,17 @@ impl fmt::Debug for CancelHandle {
 pub struct Interrupts {
     /// Cancel requests.
     pub cancel: CancelHandle,
-    /// `statement_timeout`.
+    /// `statement_timeout`. Work without one, such as the query of a cursor, has that of the statement which runs it.
     pub deadline: Option<Instant>,
 }
 
 impl Interrupts {
+    fn present_deadline(&self) -> Option<Instant> {
+        let is_own = |outer: &&Self| Arc::ptr_eq(&outer.cancel.0, &self.cancel.0);
+        let enclosing = |current: &Option<Self>| current.as_ref().filter(is_own)?.deadline;
+        self.deadline.or_else(|| CURRENT.with_borrow(enclosing))
+    }
+
     /// Runs `work` to completion, or drops it on a cancel request or timeout.
     pub async fn run<T>(
         &self,
@@ -291,7 +297,7 @@ impl Interrupts {
     ) -> Result<T, SqlError> {
         let work = self.scope(work);
         tokio::pin!(work);
-        match self.deadline {
+        match self.present_deadline() {
             None => tokio::select! {
                 biased;
                 done = &mut work => done,
@@ -313,7 +319,10 @@ impl Interrupts {
             return Err(cancelled());
         }
         let now = Instant::now();
-        if self.deadline.is_some_and(|deadline| now >= deadline) {
+        if self
+            .present_deadline()
+            .is_some_and(|deadline| now >= deadline)
+        {
             return Err(timed_out());
         }
         self.cancel.check_client(now);
@@ -323,7 +332,11 @@ impl Interrupts {
 
     /// Runs `body` with these interrupts installed for [`check`].
     pub fn sync_scope<T>(&self, body: impl FnOnce() -> T) -> T {
-        let _restore = Restore(CURRENT.replace(Some(self.clone())));
+        let own = Self {
+            cancel: self.cancel.clone(),
+            deadline: self.present_deadline(),
+        };
+        let _restore = Restore(CURRENT.replace(Some(own)));
         body()
     }
 
