@@ -60,6 +60,45 @@ fn a_portal_shows_nothing_of_a_transfer_between_its_fetches() {
 }
 
 #[test]
+fn a_retry_repeats_the_calls_of_a_cursor_or_fails() {
+    let (_server, [mut client, mut other]) = start(
+        "CREATE TABLE log (n int); CREATE TABLE counter AS SELECT 0 AS n;
+         CREATE FUNCTION f(n int) RETURNS int LANGUAGE sql AS 'INSERT INTO log VALUES (n) RETURNING n';
+         CREATE FUNCTION opened() RETURNS refcursor LANGUAGE plpgsql AS $$
+           DECLARE c refcursor := 'c'; BEGIN OPEN c FOR SELECT f(n) FROM generate_series(1, 9) n; RETURN c; END $$;
+         CREATE FUNCTION next_of(c refcursor) RETURNS int LANGUAGE plpgsql AS $$
+           DECLARE n int; BEGIN FETCH c INTO n; RETURN n; END $$",
+    );
+    // The UPDATE fetches a row, waits for the lock of `counter`, and runs again.
+    let mut after_wait = |client: &mut Client, cursor: &str| {
+        other.query("BEGIN; UPDATE counter SET n = n + 10").unwrap();
+        let update = format!("UPDATE counter SET n = n + next_of({cursor}) RETURNING n");
+        thread::scope(|scope| {
+            let updated = scope.spawn(|| client.scalar(&update));
+            while value(
+                &mut other,
+                "SELECT count(*) FROM pg_locks WHERE NOT granted",
+            ) == "0"
+            {
+                thread::yield_now();
+            }
+            other.query("COMMIT").unwrap();
+            updated.join().unwrap()
+        })
+    };
+    client
+        .query("BEGIN ISOLATION LEVEL READ COMMITTED")
+        .unwrap();
+    assert_eq!(after_wait(&mut client, "opened()").unwrap().unwrap(), "11");
+    assert_eq!(value(&mut client, "SELECT array_agg(n) FROM log"), "{1}");
+    client
+        .query("COMMIT; BEGIN ISOLATION LEVEL READ COMMITTED; SELECT opened()")
+        .unwrap();
+    let failed = after_wait(&mut client, "'c'").unwrap_err();
+    assert_eq!(failed.code(), Some("40001"));
+}
+
+#[test]
 fn a_procedure_commits_through_the_extended_protocol() {
     let (_server, [mut client]) = start(
         "CREATE TABLE t (n int);

@@ -6,6 +6,7 @@
 
 use std::thread;
 
+use pontoon_sqllogictest::mode::{read_portal, start_portal};
 use pontoon_sqllogictest::server::{Engine, Server};
 use pontoon_sqllogictest::wire::Client;
 
@@ -234,6 +235,35 @@ fn do_nothing_locks_no_row_that_it_finds() {
     assert_eq!(other.query(lock).unwrap().rows.len(), 1);
     let same = "SET lock_timeout = 50; INSERT INTO jobs VALUES (2000) ON CONFLICT DO NOTHING";
     assert_eq!(other.query(same).unwrap_err().code(), Some("55P03"));
+}
+
+#[test]
+fn do_nothing_passes_a_row_that_is_only_locked() {
+    let server = with_jobs();
+    let [mut holder, mut other] = [(); 2].map(|()| server.session().unwrap());
+    let insert = "SET lock_timeout = 500; INSERT INTO jobs VALUES (1) ON CONFLICT DO NOTHING";
+    for rows in ["id = 1", "true"] {
+        let lock = format!("{BEGIN}; SELECT FROM jobs WHERE {rows} FOR UPDATE");
+        holder.query(&lock).unwrap();
+        assert_eq!(other.query(insert).unwrap().affected(), 0);
+        holder
+            .query(&format!("DELETE FROM jobs WHERE {rows}"))
+            .unwrap();
+        assert_eq!(other.query(insert).unwrap_err().code(), Some("55P03"));
+        holder.query("ROLLBACK").unwrap();
+    }
+}
+
+#[test]
+fn a_portal_locks_only_the_rows_that_it_has_sent() {
+    let server = with_jobs();
+    let [mut holder, mut other] = [(); 2].map(|()| server.session().unwrap());
+    holder.query(BEGIN).unwrap();
+    let query = "SELECT id FROM jobs ORDER BY id FOR UPDATE SKIP LOCKED";
+    assert_eq!(start_portal(&mut holder, query, 2).unwrap().len(), 2);
+    assert_eq!(locked_jobs(&mut other), 2);
+    let rest = read_portal(&mut holder).unwrap();
+    assert_eq!(locked_jobs(&mut other), 2 + rest.len());
 }
 
 #[test]

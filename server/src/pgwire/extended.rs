@@ -204,7 +204,7 @@ impl<S: Stream> Connection<S> {
                 cancel,
                 ..
             } = self;
-            io.run_cancellable(cancel, session.execute(name, is_last))
+            io.run_cancellable(cancel, session.execute(name, rows_max, is_last))
                 .await?
         };
         let tag = match outcome {

@@ -2,18 +2,20 @@
 //! COPY and EXECUTE issue in the same transaction, and defines simple [`RowSource`]s.
 
 use std::cell::Cell;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::interrupt::Interrupts;
+use pontoon_bind::definitions::stored::table_columns;
 use pontoon_bind::rights::policy::PolicyScope;
 use pontoon_bind::routines::user_function::FunctionCalls;
 use pontoon_bind::routines::variable::Variables;
-use pontoon_bind::tree::{BoundStatement, OutputColumn};
-use pontoon_bind::{BindContext, Binder, GuardedStatement, ViewText};
+use pontoon_bind::tree::{BoundStatement, Expr, OutputColumn};
+use pontoon_bind::{BindContext, Binder, GuardedStatement, ViewText, bind_stored_expression};
 use pontoon_catalog::access::rights::Rights;
-use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
 use pontoon_catalog::settings::modes::DeclaredModes;
 use pontoon_catalog::settings::values::SettingValues;
 use pontoon_catalog::stored_sql::defined_names::StoredQuery;
@@ -340,13 +342,32 @@ pub struct BoundExecutable {
     pub(crate) policy_scope: Option<PolicyScope>,
 }
 
+/// The distinct CHECK constraints of a table and its descendants. The write reports one that does not bind.
+fn checks_within(table: &TableDesc, cx: &BindContext<'_>) -> Vec<Expr> {
+    let stored = BindContext {
+        search_path: &[],
+        params: &[],
+        ..*cx
+    };
+    let (mut seen, mut checks) = (HashSet::new(), Vec::new());
+    let below = cx.catalog.descendants(table).into_iter();
+    for table in below.map(Arc::as_ref).chain([table]) {
+        for check in table.checks.iter().filter(|own| seen.insert(&own.expr)) {
+            let columns = table_columns(&table.columns);
+            checks.extend(bind_stored_expression(&stored, &check.expr, &columns));
+        }
+    }
+    checks
+}
+
 impl BoundExecutable {
     /// A statement with what its binder has collected.
     fn new(bound: GuardedStatement, binder: &Binder<'_>) -> Result<Self, SqlError> {
         let (uses, cx) = (binder.uses(), binder.context());
         let mut executable = Executable::new(bound);
         executable.has_triggers = uses.has_triggers();
-        let calls = match pontoon_plan::are_writes_ordered(&executable.statement) {
+        let checks_of = |table: &TableDesc| checks_within(table, cx);
+        let calls = match pontoon_plan::are_writes_ordered(&executable.statement, &checks_of) {
             true => FunctionCalls::Volatile,
             false => uses.function_calls(),
         };

@@ -140,6 +140,7 @@ impl ExecContext {
             has_peers: self.node_resources.has_peers(),
             allows_full_scans: self.allows_full_scans,
             forces_batches: self.forces_datafusion,
+            has_steps_on_demand: self.has_steps_on_demand(),
             cache_bytes: self.node_resources.columns.budget() as f64,
             cache_disk_bytes: self.node_resources.columns.disk_budget() as f64,
         })

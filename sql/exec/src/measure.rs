@@ -42,8 +42,8 @@ pub(crate) struct Choice {
 /// What EXPLAIN collects.
 #[derive(Default)]
 pub struct Measurements {
-    /// In the order of their start.
-    pub(crate) plans: Mutex<Vec<Arc<Plan>>>,
+    /// The first one of each step, by its position.
+    pub(crate) plans: Mutex<BTreeMap<usize, Arc<Plan>>>,
     /// By [`Plan::id`].
     pub(crate) operators: Mutex<HashMap<u64, Measured>>,
     pub(crate) choices: Mutex<HashMap<u64, Choice>>,

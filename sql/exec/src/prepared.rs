@@ -37,6 +37,8 @@ pub struct Executable {
     pub constant_error: Option<SqlError>,
     /// It may fire triggers.
     pub has_triggers: bool,
+    /// Its position among the steps of a statement.
+    position: usize,
     point: OnceLock<Option<PointPlan>>,
     without_locks: OnceLock<Option<Arc<UnlockedQuery>>>,
     /// The last used one first.
@@ -67,11 +69,16 @@ impl Executable {
             requirements: None,
             constant_error: None,
             has_triggers: false,
+            position: 0,
             point: OnceLock::new(),
             without_locks: OnceLock::new(),
             plans: Mutex::default(),
             has_arrays: OnceLock::new(),
         }
+    }
+
+    pub(crate) fn at(self, position: usize) -> Self {
+        Self { position, ..self }
     }
 
     pub fn requirements(&self) -> &[Requirement] {
@@ -124,7 +131,10 @@ impl Executable {
             }
         })?;
         if let Some(measurements) = &cx.measurements {
-            measurements.plans.lock().push(Arc::clone(&plan));
+            let mut plans = measurements.plans.lock();
+            plans
+                .entry(self.position)
+                .or_insert_with(|| Arc::clone(&plan));
         }
         Ok((plan, wanted))
     }

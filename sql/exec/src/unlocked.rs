@@ -11,9 +11,10 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use pontoon_base::error::SqlError;
-use pontoon_bind::analysis::walk::every_rel_mut;
+use pontoon_bind::analysis::walk::{any_expr, every_rel_mut};
 use pontoon_bind::tree::{BoundQuery, BoundStatement, CastKind, Column, Expr, Rel, RowLock};
 use pontoon_kv::{IsolationLevel, Key, LockStrength, LockWait, Txn};
+use pontoon_plan::any_operator;
 use pontoon_types::registry::registry;
 use pontoon_types::{Datum, Oid, PgType};
 
@@ -26,15 +27,27 @@ use crate::rows::{Env, Executor, Slots, Values};
 /// The most rows that are locked by one step.
 const STEP_ROWS_MAX: usize = 4_096;
 
-/// Which rows of a query its caller takes. A locking clause locks only those.
+/// Which rows of a query its caller takes. Only those are locked, or cause volatile calls.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum RowDemand {
     #[default]
     All,
     /// At most this many.
     First(u64),
-    /// Those that are fetched later, from [`UnlockedRows`].
+    /// Those that are fetched later.
     Fetched,
+    /// This many now, and those that are fetched later.
+    Portal(usize),
+}
+
+impl RowDemand {
+    /// The number of rows after which a query may end.
+    pub fn enough_rows(self) -> Option<u64> {
+        match self {
+            Self::First(rows) => Some(rows),
+            _ => None,
+        }
+    }
 }
 
 /// A query without its outermost locks.
@@ -244,35 +257,55 @@ pub struct UnlockedRows {
 }
 
 impl UnlockedRows {
-    /// Runs a query without its outermost locks. `None`: they cannot wait, and nothing has run.
+    /// A query without candidates yet; `None` if its locks cannot wait.
+    pub fn of(executable: &Executable, cx: &ExecContext) -> Option<Self> {
+        Some(Self {
+            query: Arc::clone(executable.without_locks()?),
+            snapshot: cx.snapshot(),
+            params: Arc::clone(&cx.params),
+            candidates: Vec::new().into(),
+            passed: 0,
+            recomputed: Arc::default(),
+        })
+    }
+
+    /// The query of the candidates, unless it takes locks of its own.
+    pub fn lock_free_query(&self) -> Option<&Executable> {
+        let (rel, _) = self.query.candidates.statement.source()?;
+        let locks = |rel: &Rel| any_operator(rel, &|own| matches!(own, Rel::Lock { .. }));
+        let in_subquery = |expr: &Expr| matches!(expr, Expr::Subquery(own) if locks(&own.rel));
+        (!locks(rel) && !any_expr(rel, &in_subquery)).then_some(&self.query.candidates)
+    }
+
+    /// Replaces the candidates, which are exhausted.
+    pub fn offer(&mut self, candidates: Vec<Values>) {
+        (self.candidates, self.passed) = (candidates.into(), 0);
+    }
+
+    /// Reads all candidates. If there are at most `wanted`, it locks and returns them instead.
     ///
     /// At SERIALIZABLE a change of any candidate aborts the transaction. So locks that wait are all taken now, while
     /// the statement can still run again.
-    pub fn open(
-        executable: &Executable,
+    pub async fn read_candidates(
+        &mut self,
+        wanted: usize,
         cx: ExecContext,
-    ) -> Option<BoxFuture<'_, Result<Self, SqlError>>> {
-        let query = Arc::clone(executable.without_locks()?);
-        let opening = async move {
-            executable.check_runnable(&cx.catalog, &*cx.eval)?;
-            let mut candidates = run_to_end(&query.candidates, &cx).await?.rows;
-            let waits = |lock: &RowLock| matches!(lock.wait, LockWait::Wait(_));
-            let is_serializable = cx.txn.options().isolation == IsolationLevel::Serializable;
-            if is_serializable && query.locks.iter().all(waits) {
-                candidates = Executor::new(cx.clone())
-                    .lock_rows(candidates, &query.locks, &query.slots)
-                    .await?;
-            }
-            Ok(Self {
-                snapshot: cx.snapshot(),
-                params: cx.params,
-                query,
-                candidates: candidates.into(),
-                passed: 0,
-                recomputed: Arc::default(),
-            })
-        };
-        Some(opening.boxed())
+    ) -> Result<Vec<Values>, SqlError> {
+        let query = &self.query;
+        let mut rows = run_to_end(&query.candidates, &cx).await?.rows;
+        let waits = |lock: &RowLock| matches!(lock.wait, LockWait::Wait(_));
+        let is_serializable = cx.txn.options().isolation == IsolationLevel::Serializable;
+        if rows.len() <= wanted || (is_serializable && query.locks.iter().all(waits)) {
+            let executor = Executor::new(cx.clone());
+            rows = executor.lock_rows(rows, &query.locks, &query.slots).await?;
+        }
+        self.snapshot = cx.snapshot();
+        if rows.len() > wanted {
+            self.offer(rows);
+            return Ok(Vec::new());
+        }
+        rows.iter_mut().for_each(|row| row.truncate(query.width));
+        Ok(rows)
     }
 
     /// What the query has read.

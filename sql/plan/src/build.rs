@@ -164,11 +164,10 @@ impl Planner<'_> {
                 self.function_rows(function, args),
             ),
             Rel::CteRef { cte, columns } => {
-                let (rows, defined) = self
-                    .ctes
-                    .get(cte)
-                    .cloned()
-                    .unwrap_or((STEP_ROWS, Vec::new()));
+                let is_on_demand = self.env.has_steps_on_demand && !self.ctes.contains_key(cte);
+                // Its rows come one at a time, so each looks up its matches until a hash table is cheaper.
+                let of_step = if is_on_demand { 1.0 } else { STEP_ROWS };
+                let (rows, defined) = self.ctes.get(cte).cloned().unwrap_or((of_step, Vec::new()));
                 free::references(&defined)
                     .iter()
                     .zip(columns)
@@ -178,6 +177,7 @@ impl Planner<'_> {
                         cte: *cte,
                         positions: (0..columns.len()).collect(),
                         is_batched: self.batched_ctes.contains(cte) && !self.is_repeated,
+                        is_on_demand,
                     },
                     rows,
                 )

@@ -3,10 +3,10 @@
 
 use pontoon_base::stack::with_stack;
 use pontoon_bind::analysis::walk::{is_volatile, reads_cte};
-use pontoon_bind::tree::{Expr, SetOp, WindowCall};
+use pontoon_bind::tree::{Expr, FrameBound, FrameUnit, SetOp, WindowCall};
 use pontoon_kv::LockWait;
 use pontoon_types::Oid;
-use pontoon_types::registry::Meaning;
+use pontoon_types::registry::{FunctionBody, Meaning};
 
 use crate::node::{JoinType, Op, Plan};
 use crate::prune::{children, for_each_expr};
@@ -34,9 +34,7 @@ pub fn streamed_inputs(plan: &Plan) -> impl Iterator<Item = &Plan> {
         {
             ([Some(&**input), None], &[])
         }
-        Op::Window { input, calls } if only_numbers(calls) && has_volatile_call(input) => {
-            ([Some(&**input), None], &[])
-        }
+        Op::Window { input, .. } if is_streamed_window(plan) => ([Some(&**input), None], &[]),
         Op::Join {
             kind, left, keys, ..
         } if !matches!(kind, JoinType::Right | JoinType::Full)
@@ -65,12 +63,63 @@ pub(crate) fn is_unsorted(calls: &[WindowCall]) -> bool {
         .all(|call| call.partition.is_empty() && call.order.is_empty())
 }
 
-/// Whether a window only numbers its rows as they come.
-pub(crate) fn only_numbers(calls: &[WindowCall]) -> bool {
-    is_unsorted(calls)
-        && calls
-            .iter()
-            .all(|call| call.function.meaning() == Meaning::RowNumber)
+/// The last row that a call without PARTITION BY and ORDER BY uses, counted from the current one; `None` if it may
+/// use all.
+pub fn last_row_of(call: &WindowCall) -> Option<i64> {
+    let constant = |expr: &Expr| match expr {
+        Expr::Const(value, _) => value.as_i64(),
+        _ => None,
+    };
+    let offset = || call.args.get(1).map_or(Some(1), constant);
+    let row_of = |bound: &FrameBound| match bound {
+        FrameBound::UnboundedPreceding => Some(i64::MIN),
+        FrameBound::Preceding(rows) => Some(constant(rows).map_or(0, i64::saturating_neg)),
+        FrameBound::CurrentRow => Some(0),
+        FrameBound::Following(rows) => constant(rows),
+        FrameBound::UnboundedFollowing => None,
+    };
+    match (call.function.meaning(), &call.frame) {
+        (Meaning::Numbering, _) | (Meaning::FirstValue, None) => Some(0),
+        (Meaning::Lag, _) => Some(offset()?.saturating_neg()),
+        (Meaning::Lead, _) => offset(),
+        (Meaning::FirstValue, Some((FrameUnit::Rows, start, _))) if call.exclusion.is_none() => {
+            row_of(start)
+        }
+        (meaning, Some((FrameUnit::Rows, start, end)))
+            if matches!(meaning, Meaning::FirstValue | Meaning::LaterValue)
+                || is_aggregate(call) =>
+        {
+            Some(row_of(start)?.max(row_of(end)?))
+        }
+        _ => None,
+    }
+}
+
+fn is_aggregate(call: &WindowCall) -> bool {
+    let body = call.function.built_in().map(|function| &function.body);
+    !matches!(body, Some(FunctionBody::Window { .. }))
+}
+
+/// How many rows after the current one a window reads; `None` if it needs its whole input. As in PostgreSQL, an
+/// aggregate reads the first row beyond its frame.
+pub fn rows_ahead(calls: &[WindowCall]) -> Option<usize> {
+    let most = calls.iter().try_fold(0, |most: i64, call| {
+        Some(most.max(last_row_of(call)?.saturating_add(is_aggregate(call).into())))
+    });
+    usize::try_from(most?).ok().filter(|_| is_unsorted(calls))
+}
+
+/// Whether a window with volatile calls returns rows before the end of its input.
+fn is_streamed_window(plan: &Plan) -> bool {
+    matches!(&plan.op, Op::Window { calls, .. } if rows_ahead(calls).is_some())
+        && has_volatile_call(plan)
+}
+
+/// Whether a join is a nested loop whose inner side makes volatile calls as its rows are needed.
+pub fn has_inner_calls(plan: &Plan) -> bool {
+    matches!(&plan.op, Op::Join { kind, right, keys, .. } if keys.is_empty()
+        && !matches!(kind, JoinType::Right | JoinType::Full)
+        && calls_on_demand(right))
 }
 
 /// Whether `test` holds for an operator whose rows reach `plan` one at a time.
@@ -81,6 +130,7 @@ pub fn any_streamed(plan: &Plan, test: &dyn Fn(&Plan) -> bool) -> bool {
 fn is_volatile_operator(plan: &Plan) -> bool {
     let mut found = match &plan.op {
         Op::Function { function, .. } => function.is_volatile(),
+        Op::CteRef { is_on_demand, .. } => *is_on_demand,
         Op::ProjectSet { sets, .. } => sets.iter().any(|(function, _)| function.is_volatile()),
         _ => false,
     };
@@ -135,14 +185,15 @@ pub fn defines_streamed_cte(plan: &Plan) -> bool {
 /// Whether a consumer that takes fewer rows of a plan causes fewer volatile calls.
 pub fn calls_on_demand(plan: &Plan) -> bool {
     any_streamed(plan, &|own| match &own.op {
-        Op::Scan(_) | Op::Sort { .. } | Op::Aggregate { .. } | Op::Window { .. } => false,
+        Op::Scan(_) | Op::Sort { .. } | Op::Aggregate { .. } => false,
+        Op::Window { .. } => is_streamed_window(own) && is_volatile_operator(own),
         Op::With { .. } => defines_streamed_cte(own),
         Op::Join {
             lateral: true,
             right,
             ..
         } if has_volatile_call(right) => true,
-        _ => is_volatile_operator(own),
+        _ => is_volatile_operator(own) || with_stack(|| has_inner_calls(own)),
     })
 }
 

@@ -23,6 +23,8 @@ pub struct Environment<'a> {
     pub allows_full_scans: bool,
     /// `pontoon.force_datafusion`.
     pub forces_batches: bool,
+    /// The other steps of the statement make their rows as these are read.
+    pub has_steps_on_demand: bool,
     /// The capacity of the column cache.
     pub cache_bytes: f64,
     /// The capacity of its files.

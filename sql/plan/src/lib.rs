@@ -36,5 +36,7 @@ mod rules;
 pub use environment::Environment;
 pub use finish::{GuardedPlan, plan, plan_subquery};
 pub use free::any_operator;
-pub use rules::call_order::{are_calls_ordered, are_writes_ordered};
+pub use rules::call_order::{
+    are_calls_ordered, are_steps_ordered, are_writes_ordered, has_changing_call,
+};
 pub use rules::guards::{all_hold, put_guards_first};

@@ -287,6 +287,8 @@ pub enum Op {
         positions: Vec<usize>,
         /// It has so many rows that DataFusion reads it.
         is_batched: bool,
+        /// It is another step of the statement, which makes each row when it is first read.
+        is_on_demand: bool,
     },
     /// In a fragment (the part of a distributed plan that one node runs): the rows received from other
     /// fragments. The number is that of their stage.

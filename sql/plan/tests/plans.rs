@@ -137,6 +137,7 @@ fn plan_of(sql: &str) -> String {
     let (rel, wanted) = bound.source().unwrap();
     let env = Environment {
         forces_batches: false,
+        has_steps_on_demand: false,
         table: &|_| TableEstimate {
             counted: Some(1e6),
             ..TableEstimate::default()

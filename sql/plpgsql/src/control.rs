@@ -171,8 +171,8 @@ impl Frame<'_> {
             }
             Iteration::Rows(targets, command) => {
                 let result = self.command(command, usize::MAX, RowDemand::Fetched)?;
-                if result.unlocked.is_some() {
-                    return self.locking_loop(targets, (command, result), body);
+                if result.later.is_some() {
+                    return self.fetching_loop(targets, (command, result), body);
                 }
                 let columns = result.columns.ok_or_else(no_rows)?;
                 let assign = |frame: &mut Self, row| frame.assign_result(targets, &columns, row);

@@ -18,7 +18,7 @@ use super::control::{LoopBody, no_rows};
 use super::frame::Frame;
 use super::host::StatementResult;
 
-/// The rows that a loop over a query locks ahead at its start, and later, as in PostgreSQL.
+/// The rows that a loop over a query fetches ahead at its start, and later, as in PostgreSQL.
 const ROWS_AHEAD: [i64; 2] = [10, 50];
 
 impl Frame<'_> {
@@ -68,7 +68,7 @@ impl Frame<'_> {
         };
         let mut rows = CursorRows::new(listed, &result.columns.ok_or_else(no_rows)?);
         rows.extend(result.rows);
-        rows.unlocked = result.unlocked;
+        rows.later = result.later;
         Ok(rows)
     }
 
@@ -118,9 +118,9 @@ impl Frame<'_> {
                 is_move,
             });
         }
-        let has_unlocked = |rows: &CursorRows| rows.unlocked.is_some();
-        if shared.state().cursors.find(name).is_some_and(has_unlocked) {
-            self.host.lock_for_move(name, direction)?;
+        let has_later = |rows: &CursorRows| rows.later.is_some();
+        if shared.state().cursors.find(name).is_some_and(has_later) {
+            self.host.prepare_move(name, direction)?;
         }
         let mut state = shared.state();
         let cursor = state.cursors.find_mut(name);
@@ -130,7 +130,7 @@ impl Frame<'_> {
             columns: Some(Arc::clone(&cursor.columns)),
             count: rows.len(),
             rows,
-            unlocked: None,
+            later: None,
         })
     }
 
@@ -192,8 +192,8 @@ impl Frame<'_> {
             .ok_or_else(|| no_cursor(&name))
     }
 
-    /// FOR over a query with locks. It reads through a cursor, so that a COMMIT in the loop finds the remaining rows.
-    pub(super) fn locking_loop(
+    /// FOR over a query with locks or volatile calls. It reads through a cursor, so that a COMMIT in the loop finds the remaining rows.
+    pub(super) fn fetching_loop(
         &mut self,
         targets: &[Target],
         query: (&Command, StatementResult),
@@ -214,7 +214,7 @@ impl Frame<'_> {
             if reads_ahead && ahead > 0 {
                 frame
                     .host
-                    .lock_for_move(&name, FetchDirection::Forward(ahead))?;
+                    .prepare_move(&name, FetchDirection::Forward(ahead))?;
             }
             // The targets keep the last row, unless there is none.
             let result = frame.moved(&name, next, false)?;

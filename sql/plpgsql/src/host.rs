@@ -8,9 +8,10 @@ use pontoon_bind::tree::OutputColumn;
 use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_catalog::settings::values::SettingValues;
 use pontoon_engine::binding::EmbeddedBinding;
+use pontoon_engine::cursors::later_rows::LaterRows;
 use pontoon_engine::node::virtual_table;
 use pontoon_engine::run::Runner;
-use pontoon_exec::unlocked::{RowDemand, UnlockedRows};
+use pontoon_exec::unlocked::RowDemand;
 use pontoon_parse::Statement;
 use pontoon_parse::statement::{Fetch, FetchDirection};
 use pontoon_types::Datum;
@@ -68,8 +69,8 @@ pub struct StatementResult {
     pub rows: Vec<Vec<Datum>>,
     /// The number of rows that it has returned or written.
     pub count: usize,
-    /// Under [`RowDemand::Fetched`], the rows of a query with locks, in place of `rows`.
-    pub unlocked: Option<UnlockedRows>,
+    /// Under [`RowDemand::Fetched`], the rows of a query with locks or volatile calls, in place of `rows`.
+    pub later: Option<LaterRows>,
 }
 
 /// Runs the statements of one call, in the transaction of the calling statement. Each method blocks.
@@ -88,8 +89,8 @@ pub trait Host {
         wanted: (usize, RowDemand),
     ) -> Result<StatementResult, SqlError>;
 
-    /// Locks the rows that a move of a cursor reaches.
-    fn lock_for_move(&mut self, cursor: &str, direction: FetchDirection) -> Result<(), SqlError>;
+    /// Computes or locks the rows that a move of a cursor reaches.
+    fn prepare_move(&mut self, cursor: &str, direction: FetchDirection) -> Result<(), SqlError>;
 
     /// Whether COMMIT is allowed.
     fn may_end_transaction(&self) -> bool;

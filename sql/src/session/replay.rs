@@ -446,6 +446,8 @@ impl Session {
         let start = first.map_or_else(|| self.shared.state().clone(), |first| first.before.clone());
         let (time, running) = (self.statement_time, self.shared.begin_replay(&start));
         let query = Arc::clone(&self.shared.query.lock());
+        // It belongs to the statement that has met the conflict.
+        let demand = std::mem::take(&mut self.demand);
         self.transaction().statements = 0;
         let mut same = Ok(true);
         for step in &log.steps {
@@ -461,7 +463,7 @@ impl Session {
                 break;
             }
         }
-        self.statement_time = time;
+        (self.statement_time, self.demand) = (time, demand);
         *self.shared.query.lock() = query;
         Ok(same? && running.finish())
     }

@@ -31,6 +31,7 @@ use pontoon_catalog::settings::modes::DeclaredModes;
 use pontoon_engine::binding::EmbeddedBinding;
 use pontoon_engine::catalog_view::{is_ahead, valid_at};
 use pontoon_engine::context::{SharedSession, StatementContext, now_micros};
+use pontoon_engine::cursors::later_rows::LaterRows;
 use pontoon_engine::identity::with_usable_path;
 use pontoon_engine::registry::Registration;
 use pontoon_engine::run::{BoundExecutable, BoundedRows, Runner};
@@ -39,7 +40,7 @@ use pontoon_engine::set_config::SettingsChanged;
 use pontoon_engine::state::SessionState;
 use pontoon_engine::termination::Termination;
 use pontoon_exec as exec;
-use pontoon_exec::unlocked::{RowDemand, UnlockedRows};
+use pontoon_exec::unlocked::RowDemand;
 use pontoon_kv::Timestamp;
 use pontoon_parse::lexer;
 use pontoon_parse::statement::StatementClass;
@@ -129,8 +130,8 @@ pub struct Session {
     pub(super) call_site: Option<Arc<CallSite>>,
     /// Which rows of the running query its caller takes.
     pub(super) demand: RowDemand,
-    /// The result of a query with locks under [`RowDemand::Fetched`], until its caller takes it.
-    pub(super) unlocked: Option<Box<UnlockedRows>>,
+    /// The rows that the running query leaves to later fetches, until its caller takes them.
+    pub(super) later: Option<Box<LaterRows>>,
     /// The text of the latest statement that is not a prepared query or write. A replay parses it again.
     pub(super) text: Arc<str>,
     /// An earlier statement of the transaction may still stream rows to the client.
@@ -169,6 +170,16 @@ pub struct Session {
     registration: Option<Registration>,
 }
 
+impl Drop for Session {
+    fn drop(&mut self) {
+        // The query of a function's cursor refers to the state that holds it.
+        if self.is_client() {
+            let cursors = std::mem::take(&mut self.shared.state().cursors);
+            drop(cursors);
+        }
+    }
+}
+
 impl Session {
     pub(crate) fn new(shared: SharedSession) -> Self {
         let (shared, named) = (Arc::new(shared), Arc::default());
@@ -176,19 +187,16 @@ impl Session {
             named: Arc::downgrade(&named),
             ..Nesting::default()
         };
-        Self {
-            registration: Some(Registration::of(&shared)),
-            ..Self::unregistered(shared, nesting)
-        }
+        let mut session = Self::unregistered(shared, nesting);
+        session.registration = Some(Registration::of(&session.shared));
+        session
     }
 
     /// The session for the statements of a function that the statement of `cx` calls.
     pub(super) fn within(cx: &StatementContext, nesting: Nesting) -> Self {
-        Self {
-            statement_time: cx.statement_time,
-            deadline: cx.interrupts.deadline,
-            ..Self::unregistered(Arc::clone(&cx.shared), nesting)
-        }
+        let mut session = Self::unregistered(Arc::clone(&cx.shared), nesting);
+        (session.statement_time, session.deadline) = (cx.statement_time, cx.interrupts.deadline);
+        session
     }
 
     fn unregistered(shared: Arc<SharedSession>, nesting: Nesting) -> Self {
@@ -205,7 +213,7 @@ impl Session {
             portals: HashMap::new(),
             call_site: None,
             demand: RowDemand::All,
-            unlocked: None,
+            later: None,
             text: Arc::from(""),
             has_open_readers: false,
             result_catalog: None,
@@ -270,6 +278,12 @@ impl Session {
     ) -> BoxFuture<'a, Result<Outcome, SqlError>> {
         Box::pin(async move {
             self.begin_command();
+            if self.has_waiting_portal(None)
+                && let Err(error) = self.start_waiting_portals(None).await
+            {
+                self.abort();
+                return Err(error);
+            }
             self.record_and_log_start(statement);
             self.text = Arc::clone(&statement.text);
             self.has_open_readers = self.has_open_portals(None);
@@ -450,9 +464,9 @@ impl Session {
         self.deadline = (ms > 0).then(|| Instant::now() + Duration::from_millis(ms));
     }
 
-    /// Clears the deadline: a cursor's rows are subject to the timeouts of the statements that fetch them.
-    pub(crate) fn clear_deadline(&mut self) {
-        self.deadline = None;
+    /// The query of a cursor has none: its rows are subject to the timeouts of the statements that fetch them.
+    pub(crate) fn set_deadline(&mut self, deadline: Option<Instant>) {
+        self.deadline = deadline;
     }
 
     pub(crate) fn interrupts(&self) -> Interrupts {
@@ -745,10 +759,9 @@ impl Session {
         is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
         let catalog_at = valid_at(&runner.txn, catalog);
-        if (self.demand == RowDemand::Fetched
-            || matches!(work.statement(), Statement::CursorQuery(_)))
+        if matches!(self.demand, RowDemand::Fetched | RowDemand::Portal(_))
             && let Some(outcome) = self
-                .open_cursor_query((work, bound), (runner, catalog), &params)
+                .open_cursor_query(bound, (runner, catalog), &params)
                 .boxed()
                 .await?
         {
@@ -756,13 +769,16 @@ impl Session {
                 .dependencies
                 .require_unchanged(&runner.txn, catalog_at);
             self.transaction().statements += 1;
-            return Ok(outcome);
+            if self.later.is_some() || matches!(outcome, Outcome::Empty) {
+                self.transaction().replay_log = None;
+                return Ok(outcome);
+            }
+            let may_write = bound.calls == FunctionCalls::Volatile;
+            return Ok(self.record_for_replay(work, params, before, (outcome, may_write)));
         }
         let running = if bound.calls == FunctionCalls::None || self.shares_snapshot() {
             let mut context = runner.context(catalog, Arc::clone(&params));
-            if let RowDemand::First(rows) = self.demand {
-                context.enough_rows = Some(rows);
-            }
+            context.enough_rows = self.demand.enough_rows();
             if self.shared.engine.db.has_peers()
                 && bound.calls == FunctionCalls::None
                 && let Some(prefetch) = self.prefetch(&bound.statement, &context, runner)

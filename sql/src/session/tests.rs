@@ -204,7 +204,7 @@ impl Client {
             })
             .collect();
         self.0.bind("", "", values, &[]).await?;
-        let outcome = self.0.execute("", false).await?;
+        let outcome = self.0.execute("", usize::MAX, false).await?;
         let out = self.drain(outcome, "").await?;
         self.0.finish().await?;
         Ok(out)

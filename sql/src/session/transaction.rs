@@ -85,8 +85,6 @@ pub(crate) struct Transaction {
     pub(crate) statements: u32,
     /// The replay log; `None` once replay is impossible.
     pub(super) replay_log: Option<ReplayLog>,
-    /// Shared with the functions of its cursors, which run during FETCH.
-    pub(super) cursor_effects: Option<Arc<Mutex<CallEffects>>>,
     /// Shared with the functions of COPY FROM, which run while the data arrives.
     pub(super) copy_effects: Option<Arc<Mutex<CallEffects>>>,
     /// The claims of the jobs that succeed with its commit.
@@ -210,7 +208,6 @@ impl Session {
                 start_time: now_micros(),
                 statements: 0,
                 replay_log: (!values.read_only).then(ReplayLog::default),
-                cursor_effects: None,
                 copy_effects: None,
                 imports: Vec::new(),
                 savepoints_set: 0,
@@ -281,6 +278,7 @@ impl Session {
             }
         };
         if !is_new {
+            let has_open_readers = has_open_readers || shared.state().cursors.has_later_rows();
             txn.begin_statement(has_open_readers).await?;
             // After acquiring an advisory lock, the transaction must see the previous holder's writes.
             if tx.modes.level() == IsolationLevel::Serializable && advisory.take_snapshot_stale() {

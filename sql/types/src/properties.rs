@@ -52,8 +52,16 @@ pub enum Meaning {
     Min,
     /// The aggregate `max`.
     Max,
-    /// `row_number`.
-    RowNumber,
+    /// `row_number`, `rank` and `dense_rank`, which need no later row.
+    Numbering,
+    /// `lag`.
+    Lag,
+    /// `lead`.
+    Lead,
+    /// `first_value`.
+    FirstValue,
+    /// `last_value` and `nth_value`.
+    LaterValue,
     /// `generate_series`.
     Series,
     /// `unnest`.
@@ -158,7 +166,11 @@ fn meaning_of(row: &FunctionRow, operator: Option<&str>) -> Meaning {
         (_, "starts_with") => Meaning::StartsWith,
         (_, "min") => Meaning::Min,
         (_, "max") => Meaning::Max,
-        (_, "row_number") => Meaning::RowNumber,
+        (_, "row_number" | "rank" | "dense_rank") => Meaning::Numbering,
+        (_, "lag") => Meaning::Lag,
+        (_, "lead") => Meaning::Lead,
+        (_, "first_value") => Meaning::FirstValue,
+        (_, "last_value" | "nth_value") => Meaning::LaterValue,
         (_, "generate_series") => Meaning::Series,
         (_, "unnest") => Meaning::Unnest,
         (_, "set_config") => Meaning::SetConfig,

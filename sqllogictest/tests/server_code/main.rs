@@ -2,6 +2,9 @@
 //!
 //! A script has one query string in each line. After ` -- ` follow the lines of COPY, separated by `|`, or a weaker
 //! comparison: `by code` leaves out the error's message, and `in any order` sorts the answer.
+//!
+//! Other lines use the extended protocol, up to a Sync: `\bind PORTAL QUERY`, `\execute PORTAL ROWS`, and
+//! `\limit ROWS QUERY` for both on the unnamed portal.
 
 #![cfg(test)]
 
@@ -10,12 +13,28 @@ mod generated;
 use pontoon_sqllogictest::server::{Engine, Server, skips_without_postgres};
 use pontoon_sqllogictest::wire::{Client, ServerError, data_row, message};
 
+fn messages_of(sql: &str) -> Vec<u8> {
+    let bind = |portal: &str, sql: &str| {
+        let parse = message(b'P', format!("\0{sql}\0\0\0").as_bytes());
+        [parse, message(b'B', &[portal.as_bytes(), &[0; 8]].concat())].concat()
+    };
+    let execute = |portal: &str, rows: &str| {
+        let rows = rows.parse::<i32>().unwrap().to_be_bytes();
+        message(b'E', &[portal.as_bytes(), &[0], &rows].concat())
+    };
+    let messages = match Vec::from_iter(sql.splitn(3, ' '))[..] {
+        ["\\bind", portal, sql] => bind(portal, sql),
+        ["\\execute", portal, rows] => execute(portal, rows),
+        ["\\limit", rows, sql] => [bind("", sql), execute("", rows)].concat(),
+        _ => return message(b'Q', format!("{sql}\0").as_bytes()),
+    };
+    [messages, message(b'S', &[])].concat()
+}
+
 /// All that a server answers to a line.
 fn transcript(client: &mut Client, line: &str) -> Vec<String> {
     let ((sql, remark), mut lines) = (line.split_once(" -- ").unwrap_or((line, "")), Vec::new());
-    client
-        .send(&message(b'Q', format!("{sql}\0").as_bytes()))
-        .unwrap();
+    client.send(&messages_of(sql)).unwrap();
     loop {
         let frame = client
             .next_frame()
@@ -51,6 +70,7 @@ fn transcript(client: &mut Client, line: &str) -> Vec<String> {
                     .concat(),
                 )
                 .unwrap(),
+            b's' => lines.push("suspended".to_owned()),
             b'Z' => break,
             _ => {}
         }
@@ -137,6 +157,11 @@ fn compare_script(script: &str) {
 #[test]
 fn paths() {
     compare_script(include_str!("paths.sql"));
+}
+
+#[test]
+fn calls_alternate_between_steps_windows_joins_cursors_and_portals() {
+    compare_script(include_str!("call_order.sql"));
 }
 
 #[test]

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::tree::OutputColumn;
-use pontoon_exec::unlocked::UnlockedRows;
 use pontoon_parse::statement::FetchDirection;
 use pontoon_types::context::backend::ListedCursor;
 use pontoon_types::{Datum, Oid};
 
 use super::cursor_keys::CursorKey;
+use super::later_rows::LaterRows;
 
 /// A copy shares the rows, and has a position of its own.
 #[derive(Clone)]
@@ -25,8 +25,8 @@ pub struct CursorRows {
     forgotten: i64,
     /// The number of the row that it is on, from 1; 0 before the first.
     at: i64,
-    /// The rows that follow, under a locking clause.
-    pub unlocked: Option<UnlockedRows>,
+    /// The rows that follow, if they wait for their fetch.
+    pub later: Option<LaterRows>,
 }
 
 impl CursorRows {
@@ -41,7 +41,7 @@ impl CursorRows {
             rows: Arc::default(),
             forgotten: 0,
             at: 0,
-            unlocked: None,
+            later: None,
         }
     }
 
@@ -59,9 +59,9 @@ impl CursorRows {
         Arc::make_mut(&mut self.rows).extend(rows);
     }
 
-    /// The rows that follow, and how many of them must be locked to reach a [`Self::count`]; `None` if none must.
-    pub fn locks_due(&self, count: i64) -> Option<(UnlockedRows, usize)> {
-        let rest = self.unlocked.as_ref().filter(|_| count > self.count())?;
+    /// The rows that follow, and how many of them are missing from a [`Self::count`]; `None` if none is.
+    pub fn rows_due(&self, count: i64) -> Option<(LaterRows, usize)> {
+        let rest = self.later.as_ref().filter(|_| count > self.count())?;
         let missing = usize::try_from(count - self.count()).unwrap_or(usize::MAX);
         Some((rest.clone(), missing))
     }

@@ -1,5 +1,5 @@
-//! [`FunctionCursors`]: the cursors that functions have opened. Each holds all its rows, locked or not, so that it is a
-//! plain value in the session's state, which the retry of a statement rewinds.
+//! [`FunctionCursors`]: the cursors that functions have opened. They are plain values in the session's state, which the
+//! retry of a statement rewinds.
 
 use pontoon_types::context::backend::ListedCursor;
 
@@ -25,6 +25,11 @@ pub struct FunctionCursors {
 impl FunctionCursors {
     pub fn is_empty(&self) -> bool {
         self.open.is_empty()
+    }
+
+    /// Whether one of them has yet to compute or lock rows.
+    pub fn has_later_rows(&self) -> bool {
+        self.open.iter().any(|own| own.rows.later.is_some())
     }
 
     pub(crate) fn listed(&self) -> impl Iterator<Item = ListedCursor> {

@@ -5,3 +5,4 @@
 pub mod cursor_keys;
 pub mod cursor_rows;
 pub mod function_cursors;
+pub mod later_rows;

@@ -96,10 +96,12 @@ pub fn explain(
             measurements.include_tasks().await;
             report.times.push(("Execution Time", total));
             report.triggers = std::mem::take(&mut measurements.triggers.lock());
-            plans
-                .iter_mut()
-                .zip(measurements.plans.lock().drain(..))
-                .for_each(|(plan, used)| *plan = used);
+            let mut used = measurements.plans.lock();
+            for (position, plan) in plans.iter_mut().enumerate() {
+                used.remove(&position)
+                    .into_iter()
+                    .for_each(|used| *plan = used);
+            }
         } else if !options.is_generic {
             plan_without_running(&plans, &cx, &measurements).await?;
         }

@@ -396,14 +396,9 @@ impl Executor {
             Op::CteRef { cte, positions, .. } => {
                 let own = self.ctes.lock().get(cte).map(|c| c.rows.clone());
                 let rows = match own {
-                    Some(rows) => Some(rows.await?),
-                    None => self
-                        .cx
-                        .step
-                        .as_ref()
-                        .and_then(|step| step.state.result(*cte)),
+                    Some(rows) => rows.await?,
+                    None => Box::pin(self.cx.rows_of_step(*cte)).await?,
                 };
-                let rows = rows.ok_or_else(|| SqlError::internal("a CTE was not computed"))?;
                 memory_limit::collect_rows(rows.iter().map(|row| columns_at(row, positions)))
             }
             Op::ExchangeInput(_) => Err(SqlError::internal(

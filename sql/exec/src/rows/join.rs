@@ -288,7 +288,7 @@ impl Executor {
 }
 
 /// Emits a match; returns true if the left row needs no further matches.
-fn emit(
+pub(super) fn emit(
     kind: JoinType,
     left: &[Datum],
     right: &[Datum],
@@ -304,7 +304,7 @@ fn emit(
 
 /// Unless it `matched`, emits a left row: padded with NULLs for a left or full join, as it is for an anti
 /// join.
-fn unmatched_left(
+pub(super) fn unmatched_left(
     kind: JoinType,
     matched: bool,
     mut row: Values,

@@ -25,6 +25,7 @@ mod join;
 mod lock;
 mod lookup;
 mod merge;
+mod nested_loop;
 mod order;
 mod pipeline;
 mod row_filter;

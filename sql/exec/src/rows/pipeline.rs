@@ -10,13 +10,13 @@ use pontoon_base::error::SqlError;
 use pontoon_base::memory_limit;
 use pontoon_bind::tree::{Expr, SortKey};
 use pontoon_plan::demand::{
-    any_streamed, calls_on_demand, defines_streamed_cte, is_always_streamed, is_reference,
-    limit_of_skip_locked, reads_on_demand, skips_locked, streamed_inputs, works_by_row,
+    any_streamed, calls_on_demand, defines_streamed_cte, has_inner_calls, is_always_streamed,
+    is_reference, limit_of_skip_locked, reads_on_demand, skips_locked, streamed_inputs,
+    works_by_row,
 };
 use pontoon_plan::eval::Row;
 use pontoon_plan::node::{Op, Plan, TableScan};
 use pontoon_plan::result::{RowBatch, RowSource};
-use pontoon_types::Datum;
 
 use super::Values;
 use super::aggregate::Grouper;
@@ -27,6 +27,7 @@ use super::join::HashedRows;
 use super::merge::{KeyedRow, MergedInputs, SortedRuns};
 use super::row_filter::{RowFilter, row_key};
 use super::scan::ScanCursor;
+use crate::on_demand::OnDemandRows;
 use crate::query::is_scan;
 use crate::vector;
 
@@ -47,9 +48,13 @@ enum Source<'a> {
     /// The inputs that have rows left.
     Inputs(VecDeque<Pipeline<'a>>),
     Recursion(Box<Recursion<'a>>),
+    /// The rows of a window or a nested loop.
+    OnDemand(OnDemandRows<'a>),
+    /// The CTE of another step, and how many of its rows were read.
+    Step(u32, usize),
 }
 
-/// A recursive CTE between two iterations.
+/// A running recursive CTE.
 struct Recursion<'a> {
     cte: u32,
     /// The plan of the next iteration, and that of all later ones.
@@ -57,6 +62,43 @@ struct Recursion<'a> {
     step: &'a Plan,
     /// `None` for UNION ALL.
     distinct: Option<RowFilter>,
+    /// An iteration with volatile calls, which makes one row at a time.
+    running: Option<Pipeline<'a>>,
+    /// The rows of the present iteration.
+    working: Vec<Values>,
+}
+
+impl<'a> Recursion<'a> {
+    /// The next rows, which may be none; `None` at the end.
+    async fn advance(
+        &mut self,
+        executor: &'a Executor,
+        outer: Option<&'a Env<'a>>,
+    ) -> Result<Option<Vec<Values>>, SqlError> {
+        let mut rows = if let Some(running) = &mut self.running {
+            let row = running.next_row().await?;
+            self.running.take_if(|_| row.is_none());
+            Vec::from_iter(row)
+        } else {
+            let next = std::mem::replace(&mut self.next, self.step);
+            if calls_on_demand(next) {
+                self.running = Some(Pipeline::new(executor, next, outer));
+                return Ok(Some(Vec::new()));
+            }
+            executor.run(next, outer, None).await?
+        };
+        if let Some(distinct) = &mut self.distinct {
+            rows = distinct.filter_rows(rows)?;
+        }
+        self.working.extend_from_slice(&rows);
+        if self.running.is_none() {
+            if self.working.is_empty() {
+                return Ok(None);
+            }
+            executor.set_cte(self.cte, std::mem::take(&mut self.working));
+        }
+        Ok(Some(rows))
+    }
 }
 
 /// An operator that computes rows as they are asked for.
@@ -141,6 +183,10 @@ impl<'a> Pipeline<'a> {
         self.executor
             .keyed(rows, &self.plan.columns, keys, self.outer)
             .await
+    }
+
+    pub(super) async fn next_row(&mut self) -> Result<Option<Values>, SqlError> {
+        Ok(self.next_rows(1).await?.and_then(|mut rows| rows.pop()))
     }
 
     /// At least one row and at most `wanted`; `None` at the end.
@@ -245,17 +291,21 @@ impl<'a> Pipeline<'a> {
                     None => drop(inputs.pop_front()),
                 }
             }
+            Source::OnDemand(source) => {
+                return Ok(source.take(1).await?.pop().map(|row| vec![row]));
+            }
+            Source::Step(cte, read) => {
+                *read += 1;
+                match Box::pin(executor.cx.row_of_step(*cte, *read - 1)).await? {
+                    Some(row) => rows = self.output_for(vec![row]).await?,
+                    None => return Ok(None),
+                }
+            }
             Source::Recursion(recursion) => {
-                let next = std::mem::replace(&mut recursion.next, recursion.step);
-                let mut working = executor.run(next, outer, None).await?;
-                if let Some(distinct) = &mut recursion.distinct {
-                    working = distinct.filter_rows(working)?;
+                match Box::pin(recursion.advance(executor, outer)).await? {
+                    Some(more) => rows = self.output_for(more).await?,
+                    None => return Ok(None),
                 }
-                if working.is_empty() {
-                    return Ok(None);
-                }
-                executor.set_cte(recursion.cte, working.clone());
-                rows = self.output_for(working).await?;
             }
         }
         Ok(Some(rows))
@@ -286,6 +336,14 @@ impl<'a> Pipeline<'a> {
             }
             (Op::Values(list), _) => Source::Values(list.iter()),
             (
+                Op::CteRef {
+                    cte,
+                    is_on_demand: true,
+                    ..
+                },
+                _,
+            ) => Source::Step(*cte, 0),
+            (
                 _,
                 Some(Op::With {
                     cte,
@@ -300,6 +358,8 @@ impl<'a> Pipeline<'a> {
                     next: query,
                     step,
                     distinct: (!all).then(|| RowFilter::distinct(&query.columns)),
+                    running: None,
+                    working: Vec::new(),
                 })),
             },
             _ if is_streamed => {
@@ -333,7 +393,21 @@ impl<'a> Pipeline<'a> {
             streamed_ctes: self.streamed_ctes.clone(),
             ..Self::new(self.executor, input, self.outer)
         });
-        match &self.plan.op {
+        let (executor, plan, outer) = (self.executor, self.plan, self.outer);
+        match &plan.op {
+            Op::Window { .. } if let Some(input) = pipelines.next() => {
+                Source::OnDemand(OnDemandRows::new(|outlet| {
+                    executor.send_window_rows((plan, input), outer, outlet)
+                }))
+            }
+            Op::Join { .. }
+                if has_inner_calls(plan)
+                    && let Some(left) = pipelines.next() =>
+            {
+                Source::OnDemand(OnDemandRows::new(|outlet| {
+                    executor.send_joined((plan, left), outer, outlet)
+                }))
+            }
             Op::Append { merge, .. } if !merge.is_empty() => {
                 Source::Merge(MergedInputs::new(pipelines, merge))
             }
@@ -409,14 +483,6 @@ impl<'a> Pipeline<'a> {
             }
             Op::CteRef { positions, .. } => {
                 Ok(rows.iter().map(|row| columns_at(row, positions)).collect())
-            }
-            Op::Window { calls, .. } => {
-                let numbers = (self.taken - rows.len()) as i64 + 1..;
-                let numbered = |(mut row, number): (Values, i64)| {
-                    row.extend(calls.iter().map(|_| Datum::Int8(number)));
-                    row
-                };
-                Ok(rows.into_iter().zip(numbers).map(numbered).collect())
             }
             Op::Limit { .. } | Op::Lock { .. } => Box::pin(self.locked_and_counted(rows)).await,
             Op::Distinct { on, .. } => Box::pin(self.first_of_each(rows, on)).await,

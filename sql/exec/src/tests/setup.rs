@@ -391,6 +391,7 @@ pub(crate) fn query(rel: Rel, columns: &[Column]) -> BoundStatement {
 pub(crate) fn plan_of(rel: &Rel, wanted: &[Column]) -> Arc<pontoon_plan::node::Plan> {
     let env = pontoon_plan::Environment {
         forces_batches: false,
+        has_steps_on_demand: false,
         table: &|_| Default::default(),
         eval: &FixedContext::UTC,
         params: &[],

@@ -100,6 +100,7 @@ pub(crate) async fn row_by_row(
             on_conflict: Some(conflict),
             ..
         }) => writer.written = conflict.update.as_ref().map(|_| WrittenRows::default()),
+        _ if cx.has_steps_on_demand() => {}
         _ => writer.allow_batches()?,
     }
     let mut running = RowByRow {
@@ -117,10 +118,11 @@ pub(crate) async fn row_by_row(
             .and_then(|step| Some((step.returning.clone()?, Executor::new(cx.clone())))),
     };
     // A BEFORE trigger may draw from the sequence of a default, or read its `currval`.
-    let is_interleaved = !running.writer.is_batched()
-        && statement
-            .source()
-            .is_some_and(|(source, _)| is_volatile_rel(source));
+    let is_interleaved = cx.has_steps_on_demand()
+        || (!running.writer.is_batched()
+            && statement
+                .source()
+                .is_some_and(|(source, _)| is_volatile_rel(source)));
     if is_interleaved {
         let executor = Executor::new(cx.clone());
         let mut source = Pipeline::new(&executor, &plan, None);
@@ -176,13 +178,16 @@ impl RowByRow<'_> {
         )
     }
 
-    /// Counts a written row, after its RETURNING.
+    /// Counts a written row, after its RETURNING. A step that runs on demand pauses here.
     async fn count_row(&mut self) -> Result<(), SqlError> {
         self.returned.count += 1;
         if let Some((step, executor)) = &self.returning_step
             && let Some(row) = self.returned.rows.last_mut()
         {
             *row = Box::pin(step.values(executor, row)).await?;
+        }
+        if let Some(outlet) = self.cx.step.as_ref().and_then(|step| step.outlet.as_ref()) {
+            outlet.send(self.returned.rows.drain(..)).await?;
         }
         Ok(())
     }

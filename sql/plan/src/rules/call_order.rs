@@ -7,11 +7,13 @@ use std::cell::RefCell;
 use pontoon_base::stack::with_stack;
 use pontoon_bind::analysis::walk::any_expr;
 use pontoon_bind::expressions::domain::BoundDomain;
-use pontoon_bind::tree::{BoundStatement, Callee, CastKind, Column, Expr, Rel};
+use pontoon_bind::tree::{BoundStatement, Callee, CastKind, Column, Expr, Rel, RowTests};
+use pontoon_bind::writes::steps::BoundSteps;
+use pontoon_catalog::desc::TableDesc;
 use pontoon_types::registry::Effect;
 use pontoon_types::{Datum, Oid};
 
-use crate::demand::{is_unsorted, only_numbers};
+use crate::demand::{is_unsorted, rows_ahead};
 use crate::node::{JoinType, Op, Plan};
 use crate::prune;
 
@@ -49,6 +51,10 @@ impl Calls {
         (self.changes && others.observes)
             || (others.changes && self.observes)
             || self.sequences.iter().any(may_be_shared)
+    }
+
+    fn have_effects(&self) -> bool {
+        self.changes || !self.sequences.is_empty()
     }
 
     fn add(&mut self, others: &Self) {
@@ -128,9 +134,50 @@ impl Calls {
             Op::Function { function, args, .. } => add(function, args),
             Op::ProjectSet { sets, .. } => sets.iter().for_each(|(set, args)| add(set, args)),
             Op::Aggregate { calls, .. } => calls.iter().for_each(|call| add(&call.function, &[])),
+            Op::CteRef {
+                is_on_demand: true, ..
+            } => calls.add(&Self::of(Effect::Changes, &[])),
             _ => {}
         }
         calls
+    }
+
+    fn of_source(statement: &BoundStatement) -> Self {
+        let source = statement.source();
+        source.map_or_else(Self::default, |(rel, _)| Self::of_rel(rel))
+    }
+
+    fn add_tests(&mut self, tests: &RowTests) {
+        let all = tests.policies.iter().chain(&tests.check_options);
+        all.for_each(|test| self.add_expr(test));
+    }
+
+    /// The calls of a write for each row of its source, apart from its table's own: those before RETURNING, and those
+    /// of RETURNING.
+    fn of_written_row(statement: &BoundStatement) -> (Self, Self) {
+        let (mut before, mut returned) = (Self::default(), Self::default());
+        let returning = match statement {
+            BoundStatement::Query(_) | BoundStatement::Steps(_) => &None,
+            BoundStatement::Insert(own) => {
+                before.add_tests(&own.tests);
+                for update in own.on_conflict.iter().flat_map(|own| &own.update) {
+                    let values = update.set.iter().map(|(_, value)| value);
+                    values
+                        .chain(&update.filter)
+                        .for_each(|expr| before.add_expr(expr));
+                    before.add_tests(&update.tests);
+                }
+                &own.returning
+            }
+            BoundStatement::Update(own) => {
+                before.add_tests(&own.tests);
+                &own.returning
+            }
+            BoundStatement::Delete(own) => &own.returning,
+        };
+        let list = returning.iter().flat_map(|own| &own.exprs);
+        list.for_each(|expr| returned.add_expr(expr));
+        (before, returned)
     }
 }
 
@@ -141,49 +188,76 @@ pub fn are_calls_ordered<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> bool 
     calls.are_ordered
 }
 
-/// Whether a write must finish each row before its source makes the next, since RETURNING or ON CONFLICT makes a
-/// call whose order matters.
-pub fn are_writes_ordered(statement: &BoundStatement) -> bool {
+/// Whether a query makes a call that changes something.
+pub fn has_changing_call(rel: &Rel) -> bool {
+    Calls::of_rel(rel).have_effects()
+}
+
+/// Binds the CHECK constraints of a table and its descendants.
+type ChecksOf<'a> = &'a dyn Fn(&TableDesc) -> Vec<Expr>;
+
+/// Whether a write must finish each row before its source makes the next, since its tests, ON CONFLICT, RETURNING or
+/// another step makes a call whose order matters.
+pub fn are_writes_ordered(statement: &BoundStatement, checks_of: ChecksOf<'_>) -> bool {
     let BoundStatement::Steps(all) = statement else {
-        return is_write_ordered(statement, &[]);
+        return is_write_ordered(statement, &[], checks_of);
     };
-    all.steps.iter().enumerate().any(|(at, step)| {
-        is_write_ordered(
-            &step.statement,
-            all.returning_after(at).map_or(&[], |late| late.list),
-        )
+    are_steps_ordered(all, &|_| false)
+        || all.steps.iter().enumerate().any(|(at, step)| {
+            let late = all.returning_after(at).map_or(&[][..], |late| late.list);
+            is_write_ordered(&step.statement, late, checks_of)
+        })
+}
+
+/// Whether a step must make each row only when another reads it: their calls meet, or the reader's can see its writes.
+pub fn are_steps_ordered(all: &BoundSteps, calls_triggers: &dyn Fn(&TableDesc) -> bool) -> bool {
+    let (mut earlier, mut has_written) = (Calls::default(), false);
+    all.steps.iter().any(|step| {
+        let (mut own, returned) = Calls::of_written_row(&step.statement);
+        own.add(&returned);
+        own.add(&Calls::of_source(&step.statement));
+        let table = step.statement.target_table();
+        if table.is_some_and(calls_triggers) {
+            own.add(&Calls::of(Effect::Changes, &[]));
+        }
+        let is_ordered = own.meet(&earlier) || (own.changes && has_written);
+        if step.cte.is_some() {
+            earlier.add(&own);
+            has_written |= table.is_some();
+        }
+        is_ordered
     })
 }
 
-/// `late` is the RETURNING that another step has.
-fn is_write_ordered(statement: &BoundStatement, late: &[(Expr, Column)]) -> bool {
-    let (source, returning, update) = match statement {
-        BoundStatement::Query(_) | BoundStatement::Steps(_) => return false,
-        BoundStatement::Insert(own) => {
-            let update = own
-                .on_conflict
-                .as_ref()
-                .and_then(|conflict| conflict.update.as_ref());
-            (&own.source, &own.returning, update)
-        }
-        BoundStatement::Update(own) => (&own.source, &own.returning, None),
-        BoundStatement::Delete(own) => (&own.source, &own.returning, None),
-    };
-    let (mut of_update, mut returned) = (Calls::default(), Calls::default());
-    for update in update.iter() {
-        let values = update.set.iter().map(|(_, value)| value);
-        values
-            .chain(&update.filter)
-            .for_each(|expr| of_update.add_expr(expr));
+fn is_single_row(rel: &Rel) -> bool {
+    match rel {
+        Rel::Project { input, .. } => is_single_row(input),
+        Rel::Values { rows, .. } => rows.len() == 1,
+        other => matches!(other, Rel::Unit),
     }
-    returning
-        .iter()
-        .flat_map(|own| &own.exprs)
-        .chain(late.iter().map(|(expr, _)| expr))
-        .for_each(|expr| returned.add_expr(expr));
-    let is_ordered = returned.meet(&of_update);
-    returned.add(&of_update);
-    is_ordered || (returned.observes && returned.meet(&Calls::of_rel(source)))
+}
+
+/// `late` is the RETURNING that another step has.
+fn is_write_ordered(
+    statement: &BoundStatement,
+    late: &[(Expr, Column)],
+    checks_of: ChecksOf<'_>,
+) -> bool {
+    let Some((table, (source, _))) = statement.target_table().zip(statement.source()) else {
+        return false;
+    };
+    let (mut before, mut returned) = Calls::of_written_row(statement);
+    late.iter().for_each(|(expr, _)| returned.add_expr(expr));
+    let mut others = Calls::of_rel(source);
+    let is_ordered = returned.meet(&others);
+    others.add(&returned);
+    if others.have_effects()
+        && !is_single_row(source)
+        && !matches!(statement, BoundStatement::Delete(_))
+    {
+        checks_of(table).iter().for_each(|own| before.add_expr(own));
+    }
+    is_ordered || before.meet(&others)
 }
 
 /// The calls of a plan.
@@ -215,10 +289,12 @@ fn mark(plan: &mut Plan) -> PlanCalls {
             },
             _,
         ) => own = Calls::default(),
-        (Op::Join { lateral, .. }, [left, right]) => {
+        (Op::Join { lateral, keys, .. }, [left, right]) => {
             below.add(&left.between_rows);
             if *lateral {
                 own.add(&right.all);
+            } else if keys.is_empty() {
+                own.add(&right.between_rows);
             }
         }
         (Op::With { .. }, [definition @ .., body]) => {
@@ -233,7 +309,7 @@ fn mark(plan: &mut Plan) -> PlanCalls {
     own.add(&below);
     let between_rows = match &plan.op {
         Op::Aggregate { .. } => Calls::default(),
-        Op::Window { calls, .. } if !only_numbers(calls) => Calls::default(),
+        Op::Window { calls, .. } if rows_ahead(calls).is_none() => Calls::default(),
         _ => own,
     };
     PlanCalls { all, between_rows }

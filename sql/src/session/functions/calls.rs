@@ -4,7 +4,7 @@
 //! Invariants:
 //! * The calling statement and its non-volatile functions read none of the writes that it causes.
 //! * Every volatile function has run when the statement returns, and a retry undoes all that they have done. Those of
-//!   a cursor run during FETCH, which is not retried.
+//!   a cursor run during its fetches, and a retry fails unless it opens the cursor again.
 //! * No function changes the definition of a table that an enclosing write uses.
 
 use std::sync::{Arc, Weak};
@@ -18,12 +18,11 @@ use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
 use pontoon_engine::context::{FunctionRunner, StatementContext};
 use pontoon_engine::dependencies::Dependencies;
 use pontoon_engine::run::{BoundExecutable, Runner};
-use pontoon_exec::on_demand::rows_on_demand;
 use pontoon_exec::query::Materialised;
 use pontoon_exec::write::TriggerState;
 use pontoon_exec::{self as exec, ExecContext, Executable};
 use pontoon_kv::Txn;
-use pontoon_plan::result::{Outcome, RowSource};
+use pontoon_plan::result::Outcome;
 use pontoon_plpgsql::{CallSite, Routine, Routines};
 use pontoon_types::defined::user_function::{CalleeKind, Language, TriggerCall, UserCallee};
 use pontoon_types::{Datum, FunctionDesc, Oid};
@@ -33,7 +32,6 @@ use super::nested::{FunctionSettings, NestedSession, collected};
 use crate::session::functions::procedure::TransactionControl;
 use crate::session::portals::named::NamedObjects;
 use crate::session::state::Session;
-use crate::session::transaction::Transaction;
 
 /// How deep calls may nest.
 const CALL_DEPTH_MAX: usize = 1_000;
@@ -368,57 +366,30 @@ async fn completed(outcome: Outcome) -> Result<Outcome, SqlError> {
     })
 }
 
-/// Reads rows of cursors, whose functions continue from the present state of the transaction.
-pub(in crate::session) async fn with_cursor_calls<T>(
-    tx: Option<&mut Transaction>,
-    read: impl Future<Output = Result<T, SqlError>>,
-) -> Result<T, SqlError> {
-    let Some((effects, tx)) = tx.and_then(|tx| Some((tx.cursor_effects.clone()?, tx))) else {
-        return read.await;
-    };
-    *effects.lock() = tx.call_effects()?;
-    let rows = read.await?;
-    tx.take_over(&effects.lock());
-    Ok(rows)
-}
-
 impl Session {
     /// Whether its statements share the snapshot of an enclosing statement.
     pub(in crate::session) fn shares_snapshot(&self) -> bool {
         self.caller.nesting.access != WriteAccess::Full
     }
 
-    /// The rows of a cursor with volatile calls. They are read within [`with_cursor_calls`].
-    pub(in crate::session) fn open_on_demand(
+    /// The runner for a fetch from a query that reads `snapshot`, and the caller of its functions. These continue from
+    /// the present state of the transaction.
+    pub(in crate::session) fn begin_fetch(
         &mut self,
-        bound: &Executable,
-        mut runner: Runner,
-        catalog: &Arc<CatalogSnapshot>,
-        params: Arc<[Datum]>,
-    ) -> Result<Box<dyn RowSource>, SqlError> {
+        snapshot: &Txn,
+    ) -> Result<(Runner, Arc<Caller>), SqlError> {
         let tx = self.transaction();
-        let effects = Arc::new(Mutex::new(tx.call_effects()?));
-        let effects = Arc::clone(tx.cursor_effects.get_or_insert(effects));
-        runner.functions = Some(Arc::new(Caller {
-            reader: Some(runner.txn.with_snapshot()),
+        let (effects, txn) = (tx.call_effects()?, tx.txn.clone());
+        let txn = txn.ok_or_else(|| SqlError::internal("a fetch outside a transaction"))?;
+        let caller = Arc::new(Caller {
+            reader: Some(snapshot.clone()),
             has_open_readers: true,
-            effects: Some(effects),
-            nesting: Nesting {
-                control: None,
-                ..self.caller.nesting.clone()
-            },
-        }));
-        rows_on_demand(bound, runner.context(catalog, params))
-    }
-
-    /// Lets the functions of a statement, none of which is volatile, read `snapshot`.
-    pub(in crate::session) fn call_in_snapshot(&self, runner: &mut Runner, snapshot: Txn) {
-        runner.functions = Some(Arc::new(Caller {
-            reader: Some(snapshot),
-            has_open_readers: true,
-            effects: None,
+            effects: Some(Arc::new(Mutex::new(effects))),
             nesting: self.nesting_within(None),
-        }));
+        });
+        let mut runner = self.runner(txn);
+        runner.functions = Some(Arc::<Caller>::clone(&caller));
+        Ok((runner, caller))
     }
 
     /// The nesting of the functions that a statement calls, which uses these descriptors.
@@ -486,10 +457,11 @@ impl Session {
             ..self.nesting_within(Some((&bound.dependencies, catalog)))
         };
         let caller = self.begin_calls(&mut runner, nesting, bound.calls)?;
-        let running = exec::execute(
-            &bound.statement,
-            caller.context(&runner, catalog, params, bound.has_volatile_calls),
-        );
+        let context = ExecContext {
+            enough_rows: self.demand.enough_rows(),
+            ..caller.context(&runner, catalog, params, bound.has_volatile_calls)
+        };
+        let running = exec::execute(&bound.statement, context);
         if caller.effects.is_none() {
             return running.await;
         }

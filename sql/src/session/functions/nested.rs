@@ -273,15 +273,15 @@ impl Host for NestedSession {
         let result =
             finish_blocking(interrupts.run(async { collected(running.await?, rows_max).await }));
         session.variables = None;
-        let unlocked = session.take_unlocked();
+        let later = session.take_later();
         // A handler can read the error's detail.
         let result = result.map_err(|error| session.redacted(error))?;
-        Ok(StatementResult { unlocked, ..result })
+        Ok(StatementResult { later, ..result })
     }
 
-    fn lock_for_move(&mut self, cursor: &str, direction: FetchDirection) -> Result<(), SqlError> {
+    fn prepare_move(&mut self, cursor: &str, direction: FetchDirection) -> Result<(), SqlError> {
         self.is_transaction_new = false;
-        finish_blocking(self.session.lock_for_move(cursor, direction).boxed())
+        finish_blocking(self.session.prepare_move(cursor, direction).boxed())
     }
 
     fn may_end_transaction(&self) -> bool {

@@ -121,7 +121,7 @@ impl Session {
         // The loops go on after the transaction, so their remaining rows are computed within it.
         let loops = self.shared.state().cursors.pinned();
         for name in loops {
-            self.lock_for_move(&name, FetchDirection::Absolute(-1))
+            self.prepare_move(&name, FetchDirection::Absolute(-1))
                 .await?;
         }
         let tx = self.transaction();

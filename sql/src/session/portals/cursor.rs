@@ -9,23 +9,19 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pontoon_base::error::{SqlError, SqlState};
-use pontoon_bind::analysis::walk::is_volatile_rel;
-use pontoon_bind::routines::user_function::FunctionCalls;
-use pontoon_bind::tree::{BoundStatement, OutputColumn, Rel};
-use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_bind::tree::OutputColumn;
 use pontoon_engine::cursors::cursor_keys::{CursorKey, no_cursor};
 use pontoon_engine::cursors::cursor_rows::CursorRows;
-use pontoon_engine::run::{BoundExecutable, ReadyRows, Runner, rows_of};
-use pontoon_exec::unlocked::{RowDemand, UnlockedRows};
+use pontoon_engine::cursors::later_rows::cannot_be_run;
+use pontoon_engine::run::{ReadyRows, rows_of};
+use pontoon_exec::unlocked::RowDemand;
 use pontoon_parse::statement::{DeclareCursor, Fetch, FetchDirection};
 use pontoon_parse::{Parsed, Statement};
-use pontoon_plan::any_operator;
 use pontoon_plan::result::{CommandTag, Format, Outcome, ResultStream, RowSource, RowsTag};
 use pontoon_types::Datum;
 use pontoon_types::context::backend::ListedCursor;
 
 use super::prepared::is_query_or_dml;
-use crate::session::functions::calls::with_cursor_calls;
 use crate::session::state::{Session, StatementToRun};
 
 /// A cursor.
@@ -42,11 +38,9 @@ pub(crate) struct Cursor {
     /// How many savepoints the transaction had set before DECLARE. `None` for a WITH HOLD cursor whose
     /// transaction has committed.
     savepoints_before: Option<u64>,
-    /// Its query may call functions that write, which continue from the state of the client's transaction.
-    may_write: bool,
     /// The rows not read yet; `None` once they are exhausted.
     source: Option<Box<dyn RowSource>>,
-    /// A read of `source` has ended in an error or a cancel.
+    /// A read has ended in an error or a cancel.
     has_failed: bool,
 }
 
@@ -84,11 +78,7 @@ impl Cursor {
     /// Moves the cursor and returns the rows that FETCH sends. A negative `Forward` moves backward.
     async fn move_by(&mut self, direction: FetchDirection) -> Result<Vec<Vec<Datum>>, SqlError> {
         if self.has_failed {
-            let message = format!("portal \"{}\" cannot be run", self.key.lock().listed.name);
-            return Err(SqlError::new(
-                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-                message,
-            ));
+            return Err(cannot_be_run(&self.rows.listed.name));
         }
         self.read_to(self.rows.count_for(direction)).await?;
         let fetched = self.rows.move_by(direction)?;
@@ -107,19 +97,6 @@ fn fetched(fetch: &Fetch, rows: Vec<Vec<Datum>>, columns: &Arc<[OutputColumn]>) 
             tag: RowsTag::Counted("FETCH"),
         },
     }
-}
-
-/// Whether a query has a recursive CTE, which may end only because its reader stops.
-fn has_recursion(rel: &Rel) -> bool {
-    any_operator(rel, &|own| {
-        matches!(
-            own,
-            Rel::With {
-                recursive: Some(_),
-                ..
-            }
-        )
-    })
 }
 
 impl Session {
@@ -144,13 +121,13 @@ impl Session {
         }
         let statement = Statement::CursorQuery(declare.query.clone());
         let bounded = self.interrupts();
-        self.clear_deadline();
-        let (work, demand) = (work.inner(&statement), RowDemand::Fetched);
-        self.demand = if declare.hold { RowDemand::All } else { demand };
+        self.set_deadline(None);
+        let work = work.inner(&statement);
+        self.demand = RowDemand::Fetched;
         let outcome = bounded
             .run(Box::pin(self.run_bound(&work, params, false)))
             .await;
-        let unlocked = self.take_unlocked();
+        let later = self.take_later();
         let Outcome::Rows {
             columns, source, ..
         } = outcome?
@@ -170,69 +147,27 @@ impl Session {
             is_scrollable: declare.scroll != Some(false),
         };
         let mut rows = CursorRows::new(listed, &columns);
-        rows.unlocked = unlocked;
-        let mut cursor = Cursor {
+        // No lock may wait for the commit.
+        let is_read_now =
+            !self.in_block() || later.as_ref().is_some_and(|own| own.unlocked.is_some());
+        rows.later = later;
+        let cursor = Cursor {
             formats: vec![Format::Text; rows.columns.len()],
             source_columns: columns,
             with_hold: declare.hold,
             savepoints_before: Some(self.transaction.as_ref().map_or(0, |tx| tx.savepoints_set)),
-            may_write: self.transaction().cursor_effects.is_some(),
             key: self.shared.cursor_keys.declare(rows.key()),
             source: Some(source),
             rows,
             has_failed: false,
         };
-        if declare.hold && !self.in_block() {
-            let reading = with_cursor_calls(self.transaction.as_mut(), cursor.read_to(i64::MAX));
-            bounded.run(reading).await?;
-            cursor.commit();
-        }
         let name = declare.name.clone();
         self.named.cursors.lock().insert(name, cursor);
+        if declare.hold && is_read_now {
+            self.set_deadline(bounded.deadline);
+            self.read_to_end(&declare.name).await?;
+        }
         Ok(Outcome::Done("DECLARE CURSOR".into()))
-    }
-
-    /// The outcome of a query whose locks, volatile calls or recursion wait for its fetches; `None` for any other.
-    pub(in crate::session) async fn open_cursor_query(
-        &mut self,
-        (work, bound): (&StatementToRun<'_>, &BoundExecutable),
-        (runner, catalog): (&Runner, &Arc<CatalogSnapshot>),
-        params: &Arc<[Datum]>,
-    ) -> Result<Option<Outcome>, SqlError> {
-        let is_declared = matches!(work.statement(), Statement::CursorQuery(_));
-        let BoundStatement::Query(query) = &bound.statement.statement else {
-            return Ok(None);
-        };
-        let source: Box<dyn RowSource> = if !query.takes_locks {
-            if !is_declared || !(is_volatile_rel(&query.rel) || has_recursion(&query.rel)) {
-                return Ok(None);
-            }
-            let params = Arc::clone(params);
-            self.open_on_demand(&bound.statement, runner.clone(), catalog, params)?
-        } else {
-            // A client's other queries belong to a replay before DECLARE.
-            let is_fetched =
-                self.demand == RowDemand::Fetched && (is_declared || !self.is_client());
-            let context = runner.context(catalog, Arc::clone(params));
-            let opening = (is_fetched && bound.calls != FunctionCalls::Volatile)
-                .then(|| UnlockedRows::open(&bound.statement, context));
-            let Some(opening) = opening.flatten() else {
-                return Ok(None);
-            };
-            self.unlocked = Some(Box::new(runner.interrupts.run(opening).await?));
-            Box::new(ReadyRows(None))
-        };
-        Ok(Some(Outcome::Rows {
-            columns: Arc::clone(&query.output),
-            source,
-            tag: RowsTag::Counted("SELECT"),
-        }))
-    }
-
-    /// Ends the demand of a query, and returns the rows that it has left unlocked.
-    pub(in crate::session) fn take_unlocked(&mut self) -> Option<UnlockedRows> {
-        self.demand = RowDemand::All;
-        self.unlocked.take().map(|rows| *rows)
     }
 
     /// Applies `change` to the rows of a function's or the client's cursor, if there is one of that name.
@@ -248,39 +183,48 @@ impl Session {
         cursors.get_mut(name).map(|cursor| change(&mut cursor.rows))
     }
 
-    /// Locks the rows that a move of a cursor reaches, as a statement of its own.
-    pub(in crate::session) async fn lock_for_move(
+    /// Computes or locks the rows that a move of a cursor reaches.
+    pub(in crate::session) async fn prepare_move(
         &mut self,
         name: &str,
         direction: FetchDirection,
     ) -> Result<(), SqlError> {
-        let due = self.with_cursor_rows(name, |rows| rows.locks_due(rows.count_for(direction)));
-        let Some((mut rest, wanted)) = due.flatten() else {
+        let due = self.with_cursor_rows(name, |rows| rows.rows_due(rows.count_for(direction)));
+        let Some((rest, wanted)) = due.flatten() else {
             return Ok(());
         };
-        self.caller.nesting.check_access("SELECT FOR UPDATE")?;
-        let (txn, catalog) = Box::pin(self.begin_kv_statement()).await?;
-        let mut runner = self.runner(txn);
-        self.call_in_snapshot(&mut runner, rest.snapshot().clone());
-        let locking = rest.lock_next(wanted, runner.context(&catalog, Arc::default()));
-        let locked = runner.interrupts.run(locking).await?;
+        let mut rest = Some(rest);
+        let fetched = self.fetch_later(name, &mut rest, wanted).await;
+        if let Some(cursor) = self.named.cursors.lock().get_mut(name) {
+            cursor.has_failed |=
+                fetched.is_err() && rest.as_ref().is_some_and(|own| own.uncomputed.is_some());
+        }
+        let fetched = fetched?;
         self.with_cursor_rows(name, |rows| {
-            rows.extend(locked);
-            rows.unlocked = Some(rest).filter(|rest| !rest.is_exhausted());
+            rows.extend(fetched);
+            rows.later = rest;
         });
         Ok(())
+    }
+
+    /// Reads all rows of a client's cursor.
+    async fn read_to_end(&mut self, name: &str) -> Result<(), SqlError> {
+        Box::pin(self.prepare_move(name, FetchDirection::Absolute(-1))).await?;
+        match self.named.take_cursor(name).get() {
+            Some(cursor) => self.interrupts().run(cursor.read_to(i64::MAX)).await,
+            None => Ok(()),
+        }
     }
 
     /// Materializes WITH HOLD cursors before the transaction commits.
     pub(crate) async fn prepare_held_cursors(&mut self) -> Result<(), SqlError> {
         let held: Vec<String> = (self.named.cursors.lock().iter())
-            .filter(|(_, own)| own.with_hold && !own.has_failed && own.source.is_some())
+            .filter(|(_, own)| own.with_hold && !own.has_failed)
+            .filter(|(_, own)| own.source.is_some() || own.rows.later.is_some())
             .map(|(name, _)| name.clone())
             .collect();
         for name in held {
-            if let Some(cursor) = self.named.take_cursor(&name).get() {
-                with_cursor_calls(self.transaction.as_mut(), cursor.read_to(i64::MAX)).await?;
-            }
+            self.read_to_end(&name).await?;
         }
         Ok(())
     }
@@ -323,7 +267,7 @@ impl Session {
                 Some(rest.source)
             }
             None if portal.is_started() => None,
-            None => match self.try_execute(name, false).await? {
+            None => match self.start_portal(name, RowDemand::Fetched, false).await? {
                 Outcome::Rows { source, .. } => Some(source),
                 _ => None,
             },
@@ -331,18 +275,17 @@ impl Session {
         self.transaction().replay_log = None;
         let mut rows = CursorRows::new(listed, &columns).after(sent);
         rows.extend(pending);
+        rows.later = self.portals.remove(name).and_then(|portal| portal.later);
         let cursor = Cursor {
             formats,
             source_columns: columns,
             key: self.shared.cursor_keys.declare(rows.key()),
             with_hold: false,
             savepoints_before: Some(0),
-            may_write: false,
             source,
             rows,
             has_failed: false,
         };
-        self.portals.remove(name);
         self.named.cursors.lock().insert(name.to_owned(), cursor);
         Ok(())
     }
@@ -357,12 +300,11 @@ impl Session {
             self.begin_command();
             self.check_not_failed(&Statement::Empty)?;
             let forward = FetchDirection::Forward(i64::try_from(rows_max).unwrap_or(i64::MAX));
-            self.lock_for_move(name, forward).await?;
+            self.prepare_move(name, forward).await?;
             let interrupts = self.interrupts();
             let mut taken = self.named.take_cursor(name);
             let cursor = taken.get().ok_or_else(|| no_cursor(name))?;
-            let moving = with_cursor_calls(self.transaction.as_mut(), cursor.move_by(forward));
-            let rows = ReadyRows(Some(interrupts.run(moving).await?));
+            let rows = ReadyRows(Some(interrupts.run(cursor.move_by(forward)).await?));
             Ok(Box::new(ResultStream::new(
                 Box::new(rows),
                 RowsTag::Counted("SELECT"),
@@ -384,7 +326,10 @@ impl Session {
 
     /// FETCH and MOVE.
     pub(crate) async fn fetch(&mut self, fetch: &Fetch) -> Result<Outcome, SqlError> {
-        Box::pin(self.lock_for_move(&fetch.cursor, fetch.direction)).await?;
+        if self.portals.contains_key(&fetch.cursor) {
+            Box::pin(self.turn_into_cursor(&fetch.cursor)).await?;
+        }
+        Box::pin(self.prepare_move(&fetch.cursor, fetch.direction)).await?;
         if let Some(cursor) = self.shared.state().cursors.find_mut(&fetch.cursor) {
             self.shared.prevent_replay();
             return Ok(fetched(
@@ -393,18 +338,11 @@ impl Session {
                 &cursor.columns,
             ));
         }
-        if self.is_client() && !self.named.has_cursor(&fetch.cursor) {
-            Box::pin(self.turn_into_cursor(&fetch.cursor)).await?;
-        }
         let (interrupts, mut taken) = (self.interrupts(), self.named.take_cursor(&fetch.cursor));
-        let is_readable =
-            |own: &&mut Cursor| self.is_client() || !own.may_write || own.source.is_none();
         let cursor = taken
             .get()
-            .filter(is_readable)
             .ok_or_else(|| self.unusable_cursor(&fetch.cursor))?;
-        let moving = with_cursor_calls(self.transaction.as_mut(), cursor.move_by(fetch.direction));
-        let rows = interrupts.run(moving).await?;
+        let rows = interrupts.run(cursor.move_by(fetch.direction)).await?;
         Ok(fetched(fetch, rows, &cursor.rows.columns))
     }
 

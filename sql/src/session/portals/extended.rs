@@ -10,8 +10,13 @@ use pontoon_bind::tree::OutputColumn;
 use pontoon_engine::context::now_micros;
 use pontoon_engine::cursors::cursor_keys::CursorKey;
 use pontoon_engine::cursors::cursor_rows::CursorRows;
+use pontoon_engine::cursors::later_rows::{LaterRows, cannot_be_run};
+use pontoon_engine::run::ReadyRows;
+use pontoon_exec::unlocked::RowDemand;
 use pontoon_parse::{Parsed, Statement};
-use pontoon_plan::result::{Format, Outcome, ResultStream, StatementDescription, WireValue};
+use pontoon_plan::result::{
+    Format, Outcome, ResultStream, StatementDescription, TransactionStatus, WireValue,
+};
 use pontoon_types::context::backend::ListedCursor;
 use pontoon_types::encoding::binary_is_text;
 use pontoon_types::registry::EvalContext;
@@ -34,6 +39,8 @@ pub(crate) struct Portal {
     _listed: Option<Arc<Mutex<CursorKey>>>,
     /// The rest of its result, after it has reached a row limit.
     pub(in crate::session) suspended: Option<Box<ResultStream>>,
+    /// The rows after those, if they wait for their Execute.
+    pub(in crate::session) later: Option<LaterRows>,
 }
 
 impl Portal {
@@ -45,6 +52,10 @@ impl Portal {
     /// Whether execution has started.
     pub(in crate::session) fn is_started(&self) -> bool {
         self.started
+    }
+
+    fn is_query(&self) -> bool {
+        matches!(self.prepared.parsed.statement, Statement::Query(_))
     }
 }
 
@@ -302,6 +313,7 @@ impl Session {
             formats,
             started: false,
             suspended: None,
+            later: None,
         };
         self.portals.insert(portal.to_owned(), bound);
         Ok(())
@@ -354,14 +366,28 @@ impl Session {
 
     /// Execute: starts a portal, once. If it reaches a row limit, the server hands the rest of the result to
     /// [`Self::suspend_portal`]. `is_last` says that Sync follows, and so ends an implicit transaction.
-    pub async fn execute(&mut self, portal: &str, is_last: bool) -> Result<Outcome, SqlError> {
+    pub async fn execute(
+        &mut self,
+        portal: &str,
+        rows_max: usize,
+        is_last: bool,
+    ) -> Result<Outcome, SqlError> {
         self.begin_command();
         let interrupts = self.interrupts();
         self.is_implicit_execute = !self.in_block();
-        let is_whole_txn = is_last && self.is_before_first_statement();
-        let result = interrupts
-            .scope(self.try_execute(portal, is_whole_txn))
-            .await;
+        let demand = match rows_max {
+            usize::MAX => RowDemand::All,
+            rows if is_last && !self.in_block() => RowDemand::First(rows as u64),
+            rows => RowDemand::Portal(rows),
+        };
+        let running = async {
+            if self.has_waiting_portal(Some(portal)) {
+                self.start_waiting_portals(Some(portal)).await?;
+            }
+            let is_whole_txn = is_last && self.is_before_first_statement();
+            self.start_portal(portal, demand, is_whole_txn).await
+        };
+        let result = interrupts.scope(running).await;
         self.is_implicit_execute = false;
         if result.is_err() {
             self.abort();
@@ -390,15 +416,59 @@ impl Session {
             };
         };
         self.check_not_failed(&portal.prepared.parsed.statement)?;
-        Ok(self
-            .portals
-            .get_mut(name)
-            .and_then(|portal| portal.suspended.take()))
+        let Some(portal) = self.portals.get_mut(name) else {
+            return Ok(None);
+        };
+        let (mut rest, mut later) = (portal.suspended.take(), portal.later.clone());
+        if let Some(rest) = rest.as_mut().filter(|_| later.is_some()) {
+            self.begin_command();
+            self.has_open_readers = true;
+            let rows = Box::pin(self.fetch_later(name, &mut later, rows_max)).await?;
+            rest.source = Box::new(ReadyRows(Some(rows)));
+            if let Some(portal) = self.portals.get_mut(name) {
+                portal.later = later;
+            }
+        }
+        Ok(rest)
     }
 
-    pub(in crate::session) fn try_execute<'a>(
+    /// The portals with a name, other than `except`, whose queries have no snapshot yet.
+    fn waiting_portals(&self, except: Option<&str>) -> impl Iterator<Item = &String> {
+        self.portals.iter().filter_map(move |(name, own)| {
+            let is_waiting = !name.is_empty() && !own.started && Some(name.as_str()) != except;
+            (is_waiting && own.is_query() && own.prepared.parsed.as_of.is_none()).then_some(name)
+        })
+    }
+
+    pub(in crate::session) fn has_waiting_portal(&self, except: Option<&str>) -> bool {
+        self.waiting_portals(except).next().is_some() && self.status() != TransactionStatus::Failed
+    }
+
+    /// Gives them their snapshots before another statement runs, since PostgreSQL takes them at Bind.
+    pub(in crate::session) fn start_waiting_portals<'a>(
+        &'a mut self,
+        except: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<(), SqlError>> {
+        Box::pin(async move {
+            for name in Vec::from_iter(self.waiting_portals(except).cloned()) {
+                let outcome = self
+                    .start_portal(&name, RowDemand::Portal(0), false)
+                    .await?;
+                if let Outcome::Rows { source, tag, .. } = outcome {
+                    self.suspend_portal(&name, Box::new(ResultStream::new(source, tag, None)));
+                } else if let Some(portal) = self.portals.get_mut(&name) {
+                    portal.started = false;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Runs the statement of a portal. `demand` concerns only a query.
+    pub(in crate::session) fn start_portal<'a>(
         &'a mut self,
         name: &'a str,
+        demand: RowDemand,
         is_whole_txn: bool,
     ) -> BoxFuture<'a, Result<Outcome, SqlError>> {
         Box::pin(async move {
@@ -406,11 +476,13 @@ impl Session {
                 return Err(no_portal(name));
             };
             if std::mem::replace(&mut portal.started, true) {
-                return Err(SqlError::new(
-                    SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-                    format!("portal \"{name}\" cannot be run"),
-                ));
+                return Err(cannot_be_run(name));
             }
+            let demand = if portal.is_query() {
+                demand
+            } else {
+                RowDemand::All
+            };
             let prepared = Arc::clone(&portal.prepared);
             let params = Arc::clone(&portal.params);
             self.advance_pipeline(&prepared);
@@ -428,7 +500,14 @@ impl Session {
             let work = StatementToRun::Prepared(prepared);
             if is_query_or_dml(&parsed.statement) {
                 self.check_not_failed(&parsed.statement)?;
-                return self.run_bound(&work, params, is_whole_txn).await;
+                self.demand = demand;
+                let outcome = self.run_bound(&work, params, is_whole_txn).await;
+                if let Some(later) = self.take_later()
+                    && let Some(portal) = self.portals.get_mut(name)
+                {
+                    portal.later = Some(later);
+                }
+                return outcome;
             }
             self.dispatch(&parsed.statement, work, params, is_whole_txn)
                 .await

@@ -5,6 +5,7 @@
 
 pub(crate) mod cursor;
 pub(crate) mod extended;
+mod later;
 pub(crate) mod named;
 pub(crate) mod prefetch;
 pub(crate) mod prepared;

@@ -9,15 +9,16 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::routines::variable::{VariableType, Variables};
 use pontoon_catalog::store::uncommitted::schema_conflict;
 use pontoon_ddl::rows_to_store;
+use pontoon_exec::unlocked::RowDemand;
 use pontoon_exec::{insert_in_batches, is_rerun};
 use pontoon_parse::Statement;
 use pontoon_parse::plpgsql::dynamic_statements;
 use pontoon_parse::plpgsql::tree::{Embedded, NameConflict};
 use pontoon_parse::statement::{CreateTableAs, Execute, SchemaChange};
-use pontoon_plan::result::Outcome;
+use pontoon_plan::result::{Outcome, RowBatch};
 use pontoon_types::{Oid, PgType};
 
-use crate::session::functions::calls::{table_in_use, with_cursor_calls};
+use crate::session::functions::calls::table_in_use;
 use crate::session::state::{Session, StatementToRun};
 
 impl Session {
@@ -105,16 +106,24 @@ impl Session {
             with_writes => with_writes,
         };
         let work = StatementToRun::Unprepared(query);
+        self.demand = RowDemand::Fetched;
+        let outcome = self.run_with_retries(&work, Arc::default(), false).await;
+        let mut later = self.take_later();
         let Outcome::Rows {
             columns,
             mut source,
             ..
-        } = self.run_with_retries(&work, Arc::default(), false).await?
+        } = outcome?
         else {
             return Err(SqlError::internal("a query without rows"));
         };
         let (context, mut count) = (runner.context(&catalog, Arc::default()), 0);
-        while let Some(batch) = with_cursor_calls(self.transaction.as_mut(), source.next()).await? {
+        loop {
+            let batch = match later {
+                Some(_) => Some(RowBatch::Rows(self.fetch_later("", &mut later, 1).await?)),
+                None => source.next().await?,
+            };
+            let Some(batch) = batch else { break };
             let now = self.transaction().call_effects()?.catalog;
             if now.tables.get(&table.oid) != Some(table) {
                 return Err(table_in_use("ALTER TABLE", table));

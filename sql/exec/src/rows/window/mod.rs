@@ -1,12 +1,13 @@
 //! Window functions: sorts each partition, computes each row's frame, and evaluates the function over it.
 //!
 //! `ranking` has all functions that are not aggregates, including `lag`, `lead` and `nth_value`.
-//! `partition` holds the sorted rows, in the lists of `paged`.
+//! `partition` holds the sorted rows, in the lists of `paged`. `streamed` returns rows before the end of the input.
 
 mod frame;
 mod paged;
 mod partition;
 mod ranking;
+mod streamed;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,7 +17,7 @@ use pontoon_base::{interrupt, memory_limit};
 use pontoon_bind::tree::{Column, WindowCall};
 use pontoon_plan::node::Plan;
 use pontoon_types::Datum;
-use pontoon_types::registry::FunctionBody;
+use pontoon_types::registry::{AggregateState, FunctionBody};
 
 use super::Values;
 use super::aggregate::{initial_state, skips_nulls};
@@ -45,6 +46,28 @@ struct RowKeys {
     key: Datum,
     /// Position of the row in the input.
     row: usize,
+}
+
+/// How far a call has come in a partition.
+struct Progress<'a> {
+    /// The first row without a value.
+    next: usize,
+    frames: Frames<'a>,
+    /// The state of an aggregate, and the rows in it.
+    state: Option<(Box<dyn AggregateState>, Range<usize>)>,
+    /// The latest frame and its value.
+    last: Option<(Range<usize>, Datum)>,
+}
+
+impl<'a> Progress<'a> {
+    fn new(frame: Option<&'a Frame>) -> Self {
+        Self {
+            next: 0,
+            frames: Frames::new(frame),
+            state: None,
+            last: None,
+        }
+    }
 }
 
 impl Executor {
@@ -242,12 +265,28 @@ impl Executor {
         frame: Option<&Frame>,
         out: &mut PagedList<Datum>,
     ) -> Result<(), SqlError> {
+        let rows = (&mut Progress::new(frame), partition.len());
+        self.window_values_until(call, partition, rows, out).await
+    }
+
+    /// [`Self::window_values`] for the rows before `end` that have no value yet.
+    async fn window_values_until(
+        &self,
+        call: &WindowCall,
+        partition: &mut Partition,
+        (progress, end): (&mut Progress<'_>, usize),
+        out: &mut PagedList<Datum>,
+    ) -> Result<(), SqlError> {
+        let rows = std::mem::replace(&mut progress.next, end)..end;
         match call.function.built_in().map(|function| &function.body) {
-            _ if partition.len() == 0 => Ok(()),
             Some(FunctionBody::Window { native }) => {
-                self.ranking(native, call, partition, frame, out).await
+                let rows = (rows, &mut progress.frames);
+                self.ranking(native, call, partition, rows, out).await
             }
-            _ => self.framed_aggregate(call, partition, frame, out).await,
+            _ => {
+                self.framed_aggregate(call, partition, (rows, progress), out)
+                    .await
+            }
         }
     }
 
@@ -255,20 +294,15 @@ impl Executor {
         &self,
         call: &WindowCall,
         partition: &mut Partition,
-        frame: Option<&Frame>,
+        (rows, progress): (Range<usize>, &mut Progress<'_>),
         out: &mut PagedList<Datum>,
     ) -> Result<(), SqlError> {
         let cx = self.cx.eval.as_ref();
         let is_strict = skips_nulls(&call.function);
-        let start = || initial_state(&call.function, &call.args, &self.cx.eval);
-        let mut state = start()?;
-        let mut covered = 0..0;
-        let mut last: Option<(Range<usize>, Datum)> = None;
-        let mut frames = Frames::new(frame);
         let mut rows_aggregated = 0;
-        for at in 0..partition.len() {
-            let frame = frames.of(partition, at, cx)?;
-            if let Some((before, value)) = &last
+        for at in rows {
+            let frame = progress.frames.of(partition, at, cx)?;
+            if let Some((before, value)) = &progress.last
                 && *before == frame
                 && call.exclusion.is_none()
             {
@@ -276,10 +310,16 @@ impl Executor {
                 continue;
             }
             // A frame that only grows at its end reuses the aggregate state.
-            if frame.start != covered.start || frame.end < covered.end || call.exclusion.is_some() {
-                state = start()?;
-                covered = frame.start..frame.start;
-            }
+            let grown = progress.state.take().filter(|(_, covered)| {
+                frame.start == covered.start && frame.end >= covered.end && call.exclusion.is_none()
+            });
+            let (mut state, covered) = match grown {
+                Some(grown) => grown,
+                None => (
+                    initial_state(&call.function, &call.args, &self.cx.eval)?,
+                    frame.start..frame.start,
+                ),
+            };
             for i in partition.remaining(covered.end..frame.end, at, call.exclusion)? {
                 rows_aggregated += 1;
                 if rows_aggregated % PAUSE_ROWS == 0 {
@@ -291,10 +331,10 @@ impl Executor {
                     state.update(values)?;
                 }
             }
-            covered = frame.start..frame.end.max(frame.start);
             let value = state.finish(cx)?;
             out.push(value.clone())?;
-            last = Some((frame, value));
+            progress.state = Some((state, frame.start..frame.end.max(frame.start)));
+            progress.last = Some((frame, value));
         }
         Ok(())
     }

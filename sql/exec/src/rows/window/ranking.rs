@@ -1,10 +1,12 @@
 //! Non-aggregate window functions: ranking, offset and value functions.
 
+use std::ops::Range;
+
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::tree::WindowCall;
 use pontoon_types::Datum;
 
-use super::frame::{Frame, Frames};
+use super::frame::Frames;
 use super::{PAUSE_ROWS, PagedList, Partition};
 use crate::rows::executor::Executor;
 
@@ -19,23 +21,20 @@ struct Call<'a> {
 }
 
 impl Executor {
-    /// Appends the values of a window function for the rows of a partition.
+    /// Appends the values of a window function for some rows of a partition.
     pub(super) async fn ranking(
         &self,
         name: &str,
         call: &WindowCall,
         partition: &mut Partition,
-        frame: Option<&Frame>,
+        (rows, frames): (Range<usize>, &mut Frames<'_>),
         out: &mut PagedList<Datum>,
     ) -> Result<(), SqlError> {
-        let (mut own, mut frames) = (
-            Call {
-                partition,
-                arg_count: call.args.len(),
-            },
-            Frames::new(frame),
-        );
-        for at in 0..own.partition.len() {
+        let mut own = Call {
+            partition,
+            arg_count: call.args.len(),
+        };
+        for at in rows {
             if out.len().is_multiple_of(PAUSE_ROWS) {
                 self.pause().await?;
             }

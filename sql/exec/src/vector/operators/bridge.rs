@@ -50,6 +50,7 @@ impl Input {
                 cte,
                 positions,
                 is_batched: false,
+                is_on_demand: false,
             },
             0,
             Engine::Rows,

@@ -1,6 +1,6 @@
 //! Runs a statement that is bound to several [steps](pontoon_bind::writes::steps), so that they act as one. A *step*
 //! is a plain query or write, such as a write in WITH or an action of MERGE. It reads the rows of earlier
-//! steps as CTEs.
+//! steps as CTEs. If the order of their calls matters, a step makes each row only when another reads it.
 //!
 //! Invariants:
 //! * Every step reads the tables as they were before the first.
@@ -8,7 +8,9 @@
 //! * Foreign keys, deferrable unique keys and exclusion constraints are checked after the last step, step by step.
 //! * If one step has to be retried, all are undone and retried.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+mod results;
+
+use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -21,23 +23,28 @@ use pontoon_bind::tree::{BoundStatement, Expr, Rel};
 use pontoon_bind::writes::steps::{BoundSteps, MergedRows, Step};
 use pontoon_catalog::desc::TableDesc;
 use pontoon_kv::Key;
+use pontoon_parse::ddl::trigger::TriggerTiming;
+use pontoon_plan::are_steps_ordered;
 use pontoon_types::Datum;
 
 use crate::context::ExecContext;
 use crate::error::is_rerun;
 use crate::integrity::{Events, run_actions_and_checks};
+use crate::on_demand::{OnDemandRows, Outlet, send_rows};
 use crate::prepared::Executable;
 use crate::rows::{Env, Executor, Slots, Subqueries, Values};
 use crate::write::triggers::TriggerState;
 use crate::write::{Returned, WrittenRows, events_of};
+use results::StepResults;
 
 /// A result of up to this many rows is passed to the planner as constants, so that it can choose key lookups.
 const CONSTANT_ROWS_MAX: usize = 100;
 
 /// What the steps of one execution share.
 pub struct StepState {
-    /// The rows of finished steps, by CTE.
-    results: Mutex<HashMap<u32, Arc<Vec<Values>>>>,
+    results: StepResults,
+    /// The steps with a CTE run as their rows are read.
+    is_on_demand: bool,
     /// The storage ids of the tables that several steps write.
     repeated: HashSet<u32>,
     /// The written rows of those.
@@ -57,15 +64,20 @@ impl StepState {
                 && (!seen.insert(table.storage)
                     || (steps.merged_rows.is_some() && cx.triggers.is_some()))
         });
+        let calls_triggers = |table: &TableDesc| {
+            let below = cx.catalog.descendants(table).into_iter();
+            let mut triggers = below
+                .map(Arc::as_ref)
+                .chain([table])
+                .flat_map(|own| &own.triggers);
+            triggers.any(|own| own.clauses.is_for_row && own.clauses.timing != TriggerTiming::After)
+        };
         Self {
-            results: Mutex::default(),
+            results: StepResults::default(),
+            is_on_demand: cx.triggers.is_some() && are_steps_ordered(steps, &calls_triggers),
             repeated: repeated.map(|table| table.storage).collect(),
             written: Mutex::default(),
         }
-    }
-
-    pub(crate) fn result(&self, cte: u32) -> Option<Arc<Vec<Values>>> {
-        self.results.lock().get(&cte).cloned()
     }
 
     /// Whether a later step has to know the written rows of a table.
@@ -84,7 +96,8 @@ impl StepState {
         let mut replace = |rel: &mut Rel| {
             if let Rel::CteRef { cte, columns } = rel
                 && let Some(rows) = self
-                    .result(*cte)
+                    .results
+                    .finished(*cte)
                     .filter(|rows| rows.len() <= CONSTANT_ROWS_MAX)
             {
                 let columns = std::mem::take(columns);
@@ -116,6 +129,8 @@ pub struct CurrentStep {
     pub(crate) is_merge_action: bool,
     /// The next step, if the write computes it for each row.
     pub(crate) returning: Option<Arc<ReturningStep>>,
+    /// Takes each returned row, if the step runs on demand.
+    pub(crate) outlet: Option<Outlet>,
 }
 
 /// A RETURNING with subqueries, whose calls must alternate with the writes.
@@ -148,6 +163,32 @@ impl ReturningStep {
 }
 
 impl ExecContext {
+    pub(crate) fn has_steps_on_demand(&self) -> bool {
+        self.step
+            .as_ref()
+            .is_some_and(|step| step.state.is_on_demand)
+    }
+
+    fn step_results(&self) -> Result<&StepResults, SqlError> {
+        let results = self.step.as_ref().map(|step| &step.state.results);
+        results.ok_or_else(|| SqlError::internal("a CTE was not computed"))
+    }
+
+    /// All rows of the step that computes a CTE.
+    pub(crate) async fn rows_of_step(&self, cte: u32) -> Result<Arc<Vec<Values>>, SqlError> {
+        self.step_results()?.at_least(cte, usize::MAX).await
+    }
+
+    /// One of them, for which the step may run.
+    pub(crate) async fn row_of_step(
+        &self,
+        cte: u32,
+        at: usize,
+    ) -> Result<Option<Values>, SqlError> {
+        let rows = self.step_results()?.at_least(cte, at + 1).await?;
+        Ok(rows.get(at).cloned())
+    }
+
     /// Whether an earlier step of the statement has written this row.
     pub(crate) fn is_written_by_step(&self, row_key: &Key) -> bool {
         let step = self.step.as_ref();
@@ -186,16 +227,31 @@ fn numbers_each_row(step: &Step, rows: MergedRows) -> bool {
     rows.joined.is_some() && step.cte == Some(rows.numbered)
 }
 
-/// Leaves the row changes of each step in `changes`, in the order in which they are to be checked.
-async fn run_each(
-    steps: &BoundSteps,
+/// Frees the steps that have not ended, also if the statement is cancelled.
+struct RunningSteps(Arc<StepState>);
+
+impl Drop for RunningSteps {
+    fn drop(&mut self) {
+        self.0.results.abandon();
+    }
+}
+
+/// A step that is ready to run. A [`ReturningStep`] is part of its write.
+struct ReadyStep<'s> {
+    position: usize,
+    step: &'s Step,
+    /// The CTE that gets its rows.
+    cte: Option<u32>,
+    cx: ExecContext,
+}
+
+fn ready_steps<'s>(
+    steps: &'s BoundSteps,
+    state: &Arc<StepState>,
     cx: &ExecContext,
-    changes: &mut VecDeque<Option<Arc<Events>>>,
-) -> Result<Returned, SqlError> {
-    let state = Arc::new(StepState::new(steps, cx));
-    let reader = cx.txn.with_current_writes();
-    let mut for_client = Returned::default();
-    let mut is_merged = false;
+) -> Vec<ReadyStep<'s>> {
+    let (reader, mut all) = (cx.txn.with_current_writes(), Vec::new());
+    let by_row = steps.merged_rows.filter(|_| cx.triggers.is_some());
     let mut remaining = steps.steps.iter().enumerate();
     while let Some((position, step)) = remaining.next() {
         let returning = ReturningStep::of(steps, position, cx);
@@ -203,17 +259,21 @@ async fn run_each(
             .as_ref()
             .and_then(|_| remaining.next())
             .map_or(step, |(_, next)| next);
-        scheduling::yield_if_long().await;
-        let is_merge_action = steps.command == MERGE && is_action(step);
-        let mut cx = ExecContext {
+        if by_row.is_some_and(|rows| numbers_each_row(step, rows)) {
+            continue;
+        }
+        let cx = ExecContext {
             reader: Some(reader.clone()),
             step: Some(CurrentStep {
-                state: Arc::clone(&state),
-                is_merge_action,
+                state: Arc::clone(state),
+                is_merge_action: steps.command == MERGE && is_action(step),
                 returning,
+                outlet: None,
             }),
             // Other nodes do not have the results of steps.
             distribute: false,
+            // A paused step goes on in the task that reads it.
+            workers: if state.is_on_demand { 1 } else { cx.workers },
             // All steps of a statement with triggers share their events.
             changes_to_check: cx
                 .changes_to_check
@@ -221,13 +281,70 @@ async fn run_each(
                 .filter(|_| cx.triggers.is_some()),
             ..cx.clone()
         };
-        let by_row = steps.merged_rows.filter(|_| cx.triggers.is_some());
-        if by_row.is_some_and(|rows| numbers_each_row(step, rows)) {
-            continue;
+        all.push(ReadyStep {
+            position,
+            step,
+            cte: last.cte,
+            cx,
+        });
+    }
+    all
+}
+
+fn on_demand(
+    ReadyStep {
+        position,
+        step,
+        mut cx,
+        ..
+    }: ReadyStep<'_>,
+) -> OnDemandRows<'static> {
+    let executable = Executable::of_step(with_stack(|| step.statement.clone())).at(position);
+    OnDemandRows::new(|outlet| async move {
+        if executable.target_table().is_none() {
+            return send_rows(executable.plan(&cx)?, cx, outlet).await;
         }
-        if let Some(rows) = by_row.filter(|_| is_merge_action) {
+        if let Some(step) = &mut cx.step {
+            step.outlet = Some(outlet);
+        }
+        crate::run_to_end(&executable, &cx).await.map(drop)
+    })
+}
+
+/// Leaves the row changes of each step in `changes`, in the order in which they are to be checked.
+async fn run_each(
+    steps: &BoundSteps,
+    cx: &ExecContext,
+    changes: &mut VecDeque<Option<Arc<Events>>>,
+) -> Result<Returned, SqlError> {
+    let RunningSteps(state) = &RunningSteps(Arc::new(StepState::new(steps, cx)));
+    let (mut in_turn, mut paused_writes) = (Vec::new(), Vec::new());
+    for ready in ready_steps(steps, state, cx) {
+        match ready.cte.filter(|_| state.is_on_demand) {
+            Some(cte) => {
+                paused_writes.extend(ready.step.statement.target_table().map(|_| cte));
+                state.results.defer(cte, on_demand(ready));
+            }
+            None => in_turn.push(ready),
+        }
+    }
+    let mut for_client = Returned::default();
+    let mut is_merged = false;
+    for ReadyStep {
+        position,
+        step,
+        cte,
+        mut cx,
+    } in in_turn
+    {
+        scheduling::yield_if_long().await;
+        let is_merge_action = steps.command == MERGE && is_action(step);
+        if let Some(rows) = steps
+            .merged_rows
+            .filter(|_| is_merge_action && cx.triggers.is_some())
+        {
             if !std::mem::replace(&mut is_merged, true) {
-                for_client.count = Box::pin(merge_row_by_row(steps, (&state, rows), &cx)).await?;
+                for_client.count = Box::pin(merge_row_by_row(steps, (state, rows), &cx)).await?;
             }
             continue;
         }
@@ -238,7 +355,8 @@ async fn run_each(
         {
             cx.collect_events(table);
         }
-        let executable = Executable::of_step(with_stack(|| state.with_constants(&step.statement)));
+        let statement = with_stack(|| state.with_constants(&step.statement));
+        let executable = Executable::of_step(statement).at(position);
         let returned = crate::run_to_end(&executable, &cx).await?;
         if let Some(shared) = cx.triggers.as_ref().and(cx.changes_to_check.as_ref()) {
             shared.seal();
@@ -249,12 +367,17 @@ async fn run_each(
             true => changes.push_front(cx.changes_to_check),
             false => changes.push_back(cx.changes_to_check),
         }
-        if let Some(cte) = last.cte {
-            state.results.lock().insert(cte, Arc::new(returned.rows));
+        if let Some(cte) = cte {
+            state.results.set(cte, returned.rows);
         } else {
             for_client.count += returned.count;
             for_client.rows.extend(returned.rows);
         }
+    }
+    // As in PostgreSQL, the writes end from the last to the first.
+    paused_writes.sort_unstable();
+    for cte in paused_writes.into_iter().rev() {
+        state.results.at_least(cte, usize::MAX).await?;
     }
     Ok(for_client)
 }
@@ -266,8 +389,20 @@ async fn merge_row_by_row(
     (state, rows): (&StepState, MergedRows),
     cx: &ExecContext,
 ) -> Result<usize, SqlError> {
-    let actions = steps.steps.iter().filter(|step| is_action(step));
-    let actions = Vec::from_iter(actions.map(|step| Executable::of_step(step.statement.clone())));
+    let select = |test: &dyn Fn(&Step) -> bool| {
+        let selected = steps
+            .steps
+            .iter()
+            .enumerate()
+            .filter(|(_, step)| test(step));
+        Vec::from_iter(
+            selected.map(|(at, step)| Executable::of_step(step.statement.clone()).at(at)),
+        )
+    };
+    let (actions, numbering) = (
+        select(&is_action),
+        select(&|step| numbers_each_row(step, rows)).pop(),
+    );
     let (mut writes, mut assigned) = (Vec::new(), Vec::new());
     for action in &actions {
         let (table, events, names) = events_of(&action.statement)?;
@@ -280,12 +415,13 @@ async fn merge_row_by_row(
         triggers.begin(table, *event, &assigned, cx)?;
     }
     let mut returned_rows = Vec::new();
-    let set = |cte, rows| state.results.lock().insert(cte, Arc::new(rows));
-    let numbering = steps.steps.iter().find(|step| numbers_each_row(step, rows));
-    let numbering = numbering.map(|step| Executable::of_step(step.statement.clone()));
+    let set = |cte, rows| state.results.set(cte, rows);
     let input = rows.joined.unwrap_or(rows.numbered);
-    for row in state.result(input).unwrap_or_default().iter() {
-        let mut row = row.clone();
+    let joined = state.results.split_off(input);
+    for at in 0.. {
+        let Some(mut row) = joined.at_least(input, at + 1).await?.get(at).cloned() else {
+            break;
+        };
         set(input, vec![row.clone()]);
         if let Some(numbering) = &numbering {
             row = crate::run_to_end(numbering, cx).await?.rows.concat();
