@@ -78,8 +78,11 @@ pub async fn run(
     let (plan, wanted) = executable.plan(&cx)?;
     let tag = RowsTag::Counted("SELECT");
     let columns = Arc::clone(&query.output);
+    let enough = cx
+        .enough_rows
+        .filter(|_| query.takes_locks || calls_on_demand(&plan));
     // A lock may force a statement retry, so no row is sent before all are locked.
-    if plan.starts_datafusion() && !query.takes_locks {
+    if plan.starts_datafusion() && !query.takes_locks && enough.is_none() {
         let reader = Some(cx.snapshot());
         let executor = Executor::new(ExecContext { reader, ..cx });
         let source = vector::stream(&executor, &plan, &wanted).await?;
@@ -89,10 +92,7 @@ pub async fn run(
             tag,
         });
     }
-    let rows = match cx
-        .enough_rows
-        .filter(|_| query.takes_locks || calls_on_demand(&plan))
-    {
+    let rows = match enough {
         None => collect(plan, &wanted, &cx).await?,
         enough => first_rows(&plan, &wanted, &cx, enough).await?,
     };

@@ -186,7 +186,7 @@ pub(crate) fn element_types(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
             Datum::text(schema_name(s, &f)),
             specific_name(&f),
         ];
-        let parameters = f.parameters().into_iter().map(|own| own.ty);
+        let parameters = f.parameters().map(|own| own.ty);
         for (position, ty) in (0..).zip([f.result].into_iter().chain(parameters)) {
             add((&name, "ROUTINE"), position, ty);
         }

@@ -5,12 +5,13 @@
 //! * `operator`: serves the command `pontoon range`, which has no SQL connection. `salvage`: `pontoon salvage`.
 //! * `past`: reads at a past timestamp.
 //! * `replay`: runs a transaction's statements again after a conflict.
-//! * `portals`: the extended protocol and cursors. `state`: `Session` itself, and the retries of statements.
+//! * `portals`: the extended protocol and cursors. `state`: `Session` itself. `attempts`: the retries of statements.
 //! * `functions`: statements that call functions, and their statements. `utility`: all other statements.
 //! * `login`: admits a client and opens its session; `accounts` serves the console's logins. `redact`: hides values in its errors.
 
 mod accounts;
 mod activity;
+mod attempts;
 mod catalog_choice;
 mod early_commit;
 mod functions;

@@ -1,43 +1,31 @@
-//! One connection's session: the server's entry points, and execution of queries and writes with transparent
-//! retries.
+//! One connection's session: the server's entry points.
 //!
 //! The server runs the statements of a query string one after another ([`Session::run`]) or steps through the
 //! extended protocol ([`super::portals::extended`]), and calls [`Session::finish`] at the end of the string or at
 //! Sync. After it has sent an error it calls [`Session::fail`].
-//!
-//! There are three kinds of retry. A *rerun* repeats a statement in the same transaction, after locking a row
-//! has advanced the read timestamp. A *restart* repeats the transaction's first statement in a new KV
-//! transaction after a conflict. A *replay* handles a later conflict: it repeats the earlier statements too,
-//! and succeeds only if their results are unchanged. In a restart or a replay the new KV transaction inherits
-//! the old one's locks, except after a deadlock ([`Session::prepare_retry`]).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures::FutureExt;
 use futures::future::BoxFuture;
 use hashbrown::HashMap;
 use pontoon_base::admission::{Admission, admit};
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::interrupt::{CancelHandle, Interrupts};
-use pontoon_base::scheduling;
-use pontoon_bind::routines::user_function::FunctionCalls;
 use pontoon_bind::routines::variable::Variables;
 use pontoon_bind::tree::BoundStatement;
 use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_catalog::settings::modes::DeclaredModes;
 use pontoon_engine::binding::EmbeddedBinding;
-use pontoon_engine::catalog_view::{is_ahead, valid_at};
 use pontoon_engine::context::{SharedSession, StatementContext, now_micros};
 use pontoon_engine::cursors::later_rows::LaterRows;
 use pontoon_engine::identity::with_usable_path;
 use pontoon_engine::registry::Registration;
-use pontoon_engine::run::{BoundExecutable, BoundedRows, Runner};
+use pontoon_engine::run::{BoundExecutable, Runner};
 use pontoon_engine::session_locks::lock_log::LockLog;
 use pontoon_engine::set_config::SettingsChanged;
-use pontoon_engine::state::SessionState;
 use pontoon_engine::termination::Termination;
 use pontoon_exec as exec;
 use pontoon_exec::unlocked::RowDemand;
@@ -47,8 +35,8 @@ use pontoon_parse::statement::StatementClass;
 use pontoon_parse::{Parsed, Statement};
 use pontoon_plan::result::{Outcome, SideMessage, TransactionStatus};
 use pontoon_plpgsql::CallSite;
+use pontoon_types::Oid;
 use pontoon_types::registry::EvalContext;
-use pontoon_types::{Datum, Oid};
 
 use super::functions::calls::{Caller, Nesting};
 use super::portals::extended::Portal;
@@ -57,18 +45,6 @@ use super::portals::prepared::Prepared;
 use super::portals::recent::{RecentStatement, RecentStatements};
 use super::transaction::Transaction;
 use crate::session::portals::prefetch::PipelinedStatement;
-use crate::session::replay::is_conflict;
-
-/// Maximum restarts of a statement that has sent no results yet, and maximum runs within each restart.
-const ATTEMPTS_MAX: u32 = 64;
-
-/// Maximum attempts of a statement outside a transaction block.
-const SOLE_ATTEMPTS_MAX: u32 = 10_000;
-
-/// The attempt from which such a statement makes the writers of its tables wait.
-const EXCLUSIVE_ATTEMPT: u32 = 12;
-/// Maximum backoff before a retry.
-const PAUSE_MAX: Duration = Duration::from_millis(50);
 
 /// The statement to run.
 #[derive(Clone)]
@@ -143,7 +119,7 @@ pub struct Session {
     /// shows, after the transaction has rolled back.
     pub(super) last_rights: (Oid, Option<Arc<CatalogSnapshot>>),
     /// Set while a statement that has lost too many conflicts runs.
-    excludes_writers: bool,
+    pub(super) excludes_writers: bool,
     /// Start of the current statement, in microseconds since 1970.
     pub(super) statement_time: i64,
     /// The AS OF timestamp of a schema change's source query, if any.
@@ -279,6 +255,7 @@ impl Session {
         Box::pin(async move {
             self.begin_command();
             if self.has_waiting_portal(None)
+                && statement.statement.class() != StatementClass::EndsBlock
                 && let Err(error) = self.start_waiting_portals(None).await
             {
                 self.abort();
@@ -523,34 +500,6 @@ impl Session {
         Ok(())
     }
 
-    /// Whether a statement that failed with `error` may be retried in a new transaction.
-    fn may_restart(&self, error: &SqlError, attempt: u32) -> bool {
-        let is_in_block = self.transaction.as_ref().is_some_and(|tx| tx.block);
-        self.may_succeed_on_retry(error)
-            && attempt
-                < if is_in_block {
-                    ATTEMPTS_MAX
-                } else {
-                    SOLE_ATTEMPTS_MAX
-                }
-            && self.interrupts().check().is_ok()
-            && self.transaction.as_ref().is_none_or(|t| t.statements == 0)
-    }
-
-    /// Whether a retry could succeed. Advisory locks are held across retries, so a session that holds any
-    /// would hit the same deadlock.
-    pub(super) fn may_succeed_on_retry(&self, error: &SqlError) -> bool {
-        let is_deadlock = error.state == SqlState::DEADLOCK_DETECTED;
-        is_conflict(error)
-            && !self.is_continued()
-            && !(is_deadlock
-                && (self.shared.advisory.holds_any()
-                    || self
-                        .transaction
-                        .as_ref()
-                        .is_some_and(|tx| tx.has_locked_tables)))
-    }
-
     /// The error that must end the session, if any: it was terminated, it has missed notifications, or its node
     /// was partitioned from the cluster and other sessions may hold its advisory locks.
     pub fn reason_to_end(&self) -> Option<SqlError> {
@@ -576,255 +525,6 @@ impl Session {
                 .transaction
                 .as_ref()
                 .is_some_and(Transaction::has_changed_catalog)
-    }
-
-    /// Backs off exponentially, with jitter, before the next attempt.
-    pub(super) async fn back_off(&mut self, attempt: u32) -> Result<(), SqlError> {
-        if attempt < 2 {
-            tokio::task::yield_now().await;
-            return Ok(());
-        }
-        let random = rand::random::<u64>() % 1_000;
-        let longest = Duration::from_micros(500) * (1 << attempt.min(10));
-        let pause = longest
-            .min(PAUSE_MAX)
-            .mul_f64(0.5 + random as f64 / 2_000.0);
-        self.interrupts()
-            .run(async {
-                tokio::time::sleep(pause).await;
-                Ok(())
-            })
-            .await
-    }
-
-    /// A nested session only reruns a statement. A handler in its function may catch any other conflict.
-    pub(super) fn may_retry_after(&self, error: &SqlError) -> bool {
-        exec::is_rerun(error)
-            || (is_conflict(error) && self.caller.nesting.depth == 0 && !self.is_continued())
-    }
-
-    /// Prepares another attempt of a statement that has failed, or returns its error.
-    pub(super) async fn restart_or_replay(
-        &mut self,
-        error: SqlError,
-        attempt: u32,
-    ) -> Result<(), SqlError> {
-        if !self.may_restart(&error, attempt) {
-            return self.replay(error, attempt, false).await;
-        }
-        self.prepare_retry(&error);
-        self.back_off(attempt).await?;
-        self.restore_savepoints().await
-    }
-
-    /// Binds and runs a query or a write, with a restart or replay after a conflict. `is_whole_txn` means
-    /// that the statement is the whole transaction and the client has seen no results, so a write commits at
-    /// once.
-    pub(crate) async fn run_bound(
-        &mut self,
-        work: &StatementToRun<'_>,
-        params: Arc<[Datum]>,
-        is_whole_txn: bool,
-    ) -> Result<Outcome, SqlError> {
-        self.replay_if_forced().await?;
-        let (mut attempt, changes) = (0, self.named.changes_by_functions());
-        loop {
-            self.excludes_writers = is_whole_txn && attempt >= EXCLUSIVE_ATTEMPT;
-            let result = self
-                .run_with_retries(work, Arc::clone(&params), is_whole_txn)
-                .await;
-            self.excludes_writers = false;
-            match result {
-                Err(error) if self.named.changes_by_functions() == changes => {
-                    self.restart_or_replay(error, attempt).boxed().await?;
-                }
-                other => return other,
-            }
-            attempt += 1;
-        }
-    }
-
-    /// Runs a query or a write, with a rerun each time its transaction moves to a new snapshot.
-    pub(super) async fn run_with_retries(
-        &mut self,
-        work: &StatementToRun<'_>,
-        params: Arc<[Datum]>,
-        is_whole_txn: bool,
-    ) -> Result<Outcome, SqlError> {
-        let (point, changes) = (self.shared.retry_point(), self.named.changes_by_functions());
-        for _ in 0..ATTEMPTS_MAX {
-            if self.named.changes_by_functions() != changes {
-                break;
-            }
-            let result = self
-                .try_bound((work, &point.state), Arc::clone(&params), is_whole_txn)
-                .await;
-            if result
-                .as_ref()
-                .is_err_and(|error| self.may_retry_after(error))
-            {
-                self.shared.rewind(&point);
-            }
-            match result {
-                Err(error) if exec::is_rerun(&error) => self.interrupts().check()?,
-                other => return other,
-            }
-        }
-        let reason = pontoon_kv::ConflictReason::ConcurrentUpdate;
-        Err(pontoon_kv::Error::Conflict { reason }.into())
-    }
-
-    /// One attempt to bind and run a query or a write, which starts in the state `before`.
-    async fn try_bound(
-        &mut self,
-        (work, before): (&StatementToRun<'_>, &SessionState),
-        params: Arc<[Datum]>,
-        is_whole_txn: bool,
-    ) -> Result<Outcome, SqlError> {
-        let (txn, mut catalog) = self.begin_kv_statement().await?;
-        let (mut runner, known) = (self.runner(txn), self.shared.last_catalog_change());
-        if self
-            .wait_for_target(work.statement(), &runner, &catalog)
-            .await?
-        {
-            return Err(exec::rerun());
-        }
-        self.choose_catalog(&mut runner, &mut catalog, &|runner, catalog| {
-            Ok(work.bound(runner, catalog)?.dependencies)
-        })
-        .await?;
-        let interrupts = runner.interrupts.clone();
-        let mut bound = work.bound(&runner, &catalog)?;
-        if bound.is_long && scheduling::is_on_session_thread() {
-            scheduling::move_to_pool().await;
-            // Bind again: slow calls are constant-folded only on the pool, where they block no other session.
-            bound = work.bound(&runner, &catalog)?;
-        }
-        self.caller.nesting.check(&bound.statement)?;
-        if runner.read_only {
-            check_read_only(&bound.statement)?;
-        }
-        self.shared.used_tables.lock().add(&bound.dependencies);
-        if !is_whole_txn {
-            self.shared
-                .note_partitions_in_use(&runner.txn, &bound.dependencies);
-        }
-        if self.excludes_writers
-            && interrupts
-                .run(
-                    self.exclude_writers(&runner, &catalog, &bound.dependencies)
-                        .boxed(),
-                )
-                .await?
-        {
-            return Err(exec::rerun());
-        }
-        if !self
-            .lock_tables_of(&runner, &bound.dependencies, known)
-            .await?
-        {
-            return Err(exec::rerun());
-        }
-        let outcome = self
-            .execute_bound(
-                (work, &bound, before),
-                (&runner, &catalog),
-                params,
-                is_whole_txn,
-            )
-            .await;
-        Ok(match outcome? {
-            Outcome::Rows {
-                columns,
-                source,
-                tag,
-            } => Outcome::Rows {
-                columns,
-                source: Box::new(BoundedRows {
-                    inner: source,
-                    interrupts,
-                }),
-                tag,
-            },
-            other => other,
-        })
-    }
-
-    /// Runs a bound statement, and then commits it or logs it for a replay.
-    async fn execute_bound(
-        &mut self,
-        (work, bound, before): (&StatementToRun<'_>, &BoundExecutable, &SessionState),
-        (runner, catalog): (&Runner, &Arc<CatalogSnapshot>),
-        params: Arc<[Datum]>,
-        is_whole_txn: bool,
-    ) -> Result<Outcome, SqlError> {
-        let catalog_at = valid_at(&runner.txn, catalog);
-        if matches!(self.demand, RowDemand::Fetched | RowDemand::Portal(_))
-            && let Some(outcome) = self
-                .open_cursor_query(bound, (runner, catalog), &params)
-                .boxed()
-                .await?
-        {
-            bound
-                .dependencies
-                .require_unchanged(&runner.txn, catalog_at);
-            self.transaction().statements += 1;
-            if self.later.is_some() || matches!(outcome, Outcome::Empty) {
-                self.transaction().replay_log = None;
-                return Ok(outcome);
-            }
-            let may_write = bound.calls == FunctionCalls::Volatile;
-            return Ok(self.record_for_replay(work, params, before, (outcome, may_write)));
-        }
-        let running = if bound.calls == FunctionCalls::None || self.shares_snapshot() {
-            let mut context = runner.context(catalog, Arc::clone(&params));
-            context.enough_rows = self.demand.enough_rows();
-            if self.shared.engine.db.has_peers()
-                && bound.calls == FunctionCalls::None
-                && let Some(prefetch) = self.prefetch(&bound.statement, &context, runner)
-            {
-                runner.interrupts.run(prefetch.map(Ok).boxed()).await?;
-            }
-            exec::execute(&bound.statement, context)
-        } else {
-            let control = self.control_for(work.statement(), is_whole_txn);
-            self.execute_with_calls(
-                (bound, control),
-                runner.clone(),
-                catalog,
-                Arc::clone(&params),
-            )
-            .boxed()
-        };
-        let outcome = runner.interrupts.run(running).await;
-        // A rerun may have waited for a schema change, and uses the catalog after that.
-        if !outcome.as_ref().is_err_and(exec::is_rerun) {
-            bound
-                .dependencies
-                .require_unchanged(&runner.txn, catalog_at);
-        }
-        let outcome = super::functions::procedure::tagged(work.statement(), outcome?);
-        if !is_whole_txn && !bound.dependencies.is_write && !is_ahead(&runner.txn, catalog) {
-            self.transaction()
-                .used_tables
-                .extend(bound.dependencies.tables());
-        }
-
-        let may_write =
-            bound.statement.target_table().is_some() || bound.calls == FunctionCalls::Volatile;
-        if may_write
-            && is_whole_txn
-            && !runner.values.forces_replay
-            && self.may_commit_before(&outcome, runner)
-        {
-            let outcome = match runner.values.client_encoding {
-                Some(encoding) => self.checked_for(encoding, outcome).boxed().await?,
-                None => outcome,
-            };
-            return self.commit_sole_statement().await.map(|()| outcome);
-        }
-        self.transaction().statements += 1;
-        Ok(self.record_for_replay(work, params, before, (outcome, may_write)))
     }
 
     /// A runner and catalog for name lookups, as in Parse. Uses the session's KV transaction if that has

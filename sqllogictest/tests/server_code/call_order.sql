@@ -117,6 +117,8 @@ do $$declare v int; begin select f(x) into v from t; perform g(v); end$$
 select l()
 do $$declare c cursor for select x from t where f(x) > 1 for update; begin for r in c loop perform g(r.x); update t set x = x where current of c; end loop; end$$
 select l()
+do $$declare v int; begin select f(x) into v from generate_series(1, 100000) x; end$$
+select l()
 create function op() returns refcursor language plpgsql as $$declare c refcursor := 'cc'; begin open c for select f(x) from t; return c; end$$
 create function nx(c refcursor) returns int language plpgsql as $$declare v int; begin fetch c into v; return v; end$$
 begin
@@ -207,6 +209,9 @@ insert into t values (4)
 \execute v 0
 \execute u 3
 \execute u 3
+\bind locking select 1 / (x - 2) from t order by x for update
+select current_query()
+\execute locking 1
 \bind w select 1 / (f(x) - 2) from t
 \execute w 1
 \execute w 1

@@ -13,6 +13,7 @@ use pontoon_engine::cursors::cursor_rows::CursorRows;
 use pontoon_engine::cursors::later_rows::{LaterRows, cannot_be_run};
 use pontoon_engine::run::ReadyRows;
 use pontoon_exec::unlocked::RowDemand;
+use pontoon_parse::statement::StatementClass;
 use pontoon_parse::{Parsed, Statement};
 use pontoon_plan::result::{
     Format, Outcome, ResultStream, StatementDescription, TransactionStatus, WireValue,
@@ -381,7 +382,9 @@ impl Session {
             rows => RowDemand::Portal(rows),
         };
         let running = async {
-            if self.has_waiting_portal(Some(portal)) {
+            let ends =
+                |own: &Portal| own.prepared.parsed.statement.class() == StatementClass::EndsBlock;
+            if self.has_waiting_portal(Some(portal)) && !self.portals.get(portal).is_none_or(ends) {
                 self.start_waiting_portals(Some(portal)).await?;
             }
             let is_whole_txn = is_last && self.is_before_first_statement();
@@ -450,6 +453,7 @@ impl Session {
         except: Option<&'a str>,
     ) -> BoxFuture<'a, Result<(), SqlError>> {
         Box::pin(async move {
+            let query = Arc::clone(&self.shared.query.lock());
             for name in Vec::from_iter(self.waiting_portals(except).cloned()) {
                 let outcome = self
                     .start_portal(&name, RowDemand::Portal(0), false)
@@ -460,6 +464,8 @@ impl Session {
                     portal.started = false;
                 }
             }
+            self.report_active(&query, self.statement_time);
+            *self.shared.query.lock() = query;
             Ok(())
         })
     }

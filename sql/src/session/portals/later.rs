@@ -52,15 +52,16 @@ impl Session {
         if query.takes_locks {
             let cx = runner.context(catalog, Arc::clone(params));
             executable.check_runnable(catalog, &*cx.eval)?;
-            let has_effects =
-                bound.calls == FunctionCalls::Volatile || has_changing_call(&query.rel);
+            let is_lazy = takes_snapshot
+                || bound.calls == FunctionCalls::Volatile
+                || has_changing_call(&query.rel);
             let unlocked = UnlockedRows::of(executable, &cx);
             let Some(mut unlocked) =
-                unlocked.filter(|own| !has_effects || own.lock_free_query().is_some())
+                unlocked.filter(|own| !is_lazy || own.lock_free_query().is_some())
             else {
                 return Ok(takes_snapshot.then_some(Outcome::Empty));
             };
-            match unlocked.lock_free_query().filter(|_| has_effects) {
+            match unlocked.lock_free_query().filter(|_| is_lazy) {
                 Some(candidates) => later.uncomputed = Some(on_demand(candidates)?),
                 None => {
                     rows = runner
