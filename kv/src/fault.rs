@@ -117,6 +117,12 @@ pub(crate) enum Fault {
     SkipsOutsideReads,
     /// Readers pass a joint prewrite until it has its timestamp.
     AdmitsLateReaders,
+    /// The check that a read is current passes over the latches and intents of later commits.
+    OverlooksCommitsInFlight,
+    /// A transaction with an early start does not check the reads that no remote leader has checked.
+    TrustsEarlyReads,
+    /// A catalog change does not wait for the leases on the catalog.
+    IgnoresLeases,
 }
 
 /// The bug planted in a component, if any.

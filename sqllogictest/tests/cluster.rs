@@ -20,6 +20,8 @@ mod damage;
 mod databases;
 #[path = "cluster/days/mod.rs"]
 mod days;
+#[path = "cluster/early_starts.rs"]
+mod early_starts;
 #[path = "cluster/faults.rs"]
 mod faults;
 #[path = "cluster/growth.rs"]

@@ -163,6 +163,11 @@ pub enum Call {
     },
     /// A starting node passes on a view that lists it as alive, ahead of the receiver's next heartbeat.
     Introduce(View),
+    /// Like [`Self::Now`], and asks for a lease on the catalog. Needs [`crate::Feature::EarlyStarts`].
+    NowWithLease {
+        /// The number of timestamps.
+        count: u32,
+    },
 }
 
 /// SHA-256 of the secret of a join token.
@@ -414,6 +419,8 @@ pub enum CallAnswer {
     Compared(Comparison),
     /// To [`Call::Digest`]; `None` if the rows are being erased.
     Digest(Option<u128>),
+    /// To [`Call::NowWithLease`] if the lease is granted; otherwise the answer is [`Self::Now`].
+    Leased(OracleReading),
 }
 
 /// The voters of a range, by the result of comparing one piece of its keys.

@@ -43,9 +43,10 @@ impl ClusterVersion {
             Feature::PassingWaiters => Self(4),
             Feature::ReturnedSequenceValues => Self(4),
             Feature::LatchedCommits => Self(4),
-            Feature::PrefetchedParents => Self(4),
             Feature::Introductions => Self(4),
             Feature::PresenceLocks => Self(4),
+            Feature::CombinedReads => Self(4),
+            Feature::EarlyStarts => Self(4),
         }
     }
 
@@ -129,12 +130,14 @@ pub enum Feature {
     ReturnedSequenceValues,
     /// The leader of a transaction's written ranges validates its reads in other ranges.
     LatchedCommits,
-    /// A prefetch locks rows `FOR KEY SHARE`.
-    PrefetchedParents,
     /// A starting node introduces itself to the others.
     Introductions,
     /// The lock of `FOR UPDATE` differs from that of a write which removes the key.
     PresenceLocks,
+    /// A request locks and reads the keys of a write, brings the rows of index entries, or checks that reads are current.
+    CombinedReads,
+    /// Nodes keep spare timestamps, and a catalog change waits for their leases.
+    EarlyStarts,
 }
 
 impl NodeRow {

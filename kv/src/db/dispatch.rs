@@ -54,6 +54,15 @@ impl Node {
                 self.router.check_coordinator()?;
                 Ok(CallAnswer::Now(self.store.oracle.next_block(count).await?))
             }
+            Call::NowWithLease { count } => {
+                self.router.check_coordinator()?;
+                Ok(
+                    match self.store.oracle.next_block_with_lease(count).await? {
+                        (now, true) => CallAnswer::Leased(now),
+                        (now, false) => CallAnswer::Now(now),
+                    },
+                )
+            }
             Call::CatalogTimestamp => {
                 self.router.check_coordinator()?;
                 let catalog_changed_at = self.store.oracle.next_for_catalog_change().await?;

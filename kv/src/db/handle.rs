@@ -174,8 +174,7 @@ impl Db {
     /// Whether this node knows of other nodes, which may lead ranges.
     #[inline]
     pub fn has_peers(&self) -> bool {
-        let router = &self.node.router;
-        router.view_cache.has_peers(router.id())
+        self.node.router.has_peers()
     }
 
     /// The underlying node.

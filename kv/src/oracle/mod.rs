@@ -20,10 +20,13 @@
 //!
 //! Invariant: every timestamp above a catalog change reports that commit or a later one.
 //!
+//! `lease` lets a node start a transaction without a request.
+//!
 //! *Cluster time* follows the wall clocks, but not their jumps (`clock`). The [`Timeline`] relates it to real time.
 //! The order of timestamps depends on neither.
 
 mod clock;
+mod lease;
 mod timeline;
 #[cfg(test)]
 mod timeline_tests;
@@ -31,13 +34,14 @@ mod window;
 
 pub use clock::{ClockChange, ClockReport, ClockStatus};
 pub(crate) use clock::{ClusterClock, WALL_MAX_MS};
+pub(crate) use lease::{GrantedLeases, LeaseState, SPARES, Spares};
 pub use pontoon_kv_api::clock::{UnknownTime, duration_text, skew_text};
 pub(crate) use timeline::{CATCH_UP_MAX_MS, medians, millis_of};
 pub use timeline::{SKEW_MAX_MS, Timeline};
 pub use window::{WINDOW_MS, Window};
 
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, Shared};
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
@@ -69,6 +73,17 @@ impl OracleReading {
     }
 }
 
+/// A reading that has been requested.
+pub type RequestedReading = Shared<BoxFuture<'static, Result<OracleReading, Error>>>;
+
+/// A timestamp that was issued before the call that has returned it, and that no other caller gets.
+pub struct SpareReading {
+    /// The timestamp.
+    pub spare: OracleReading,
+    /// A reading from after that call. `None` if a lease shows that the catalog is unchanged since the spare.
+    pub fresh: Option<RequestedReading>,
+}
+
 /// Where a node gets its timestamps from.
 pub trait TimestampSource: Send + Sync + 'static {
     /// A timestamp, if one is available without waiting or a remote request.
@@ -87,6 +102,11 @@ pub trait TimestampSource: Send + Sync + 'static {
     /// A commit timestamp for a catalog change: every later timestamp reports it, whether or not the commit
     /// takes effect.
     fn for_catalog_change(&self) -> BoxFuture<'_, Result<Timestamp, Error>>;
+
+    /// A spare that is not below `known_change`, if this node has one and would have to wait for a new timestamp.
+    fn try_spare(&self, _known_change: Timestamp) -> Option<SpareReading> {
+        None
+    }
 
     /// [`Self::try_reading`], returning only the timestamp.
     fn try_now(&self) -> Option<Timestamp> {

@@ -81,8 +81,11 @@ pub enum PrefetchLock {
     /// `FOR NO KEY UPDATE`: locked for a change that keeps the row's keys. Other transactions can still insert
     /// rows that reference the row.
     NoKeyUpdate,
-    /// `FOR KEY SHARE`: locked as the parent of a new row. Needs [`crate::Feature::PrefetchedParents`].
+    /// `FOR KEY SHARE`: locked as the parent of a new row. Needs [`crate::Feature::CombinedReads`].
     KeyShare,
+    /// Locked even if it has no value, as a key that is about to be written. An index entry is locked as well as its row.
+    /// Needs [`crate::Feature::CombinedReads`].
+    Key(LockStrength),
 }
 
 impl PrefetchLock {
@@ -92,6 +95,15 @@ impl PrefetchLock {
             Self::Update => Some(LockStrength::Update),
             Self::NoKeyUpdate => Some(LockStrength::NoKeyUpdate),
             Self::KeyShare => Some(LockStrength::KeyShare),
+            Self::Key(strength) => Some(strength),
+        }
+    }
+
+    /// The lock on the index entry through which the row is found.
+    fn of_entry(self) -> Self {
+        match self {
+            Self::Key(_) => self,
+            _ => Self::None,
         }
     }
 }
@@ -232,7 +244,7 @@ impl Replica {
     }
 
     /// Prefetches and locks rows for a remote transaction, stopping at the first with a lock conflict or whose
-    /// read fails. A missing row is not locked, since there is nothing to update.
+    /// read fails. Only [`PrefetchLock::Key`] locks a missing row.
     pub async fn prefetch(&self, request: &PrefetchRequest) -> Result<Vec<PrefetchedRow>, Refusal> {
         if self.leadership().is_none() {
             self.await_leadership().await?;
@@ -246,18 +258,14 @@ impl Replica {
         {
             let mut row = key.clone();
             if let Some(prefix) = row_key_prefix {
-                let Ok(entry) = self.get(key, request.at).await else {
-                    break;
-                };
-                found.push(PrefetchedRow {
-                    key: key.clone(),
-                    value: entry.clone(),
-                    locked: None,
-                });
-                let Some(entry) = entry else { continue };
-                row = [&prefix[..], &entry].concat().into();
+                let entry = self.prefetch_row(request, key.clone(), lock.of_entry());
+                let Some(entry) = entry.await? else { break };
+                let value = entry.value.clone();
+                found.push(entry);
+                let Some(value) = value else { continue };
+                row = [&prefix[..], &value].concat().into();
             }
-            let Some(read) = self.prefetch_row(request, row, lock.strength()).await? else {
+            let Some(read) = self.prefetch_row(request, row, *lock).await? else {
                 break;
             };
             bytes += read.key.len() + read.value.as_ref().map_or(0, Bytes::len);
@@ -269,14 +277,14 @@ impl Replica {
         Ok(found)
     }
 
-    /// Reads a row and locks it if it exists; `None` on a lock conflict or if the read fails.
+    /// Reads and locks a row; `None` on a lock conflict or if the read fails.
     async fn prefetch_row(
         &self,
         request: &PrefetchRequest,
         key: Bytes,
-        strength: Option<LockStrength>,
+        lock: PrefetchLock,
     ) -> Result<Option<PrefetchedRow>, Refusal> {
-        let (txn, mut is_new_lock) = (request.owner.txn, false);
+        let (txn, strength, mut is_new_lock) = (request.owner.txn, lock.strength(), false);
         if let Some(strength) = strength {
             let Some(table) = self.lock_table_for(&key) else {
                 return Ok(None);
@@ -290,7 +298,7 @@ impl Replica {
             return Ok(None);
         };
         let mut locked = None;
-        if is_new_lock && value.is_none() {
+        if is_new_lock && value.is_none() && !matches!(lock, PrefetchLock::Key(_)) {
             let table = self.lock_table_for(&key).ok_or(Refusal::NotServed)?;
             table.release(txn, [&key]);
         } else if strength.is_some() {

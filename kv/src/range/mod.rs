@@ -21,6 +21,7 @@
 //! * `admission`: admission control by free disk space.
 //! * `Capture`: a view by whose digest replicas compare a span. `first_piece`: chooses that span.
 //! * `closed`: follower reads at closed timestamps. `many`: multi-key reads.
+//! * `current`: checks that nothing has been committed since a read.
 //! * `push`: determines another transaction's `Status`. `ForeignIntent`: another transaction's intent.
 //! * `DecidedBy`: what makes a multi-range transaction committed: its record, or the presence of all its
 //!   intents (*async commit*). `Probe`: the result of checking one key for such an intent.
@@ -45,6 +46,7 @@ mod bulk;
 mod closed;
 mod command;
 mod contents;
+mod current;
 mod descriptor;
 mod evaluate;
 mod event_counter;
@@ -79,6 +81,7 @@ pub(crate) use contents::install::{
 };
 pub use contents::sample::SamplePage;
 pub(crate) use contents::snapshot::bounds as snapshot_bounds;
+pub(crate) use current::not_current;
 pub(crate) use descriptor::SYSTEM_RANGE;
 pub use descriptor::{Descriptor, Frozen};
 pub(crate) use evaluate::commit_reading;

@@ -325,7 +325,7 @@ impl Replica {
     }
 
     /// The checks of [`Self::prepare_read`] that follow its waits.
-    fn check_readable(
+    pub(super) fn check_readable(
         &self,
         span: &ReadSpan,
         own_txn: Timestamp,

@@ -13,11 +13,11 @@ use crate::range::{
     PrewriteRequest, Prewritten, Probe, Refusal, Replica, SamplePage, Status, StoredBytes,
 };
 use crate::requests::{
-    CloseTimestamp, CommitInRange, CommitReceipt, CommitWithReads, Decide, DecideMerge,
-    FinishPrewrites, Freeze, Get, GetMany, GetWriter, HeartbeatTxn, JointPrewrite, LastWritten,
-    ListBlockers, ListWriters, ListWritten, MeasureSpan, OtherRanges, ProbeKey, PushTxn,
-    RaiseMinCommit, ReadOrClose, ReleaseLocks, RemoveRecord, ResolveIntents, RowPage, SampleSpan,
-    ScanPage, ScanPages, SplitRange, Unfreeze, Validate,
+    CheckCurrent, CloseTimestamp, CombinedRead, CombinedReply, CommitInRange, CommitReceipt,
+    CommitWithReads, Decide, DecideMerge, FinishPrewrites, Freeze, Get, GetMany, GetWriter,
+    HeartbeatTxn, JointPrewrite, LastWritten, ListBlockers, ListWriters, ListWritten, MeasureSpan,
+    OtherRanges, ProbeKey, PushTxn, RaiseMinCommit, ReadOrClose, ReleaseLocks, RemoveRecord,
+    ResolveIntents, RowPage, SampleSpan, ScanPage, ScanPages, SplitRange, Unfreeze, Validate,
 };
 use crate::timestamp::Timestamp;
 
@@ -80,6 +80,8 @@ pub enum Request {
     ListWritten(ListWritten),
     CommitWithReads(CommitWithReads),
     JointPrewrite(JointPrewrite),
+    CombinedRead(CombinedRead),
+    CheckCurrent(CheckCurrent),
 }
 
 /// Any reply of a range.
@@ -115,6 +117,7 @@ pub enum Response {
     Loaded(bool),
     Written(WrittenPage),
     Receipt(CommitReceipt),
+    Combined(CombinedReply),
 }
 
 /// Pairs each variant of [`Request`] with the variant of [`Response`] that carries its reply.
@@ -181,6 +184,8 @@ replies! {
     ListWritten(ListWritten) -> Written,
     CommitWithReads(CommitWithReads) -> Receipt,
     JointPrewrite(JointPrewrite) -> Receipt,
+    CombinedRead(CombinedRead) -> Combined,
+    CheckCurrent(CheckCurrent) -> Done,
 }
 
 impl Request {
@@ -197,6 +202,7 @@ impl Request {
             Self::Get(_) | Self::GetMany(_) | Self::ScanPage(_) | Self::ScanPages(_) => 1,
             Self::ReadOrClose(_) | Self::Commit(_) | Self::Prewrite(_) => 1,
             Self::CommitWithReads(_) | Self::JointPrewrite(_) => 1,
+            Self::CombinedRead(_) | Self::CheckCurrent(_) => 1,
             Self::Prefetch(request) => request.rows.len() as u64,
             _ => 0,
         }

@@ -5,6 +5,7 @@
 //!
 //! * `Leader`: the replica that evaluates a request, with its source of timestamps.
 //! * `Validate`: checks that a read set is unchanged.
+//! * `CheckCurrent`: does so without a timestamp. `CombinedRead`: a read with that check, or with the rows of its index entries.
 //! * `CommitWithReads`, `JointPrewrite`: commits that validate reads in other ranges under their latches.
 //! * `Decide`: commits a multi-range transaction by writing its record.
 //! * `PushTxn`: queries a transaction's status, and may roll the transaction back.
@@ -18,6 +19,7 @@
 //! * `ListWriters`: the locks of open writers under a prefix, for exclusion constraints.
 //! * `LastWritten`: the last commit timestamp of each key. `MeasureSpan`: estimates a span's storage size.
 
+mod combined;
 mod commit;
 mod latched;
 mod lock;
@@ -25,6 +27,8 @@ mod message;
 mod read;
 mod split_merge;
 
+pub(crate) use combined::ReadExtras;
+pub use combined::{CheckCurrent, CombinedRead, CombinedReply};
 pub use commit::{
     CommitInRange, Decide, FinishPrewrites, HeartbeatTxn, ProbeKey, PushTxn, RaiseMinCommit,
     RemoveRecord, ResolveIntents,

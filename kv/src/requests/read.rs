@@ -4,7 +4,7 @@ use bytes::Bytes;
 use pontoon_raft::LogPosition;
 use serde::{Deserialize, Serialize};
 
-use crate::keys::Span;
+use crate::keys::{Span, after};
 use crate::mvcc::{WrittenBounds, WrittenPage};
 use crate::range::{ReadEntry, Refusal, SamplePage, StoredBytes};
 use crate::requests::{Evaluate, Leader, Response};
@@ -71,6 +71,18 @@ pub struct RowPage {
     pub(crate) saw_newer_version: bool,
     /// More rows may follow.
     pub(crate) more: bool,
+}
+
+impl RowPage {
+    /// The part of the scanned `span` that this page covers.
+    pub(crate) fn covered(&self, mut span: Span, reverse: bool) -> Span {
+        match self.rows.last() {
+            Some((last, _)) if self.more && reverse => span.start = last.clone(),
+            Some((last, _)) if self.more => span.end = after(last),
+            _ => {}
+        }
+        span
+    }
 }
 
 /// Reads the first rows of a span that the range holds; in reverse, the last ones.
@@ -232,7 +244,16 @@ pub(crate) enum FollowerRead {
 }
 
 impl FollowerRead {
-    fn first_key(&self) -> Option<&Bytes> {
+    pub(super) async fn serve(self, leader: Leader<'_>) -> Result<Response, Refusal> {
+        Ok(match self {
+            Self::Get(read) => Response::Value(read.evaluate(leader).await?),
+            Self::GetMany(read) => Response::Values(read.evaluate(leader).await?),
+            Self::ScanPage(read) => Response::Rows(read.evaluate(leader).await?),
+            Self::ScanPages(read) => Response::Pages(read.evaluate(leader).await?),
+        })
+    }
+
+    pub(crate) fn first_key(&self) -> Option<&Bytes> {
         match self {
             Self::Get(read) => Some(&read.key),
             Self::GetMany(read) => read.keys.first(),
@@ -262,12 +283,7 @@ impl Evaluate for ReadOrClose {
             leader.replica.state().load.note(key);
             return Ok(None);
         }
-        Ok(Some(Box::new(match self.read {
-            FollowerRead::Get(read) => Response::Value(read.evaluate(leader).await?),
-            FollowerRead::GetMany(read) => Response::Values(read.evaluate(leader).await?),
-            FollowerRead::ScanPage(read) => Response::Rows(read.evaluate(leader).await?),
-            FollowerRead::ScanPages(read) => Response::Pages(read.evaluate(leader).await?),
-        })))
+        Ok(Some(Box::new(self.read.serve(leader).await?)))
     }
 }
 

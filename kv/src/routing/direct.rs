@@ -8,11 +8,11 @@ use futures::future::{BoxFuture, Either};
 
 use crate::Feature;
 use crate::error::Error;
-use crate::keys::Span;
+use crate::keys::{Key, Span, Value};
 use crate::range::{CommitRequest, ReadEntry, Refusal, Replica, StoredBytes, into_error};
 use crate::requests::{
-    CloseTimestamp, CommitInRange, FollowerRead, Get, GetMany, LastWritten, MeasureSpan,
-    RangeRequest, ReadOrClose, ScanPage, Validate,
+    CloseTimestamp, CombinedRead, CommitInRange, FollowerRead, Get, GetMany, LastWritten,
+    MeasureSpan, RangeRequest, ReadExtras, ReadOrClose, Response, ScanPage, Validate,
 };
 use crate::routing::dispatch::is_permanent;
 use crate::routing::{Deadline, Route, Router, ScannedRows, unexpected_response};
@@ -28,6 +28,18 @@ pub(crate) struct Committed {
     /// `CommitInRange`, but not when the local replica is called directly.
     pub(crate) unlocked: bool,
 }
+
+/// A transaction that reads at a timestamp, and may want more of a remote leader than the result.
+pub(crate) trait Reader: Sync {
+    /// What it wants with a read that begins at `key`.
+    fn extras_for(&self, key: &[u8], at: Timestamp) -> Option<ReadExtras>;
+
+    /// Takes the rows of the index entries, and the reads that were found to be current.
+    fn receive(&self, at: Timestamp, rows: Vec<(Key, Option<Value>)>, current: Vec<ReadEntry>);
+}
+
+/// The timestamp of a read, and its transaction if that takes [`ReadExtras`].
+pub(crate) type ReadAt<'a> = (Timestamp, Option<&'a dyn Reader>);
 
 impl Router {
     /// Prepares a follower read at `at` on the local replica, if any, by requesting a closed timestamp from
@@ -51,13 +63,21 @@ impl Router {
 
     /// Sends a read at `at` to the leader. `None` if the leader instead closes `at` for the local follower, which is
     /// tried only if `at` is not closed there yet.
-    pub(crate) async fn read_or_close<R: RangeRequest>(
+    pub(crate) async fn read_or_close<R: RangeRequest + Clone>(
         &self,
         route: &Route,
         (request, wrap): (R, fn(R) -> FollowerRead),
-        at: Timestamp,
+        (at, reader): ReadAt<'_>,
         deadline: &Deadline,
     ) -> Result<Option<R::Reply>, Refusal> {
+        let read = wrap(request.clone());
+        if let Some(reader) = reader
+            && let Some(extras) = read.first_key().and_then(|key| reader.extras_for(key, at))
+        {
+            let combined = self.read_combined(route, (read, extras), (at, reader), deadline);
+            let reply = R::reply(combined.boxed().await?);
+            return reply.map(Some).ok_or_else(unexpected_response);
+        }
         let may_close = !route.is_closed(at)
             && self
                 .view_cache
@@ -69,15 +89,7 @@ impl Router {
         let state = follower.state();
         let (generation, applied) = (state.descriptor().generation, state.applied_index());
         match self
-            .send(
-                route,
-                ReadOrClose {
-                    read: wrap(request),
-                    at,
-                    applied,
-                },
-                deadline,
-            )
+            .send(route, ReadOrClose { read, at, applied }, deadline)
             .await?
         {
             Some(response) => R::reply(*response)
@@ -90,18 +102,43 @@ impl Router {
         }
     }
 
+    async fn read_combined(
+        &self,
+        route: &Route,
+        (read, extras): (FollowerRead, ReadExtras),
+        (at, reader): (Timestamp, &dyn Reader),
+        deadline: &Deadline,
+    ) -> Result<Response, Refusal> {
+        let follower = route.local_replica().map(|follower| {
+            let state = follower.state();
+            (state, state.descriptor().generation, state.applied_index())
+        });
+        let request = CombinedRead {
+            read,
+            extras,
+            at,
+            applied: follower.map(|(_, _, applied)| applied),
+        };
+        let reply = self.send(route, request, deadline).await?;
+        if let Some((state, generation, applied)) = follower.filter(|_| reply.is_closed) {
+            state.advance_closed_timestamp(at, applied, generation);
+        }
+        reader.receive(at, reply.rows, reply.current);
+        Ok(*reply.response)
+    }
+
     /// Reads from the local follower if `at` is closed there, or becomes so; otherwise from the leader.
-    async fn read_as_follower<R: RangeRequest, T>(
+    async fn read_as_follower<R: RangeRequest + Clone, T>(
         &self,
         route: &Route,
         (request, wrap): (impl Fn() -> R, fn(R) -> FollowerRead),
-        at: Timestamp,
+        (at, reader): ReadAt<'_>,
         deadline: &Deadline,
         local: impl Fn(&Replica) -> Option<Result<T, Error>>,
     ) -> Result<Either<T, R::Reply>, Refusal> {
         if !route.is_closed(at)
             && let Some(reply) = self
-                .read_or_close(route, (request(), wrap), at, deadline)
+                .read_or_close(route, (request(), wrap), (at, reader), deadline)
                 .await?
         {
             return Ok(Either::Right(reply));
@@ -120,7 +157,7 @@ impl Router {
         &self,
         route: &Route,
         key: &[u8],
-        at: Timestamp,
+        (at, reader): ReadAt<'_>,
         deadline: &Deadline,
     ) -> Result<Option<Bytes>, Refusal> {
         if let Some(replica) = self.local_leader(route, deadline).await? {
@@ -131,7 +168,13 @@ impl Router {
             at,
         };
         let local = |follower: &Replica| follower.get_closed(key, at);
-        let read = self.read_as_follower(route, (request, FollowerRead::Get), at, deadline, local);
+        let read = self.read_as_follower(
+            route,
+            (request, FollowerRead::Get),
+            (at, reader),
+            deadline,
+            local,
+        );
         Ok(read.await?.into_inner())
     }
 
@@ -140,7 +183,7 @@ impl Router {
         &self,
         route: &Route,
         keys: Vec<Bytes>,
-        at: Timestamp,
+        (at, reader): ReadAt<'_>,
         deadline: &Deadline,
     ) -> Result<Vec<Option<Bytes>>, Refusal> {
         let bytes_max = PAGE_BYTES;
@@ -159,8 +202,13 @@ impl Router {
                 .peekable();
             values.peek().is_some().then(|| values.collect())
         };
-        let read =
-            self.read_as_follower(route, (request, FollowerRead::GetMany), at, deadline, local);
+        let read = self.read_as_follower(
+            route,
+            (request, FollowerRead::GetMany),
+            (at, reader),
+            deadline,
+            local,
+        );
         Ok(read.await?.into_inner())
     }
 
@@ -170,7 +218,7 @@ impl Router {
         &self,
         route: &Route,
         request: ScanPage,
-        is_provisional: bool,
+        (reader, is_provisional): (&dyn Reader, bool),
         deadline: &Deadline,
     ) -> Result<(ScannedRows, Span), Refusal> {
         let ScanPage {
@@ -184,7 +232,7 @@ impl Router {
         let read = self.read_as_follower(
             route,
             (|| request.clone(), FollowerRead::ScanPage),
-            at,
+            (at, Some(reader)),
             deadline,
             local,
         );

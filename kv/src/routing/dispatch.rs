@@ -45,7 +45,10 @@ fn note_response(remote: &RemoteRange, recipient: NodeId, answer: &Result<CallAn
     match answer {
         Ok(_)
         | Err(PeerError::Refused(
-            Refusal::Intent(_) | Refusal::CatalogChange | Refusal::NeedsTwoPhases,
+            Refusal::Intent(_)
+            | Refusal::CatalogChange
+            | Refusal::NeedsTwoPhases
+            | Refusal::Error(Error::Conflict { .. } | Error::LockNotAvailable),
         )) => {
             remote.answered(recipient);
         }

@@ -138,17 +138,21 @@ impl RangeCache {
     pub(crate) fn learn(&self, location: RangeLocation) {
         let mut by_start = self.by_start.write();
         let span = &location.descriptor.span;
-        let overlapping = |cached: &Arc<RemoteRange>| {
-            cached.location.descriptor.span.intersection(span).is_some()
+        // Cached spans do not overlap each other, so their ends ascend with their starts.
+        let before_end = by_start.range::<Bytes, _>(..&span.end).rev();
+        let overlapping = before_end
+            .map(|(_, cached)| Arc::clone(cached))
+            .take_while(|cached| cached.location.descriptor.span.end > span.start);
+        let overlapping = Vec::from_iter(overlapping);
+        let is_newer = |cached: &Arc<RemoteRange>| {
+            cached.location == location || cached.location.is_newer_than(&location)
         };
-        let newer = |cached: &&Arc<RemoteRange>| {
-            overlapping(cached)
-                && (cached.location == location || cached.location.is_newer_than(&location))
-        };
-        if by_start.values().find(newer).is_some() {
+        if overlapping.iter().any(is_newer) {
             return;
         }
-        by_start.retain(|_, cached| !overlapping(cached));
+        for cached in overlapping {
+            by_start.remove(&cached.location.descriptor.span.start);
+        }
         by_start.insert(span.start.clone(), Arc::new(RemoteRange::new(location)));
     }
 

@@ -68,6 +68,11 @@ impl Router {
         self.row.lock().roles
     }
 
+    /// Whether the cluster has other nodes.
+    pub(crate) fn has_peers(&self) -> bool {
+        self.view_cache.has_peers(self.id())
+    }
+
     /// The cluster as this node knows it.
     pub fn view(&self) -> View {
         self.view_cache.view()

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use crate::error::Error;
-use crate::keys::{Span, after};
+use crate::keys::Span;
 use crate::mvcc::VersionScan;
 use crate::requests::RowPage;
 
@@ -23,25 +23,13 @@ pub(crate) enum ScannedRows {
 
 impl ScannedRows {
     /// The rows of the first page of `span`, and the part of `span` that they cover.
-    pub(crate) fn of_page(page: RowPage, mut span: Span, reverse: bool) -> (Self, Span) {
-        let RowPage {
-            rows,
-            saw_newer_version,
-            more,
-        } = page;
-        match rows.last() {
-            Some((last, _)) if more && reverse => span.start = last.clone(),
-            Some((last, _)) if more => span.end = after(last),
-            _ => {}
-        }
-        let rows = rows.into_iter();
-        (
-            Self::Page {
-                rows,
-                saw_newer_version,
-            },
-            span,
-        )
+    pub(crate) fn of_page(page: RowPage, span: Span, reverse: bool) -> (Self, Span) {
+        let span = page.covered(span, reverse);
+        let rows = Self::Page {
+            rows: page.rows.into_iter(),
+            saw_newer_version: page.saw_newer_version,
+        };
+        (rows, span)
     }
 
     /// Whether a key scanned so far has a version above the read timestamp.

@@ -1,5 +1,4 @@
 //! [`OracleService`]: the timestamp oracle, which runs on the *coordinator*, the node that leads range 1.
-//! [`ClusterTimestamps`]: its client on any node, which batches and retries requests.
 //!
 //! The oracle issues timestamps from a *window*: an interval whose upper bound is replicated first, so that
 //! the next leader can start above it. A *reading* is a timestamp together with that of the last catalog
@@ -13,15 +12,15 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use pontoon_raft::{Clock, NodeId};
-use tokio::sync::{Mutex, Notify, oneshot};
+use tokio::sync::{Mutex, Notify};
 
-use crate::cluster::{
-    Call, CallAnswer, CoordinatorHint, Feature, PeerError, Peers, Recipient, ViewCache,
-};
+use crate::cluster::{Feature, ViewCache};
 use crate::error::Error;
 use crate::fault::{Fault, Planted};
-use crate::oracle::{ClockStatus, ClusterClock, OracleReading, TimestampSource, Window, millis_of};
-use crate::range::{Body, Refusal, Replica, into_error};
+use crate::oracle::{
+    ClockStatus, ClusterClock, GrantedLeases, OracleReading, TimestampSource, Window, millis_of,
+};
+use crate::range::{Body, Replica, into_error};
 use crate::shell::Runtime;
 use crate::timestamp::Timestamp;
 
@@ -42,6 +41,7 @@ pub struct OracleService {
     /// The replica of range 1 on this node, if there is one.
     replica: RwLock<Option<Arc<Replica>>>,
     window: Window,
+    leases: GrantedLeases,
     pub(crate) clock: Arc<ClusterClock>,
     /// Has the cluster version; `None` if the nodes never compare their clocks.
     view_cache: Option<Arc<ViewCache>>,
@@ -68,6 +68,7 @@ impl OracleService {
         Arc::new(Self {
             replica: RwLock::new(replica),
             window: Window::default(),
+            leases: GrantedLeases::default(),
             clock: Arc::new(ClusterClock::new(clock)),
             view_cache,
             first_bound_origin_ms: OnceLock::new(),
@@ -143,14 +144,14 @@ impl OracleService {
     }
 
     /// Whether this node leads range 1.
-    fn leads(&self) -> bool {
+    pub(super) fn leads(&self) -> bool {
         let replica = self.replica.read();
         let leadership = replica.as_ref().and_then(|replica| replica.leadership());
         leadership.is_some()
     }
 
     /// The leader hint of the local replica of range 1.
-    fn led_by(&self) -> Option<NodeId> {
+    pub(super) fn led_by(&self) -> Option<NodeId> {
         let replica = self.replica.read().clone()?;
         replica
             .group()
@@ -158,7 +159,7 @@ impl OracleService {
             .map(|peer| peer.node_store.node)
     }
 
-    fn take(&self) -> Option<OracleReading> {
+    pub(super) fn take(&self) -> Option<OracleReading> {
         self.take_block(1)
     }
 
@@ -188,6 +189,23 @@ impl OracleService {
         self.take_or_refill(|| self.take_block(count)).await
     }
 
+    /// [`Self::next_block`], and whether the caller has a lease on the catalog.
+    pub(crate) async fn next_block_with_lease(
+        &self,
+        count: u32,
+    ) -> Result<(OracleReading, bool), Error> {
+        let is_leased = self.leases.grant(self.runtime.monotonic());
+        Ok((self.next_block(count).await?, is_leased))
+    }
+
+    /// The time for which a catalog change has to wait.
+    fn lease_wait(&self) -> Duration {
+        match self.planted.has(Fault::IgnoresLeases) {
+            true => Duration::ZERO,
+            false => self.leases.remaining(self.runtime.monotonic()),
+        }
+    }
+
     /// Allocates a commit timestamp for a catalog change, and announces it with every later timestamp.
     ///
     /// Invariant: it is replicated in the term that issues it before any commit uses it, so that
@@ -196,14 +214,24 @@ impl OracleService {
         if self.planted.has(Fault::UnreportedCatalogChange) {
             return Ok(self.next_block(1).await?.at);
         }
-        let for_catalog_change = |window: &Window, term, wall_ms| {
-            let at = window.for_catalog_change(term, wall_ms)?;
-            Some((term, at))
+        let _pause = self.leases.pause();
+        // The window opens after the leases of earlier terms are accounted for.
+        let for_catalog_change = |window: &Window, term, wall_ms| match window
+            .is_open_in(term)
+            .then(|| self.lease_wait())?
+        {
+            Duration::ZERO => Some(Ok((term, window.for_catalog_change(term, wall_ms)?))),
+            wait => Some(Err(wait)),
         };
         for _ in 0..ATTEMPTS_MAX {
-            let (term, at) = self
-                .take_or_refill(|| self.try_take(for_catalog_change))
-                .await?;
+            let taken = self.take_or_refill(|| self.try_take(for_catalog_change));
+            let (term, at) = match taken.await? {
+                Ok(taken) => taken,
+                Err(wait) => {
+                    self.runtime.sleep(wait).await;
+                    continue;
+                }
+            };
             if self.planted.has(Fault::UnreplicatedCatalogChange)
                 && self
                     .replica()?
@@ -264,6 +292,9 @@ impl OracleService {
             .await
             .map_err(into_error)?;
         if leadership.term == term {
+            if self.view_cache.is_some() && !self.window.is_open_in(term) {
+                self.leases.inherit(self.runtime.monotonic());
+            }
             self.window
                 .open(term, previous_bound, catalog_changed_at, bound);
         }
@@ -302,235 +333,5 @@ impl TimestampSource for OracleService {
 
     fn for_catalog_change(&self) -> BoxFuture<'_, Result<Timestamp, Error>> {
         self.next_for_catalog_change().boxed()
-    }
-}
-
-/// The retry delay when no coordinator is found.
-const RETRY_DELAY: Duration = Duration::from_millis(20);
-/// The maximum number of callers batched into one request.
-const BATCH_MAX: usize = 4_096;
-/// How long one node may take to answer.
-const RPC_TIMEOUT: Duration = Duration::from_millis(1_000);
-
-/// Timestamps from whichever node leads range 1.
-pub(crate) struct ClusterTimestamps {
-    inner: Arc<OracleClient>,
-}
-
-struct OracleClient {
-    local: Arc<OracleService>,
-    peers: Arc<dyn Peers>,
-    view_cache: Arc<ViewCache>,
-    coordinator_hint: Arc<CoordinatorHint>,
-    me: NodeId,
-    runtime: Runtime,
-    time_limit: Duration,
-    queue: parking_lot::Mutex<Queue>,
-}
-
-/// Callers that wait for a timestamp from a remote oracle.
-#[derive(Default)]
-struct Queue {
-    waiting: Vec<oneshot::Sender<Result<OracleReading, Error>>>,
-    /// A task is serving the queue.
-    is_served: bool,
-}
-
-impl ClusterTimestamps {
-    pub(crate) fn new(
-        local: Arc<OracleService>,
-        peers: Arc<dyn Peers>,
-        (view_cache, coordinator_hint): (Arc<ViewCache>, Arc<CoordinatorHint>),
-        me: NodeId,
-        runtime: Runtime,
-        time_limit: Duration,
-    ) -> Self {
-        let inner = OracleClient {
-            local,
-            peers,
-            view_cache,
-            coordinator_hint,
-            me,
-            runtime,
-            time_limit,
-            queue: parking_lot::Mutex::default(),
-        };
-        Self {
-            inner: Arc::new(inner),
-        }
-    }
-}
-
-impl TimestampSource for ClusterTimestamps {
-    fn try_reading(&self) -> Option<OracleReading> {
-        self.inner.local.take()
-    }
-
-    fn try_block(&self, count: u32) -> Option<Timestamp> {
-        self.inner.local.try_block(count)
-    }
-
-    fn block(&self, count: u32) -> BoxFuture<'_, Result<Timestamp, Error>> {
-        let response = self.inner.ask(OracleRequest::Block(count));
-        response.map(|answer| Ok(answer?.at)).boxed()
-    }
-
-    fn for_catalog_change(&self) -> BoxFuture<'_, Result<Timestamp, Error>> {
-        // Too rare to need batching.
-        let response = self.inner.ask(OracleRequest::CatalogChange);
-        response.map(|answer| Ok(answer?.at)).boxed()
-    }
-
-    fn reading(&self) -> BoxFuture<'_, Result<OracleReading, Error>> {
-        async move {
-            if let Some(now) = self.inner.local.take() {
-                return Ok(now);
-            }
-            let (sender, receiver) = oneshot::channel();
-            let first = {
-                let mut queue = self.inner.queue.lock();
-                queue.waiting.push(sender);
-                !std::mem::replace(&mut queue.is_served, true)
-            };
-            if first {
-                // A separate task, so that cancelling this caller does not affect the other waiters.
-                let client = Arc::clone(&self.inner);
-                self.inner.runtime.spawn(client.serve_all());
-            }
-            receiver
-                .await
-                .unwrap_or_else(|_| Err(no_coordinator("the node is shutting down")))
-        }
-        .boxed()
-    }
-}
-
-/// A request to the oracle.
-#[derive(Clone, Copy)]
-enum OracleRequest {
-    /// This many consecutive timestamps.
-    Block(u32),
-    /// The commit timestamp of a catalog change, which later readings report.
-    CatalogChange,
-}
-
-fn no_coordinator(reason: &str) -> Error {
-    Error::Unavailable {
-        message: format!("no node issues timestamps: {reason}"),
-    }
-}
-
-impl OracleClient {
-    /// Serves the queue until it is empty, one request at a time. A request serves only callers
-    /// that arrived before it was sent, so each gets a timestamp above all issued before its call.
-    async fn serve_all(self: Arc<Self>) {
-        loop {
-            let waiting = {
-                let mut queue = self.queue.lock();
-                if queue.waiting.is_empty() {
-                    queue.is_served = false;
-                    return;
-                }
-                let batch_len = queue.waiting.len().min(BATCH_MAX);
-                let later = queue.waiting.split_off(batch_len);
-                std::mem::replace(&mut queue.waiting, later)
-            };
-            let count = u32::try_from(waiting.len()).unwrap_or(1);
-            let answer = self.ask(OracleRequest::Block(count)).await;
-            for (n, waiter) in (0..).zip(waiting) {
-                // Each caller gets a distinct timestamp, because it is also the transaction id.
-                let own = answer.clone().map(
-                    |OracleReading {
-                         at,
-                         catalog_changed_at,
-                     }| OracleReading {
-                        at: Timestamp(at.0 + n),
-                        catalog_changed_at,
-                    },
-                );
-                // The caller may have been cancelled.
-                let _ = waiter.send(own);
-            }
-        }
-    }
-
-    /// Requests timestamps from the leader of range 1, with retries, and returns the first.
-    async fn ask(&self, wanted: OracleRequest) -> Result<OracleReading, Error> {
-        let until = self.runtime.monotonic() + self.time_limit;
-        loop {
-            let here = Recipient::Node(self.me);
-            let recipient = match self.local.leads() {
-                true => Some(here.clone()),
-                false => self
-                    .coordinator_hint
-                    .next(self.local.led_by(), &self.view_cache, None),
-            };
-            // Without another candidate, this node may be about to become the leader.
-            let answer = match recipient.unwrap_or(here.clone()) {
-                recipient if recipient == here => self.request_local(wanted).await,
-                recipient => self.request_remote(recipient, wanted).await,
-            };
-            let reason = match answer {
-                Ok(now) => return Ok(now),
-                Err(reason) => reason,
-            };
-            if self.runtime.monotonic() >= until {
-                return Err(no_coordinator(&reason));
-            }
-            self.runtime.sleep(RETRY_DELAY).await;
-        }
-    }
-
-    async fn request_local(&self, wanted: OracleRequest) -> Result<OracleReading, String> {
-        let taken = async {
-            match wanted {
-                OracleRequest::Block(count) => self.local.next_block(count).await,
-                OracleRequest::CatalogChange => self
-                    .local
-                    .next_for_catalog_change()
-                    .await
-                    .map(OracleReading::with_unknown_catalog),
-            }
-        };
-        let reason = match self.runtime.timeout(RPC_TIMEOUT, taken).await {
-            Some(Ok(now)) => {
-                self.coordinator_hint.found(self.me);
-                return Ok(now);
-            }
-            Some(Err(error)) => error.to_string(),
-            None => "range 1 has no leader".to_owned(),
-        };
-        self.coordinator_hint.failed(&Recipient::Node(self.me));
-        Err(reason)
-    }
-
-    async fn request_remote(
-        &self,
-        recipient: Recipient,
-        wanted: OracleRequest,
-    ) -> Result<OracleReading, String> {
-        let call = match wanted {
-            OracleRequest::Block(count) => Call::Now { count },
-            OracleRequest::CatalogChange => Call::CatalogTimestamp,
-        };
-        let response = self.peers.call(recipient.clone(), call);
-        let reason = match self.runtime.timeout(RPC_TIMEOUT, response).await {
-            Some(Ok(CallAnswer::Now(now))) => {
-                if let Recipient::Node(node) = recipient {
-                    self.coordinator_hint.found(node);
-                }
-                return Ok(now);
-            }
-            Some(Err(PeerError::Refused(Refusal::NotLeader(peer)))) => {
-                let leader_node = peer.map(|peer| peer.node_store.node);
-                self.coordinator_hint.redirected(&recipient, leader_node);
-                return Err(format!("{recipient} is not the coordinator"));
-            }
-            Some(Ok(_)) => format!("{recipient} sent an unexpected response"),
-            Some(Err(error)) => format!("{recipient}: {error}"),
-            None => format!("{recipient} does not answer"),
-        };
-        self.coordinator_hint.failed(&recipient);
-        Err(reason)
     }
 }

@@ -2,11 +2,12 @@
 //!
 //! Invariant: every part of every read is checked in the range that holds it.
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, join_all, try_join_all};
 
 use crate::error::Error;
 use crate::keys::Span;
 use crate::range::{ReadEntry, Refusal, into_error};
+use crate::requests::CheckCurrent;
 use crate::routing::{Deadline, PushPolicy, Route, Router};
 use crate::timestamp::Timestamp;
 
@@ -86,6 +87,36 @@ impl Router {
             deadline.reset();
         }
         Ok(())
+    }
+
+    /// Whether the reads are certain to be [current](crate::requests::CheckCurrent). It waits for no commit and no range
+    /// that moves.
+    pub(crate) fn are_current(
+        &self,
+        mut left: Vec<ReadEntry>,
+    ) -> BoxFuture<'_, Result<bool, Error>> {
+        Box::pin(async move {
+            let deadline = &self.deadline();
+            let check = |(route, reads): (Route, Vec<ReadEntry>)| async move {
+                match self.local_leader(&route, deadline).await? {
+                    Some(replica) => replica.check_current(&reads, &*self.timestamps).await,
+                    None => self.send(&route, CheckCurrent(reads), deadline).await,
+                }
+            };
+            while !left.is_empty() {
+                let Ok(parts) = self.take_parts(&mut left) else {
+                    return Ok(false);
+                };
+                match try_join_all(parts.into_iter().map(check)).await {
+                    Ok(_) => {}
+                    Err(Refusal::Error(error)) if !matches!(error, Error::Conflict { .. }) => {
+                        return Err(error);
+                    }
+                    Err(_) => return Ok(false),
+                }
+            }
+            Ok(true)
+        })
     }
 
     /// Takes the reads of some ranges out of `left`: of at least one, or fails.

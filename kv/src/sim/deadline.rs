@@ -35,7 +35,9 @@ fn retries_after_a_range_move_and_a_quorum_loss_share_one_deadline() {
                 return Err(Refusal::NotServed);
             }
             cluster.isolate(node);
-            router.get(&router.route(&key)?, &key, at, deadline).await
+            router
+                .get(&router.route(&key)?, &key, (at, None), deadline)
+                .await
         };
         let read = router.retry_past_intents(at, deadline, read).await;
         assert!(matches!(read, Err(Error::Unavailable { .. })), "{read:?}");

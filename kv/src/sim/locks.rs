@@ -463,3 +463,36 @@ fn a_cancelled_refresh_keeps_the_read_set() {
         }
     });
 }
+
+#[test]
+fn a_prefetch_in_several_ranges_keeps_no_lock_after_a_busy_row() {
+    without_faults(1, |cluster| async move {
+        let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
+        let (first, second) = keys_in_two_ranges();
+        let (leader, other) = leader_and_other(&dbs, &second).await;
+        let is_free = async |key: &Key| {
+            lock(&begin(leader, 3).await, key, LockWait::NoWait)
+                .await
+                .is_ok()
+        };
+        let rows = [&first, &second].map(|key| PrefetchRow {
+            key: key.clone(),
+            row_key_prefix: None,
+            lock: crate::PrefetchLock::Key(LockStrength::Update),
+        });
+        let (holder, txn) = (begin(leader, 1).await, begin(other, 2).await);
+        lock(&holder, &first, LockWait::NoWait).await.unwrap();
+        txn.prefetch_all(rows.to_vec()).unwrap().await;
+        assert!(is_free(&second).await);
+
+        holder.rollback_and_wait().await;
+        let savepoint = txn.savepoint();
+        txn.prefetch_all(rows.to_vec()).unwrap().await;
+        assert!(!is_free(&first).await && !is_free(&second).await);
+        assert!(txn.prefetch_all(rows.to_vec()).is_none());
+        txn.rollback_to(savepoint).unwrap();
+        txn.release_undone_locks().await;
+        assert!(is_free(&second).await);
+        assert!(txn.prefetch_all(rows.to_vec()).is_some());
+    });
+}

@@ -44,6 +44,8 @@ pub struct TxnOptions {
     /// The transaction only takes locks. It does not hold back garbage collection, so it may stay open
     /// indefinitely.
     pub locks_only: bool,
+    /// The transaction may begin at a spare timestamp. The caller then uses [`super::Txn::confirm_start`].
+    pub may_start_early: bool,
 }
 
 /// How a span is read.

@@ -61,7 +61,8 @@ impl<T> CatalogCacheEntry<T> {
 
     /// Caches a value read at the transaction's read timestamp, unless a newer one is cached.
     pub fn note(&self, txn: &Txn, value: Arc<T>) {
-        if let Some(reading) = txn.catalog_reading() {
+        // An early start only presumes that the catalog is unchanged up to its read timestamp.
+        if let Some(reading) = txn.catalog_reading().filter(|_| !txn.is_early()) {
             self.note_at(reading, value);
         }
     }

@@ -3,6 +3,7 @@
 //! So does one that session locks fence: its gateway has to check them after it takes the commit timestamp.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -185,6 +186,11 @@ impl Txn {
                     .await?
             }
         };
+        if router.has_peers() {
+            txn_context
+                .last_commit
+                .fetch_max(timestamp.0, Ordering::Relaxed);
+        }
         Ok(CommitInfo { timestamp })
     }
 

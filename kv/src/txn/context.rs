@@ -33,6 +33,8 @@ pub struct TxnContext {
     pub(crate) router: Arc<Router>,
     /// See [`Self::last_catalog_change`].
     catalog_changed_at: AtomicU64,
+    /// The newest timestamp of a commit through this node; not kept on a single one.
+    pub(super) last_commit: AtomicU64,
     /// The open transactions that hold back garbage collection.
     pub(crate) active: ActiveTxns,
     /// Lock owners that do not hold back garbage collection: lock-only transactions, and the first attempts
@@ -69,6 +71,7 @@ impl TxnContext {
             runtime: router.runtime.clone(),
             router: Arc::clone(router),
             catalog_changed_at: AtomicU64::new(0),
+            last_commit: AtomicU64::new(0),
             active: ActiveTxns::default(),
             lock_only_txns: ActiveTxns::default(),
             waits: Waits::default(),

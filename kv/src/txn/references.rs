@@ -40,8 +40,6 @@ use crate::txn::writing::private::private_index;
 const MARKER_KEY_BYTES: usize = 64;
 /// Parents that a transaction remembers as locked. Others are looked up again.
 const REFERENCED_MAX: usize = 32_768;
-/// Parents that one prefetch reads and locks.
-const PREFETCHED_MAX: usize = 64;
 
 /// The key prefixes of one foreign key relationship.
 #[derive(Clone, Debug)]
@@ -53,6 +51,17 @@ pub struct ForeignKeyMarkerPrefixes {
     /// Prefix of the markers of new children; `None` if an index on the foreign key keeps the children of
     /// each parent in one span, which is validated instead.
     pub additions: Option<Key>,
+}
+
+impl ForeignKeyMarkerPrefixes {
+    /// What a prefetch requests for the parent with this key.
+    pub fn parent_row(&self, key: Key) -> PrefetchRow {
+        PrefetchRow {
+            key,
+            row_key_prefix: self.row_prefix.clone(),
+            lock: PrefetchLock::KeyShare,
+        }
+    }
 }
 
 /// The parents that [`Txn::reference_parents`] finds.
@@ -194,21 +203,19 @@ impl Txn {
         Ok(ParentLookup::Missing(missing))
     }
 
-    /// Reads and locks remote parents in one request.
+    /// Reads and locks remote parents in one round of requests.
     fn prefetch_parents(
         &self,
         relationship: &ForeignKeyMarkerPrefixes,
         parents: &[Key],
     ) -> Option<BoxFuture<'_, ()>> {
-        // The batches of a bulk write share their requests anyway.
-        if parents.len() > PREFETCHED_MAX || !self.supports(Feature::PrefetchedParents) {
-            return None;
-        }
-        self.prefetch(parents.iter().map(|key| PrefetchRow {
-            key: key.clone(),
-            row_key_prefix: relationship.row_prefix.clone(),
-            lock: PrefetchLock::KeyShare,
-        }))
+        let rows = || {
+            parents
+                .iter()
+                .map(|key| relationship.parent_row(key.clone()))
+        };
+        self.may_prefetch(parents.len())
+            .then(|| self.prefetch_all(rows().collect()))?
     }
 
     /// Locks the rows of parents and has the commit validate that none was removed. False when one was. They were
@@ -309,6 +316,13 @@ impl Txn {
     /// Whether the reads would return the same results now.
     async fn are_current(&self, reads: &[ReadEntry]) -> Result<bool, Error> {
         let txn_context = self.txn_context();
+        // That needs no timestamp, but cannot wait for a commit in flight.
+        if txn_context.router.has_peers()
+            && self.supports(Feature::CombinedReads)
+            && txn_context.router.are_current(reads.to_vec()).await?
+        {
+            return Ok(true);
+        }
         let now = txn_context.router.timestamps.now().await?;
         // `false`: waits for conflicting transactions instead of aborting the younger ones.
         let validated = txn_context

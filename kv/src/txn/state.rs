@@ -17,13 +17,14 @@ use crate::timestamp::Timestamp;
 use crate::txn::TxnContext;
 use crate::txn::api::TxnOptions;
 use crate::txn::catalog_dependencies::CatalogDependencies;
+use crate::txn::early::EarlyStart;
 use crate::txn::events::UncommittedEvent;
 use crate::txn::locking::absent::AbsentKeys;
 use crate::txn::locking::lock_strengths::LockStrengths;
 use crate::txn::locking::long_wait::WaitObserver;
 use crate::txn::locking::object_locks::LockedTableReads;
 use crate::txn::locking::prefetch::Prefetched;
-use crate::txn::locking::remote_locks::RemoteLocks;
+use crate::txn::locking::remote_locks::{LockMark, RemoteLocks};
 use crate::txn::reading::reads::ReadSet;
 use crate::txn::reading::request_stats::RequestCounters;
 use crate::txn::writing::buffer::{WriteBuffer, WriteView};
@@ -41,12 +42,7 @@ pub(super) struct SavepointState {
     pub(super) writes: WriteView,
     /// The rows of the session's temporary tables.
     pub(super) private: PrivateRows,
-    /// The length of [`State::locks`] at the savepoint.
-    pub(super) locks: usize,
-    /// [`RemoteLocks::count`] at the savepoint.
-    pub(super) remote_locks: usize,
-    /// [`LockStrengths::count`] at the savepoint.
-    pub(super) lock_strengths: usize,
+    pub(super) locks: LockMark,
     /// [`ReadSet::covered_count`] at the savepoint.
     pub(super) covered_reads: usize,
     /// What the constraints of the writes since then have read, which a rollback makes irrelevant.
@@ -172,7 +168,9 @@ pub(super) struct Inner {
     pub(super) holder: Timestamp,
     /// The timestamp registered among the node's open transactions, until this is dropped.
     pub(super) registered_at: Timestamp,
-    /// Whether all reads are recorded for validation: the transaction is SERIALIZABLE and may write.
+    /// Set if it has begun at a spare timestamp.
+    pub(super) early: Option<Box<EarlyStart>>,
+    /// Whether all reads are recorded for validation: the transaction is SERIALIZABLE and may write, or has begun early.
     pub(super) validates: bool,
     /// Whether all reads are recorded for another transaction to validate.
     pub(super) records_for_other: AtomicBool,

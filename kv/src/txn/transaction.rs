@@ -20,6 +20,7 @@ use crate::timestamp::Timestamp;
 use crate::txn::TxnContext;
 use crate::txn::api::{IsolationLevel, Savepoint, TxnOptions};
 use crate::txn::catalog_dependencies::CatalogDependencies;
+use crate::txn::early::EarlyStart;
 use crate::txn::locking::absent::AbsentKeys;
 use crate::txn::locking::lock_strengths::LockStrengths;
 use crate::txn::locking::object_locks::LockedTableReads;
@@ -51,6 +52,8 @@ pub struct Txn {
     pub(super) is_validated: bool,
     /// Reads through this handle go to [`State::provisional_reads`].
     pub(super) is_provisional: bool,
+    /// The table and index of the rows that this handle reads through index entries.
+    pub(super) rows_index: Option<(u32, u32)>,
 }
 
 /// Rejects a key or a value that is too long.
@@ -88,8 +91,13 @@ impl Txn {
                     options,
                     OracleReading::with_unknown_catalog(at),
                     allows_follower_reads,
+                    None,
                 ));
             }
+        } else if options.may_start_early
+            && let Some(txn) = Self::begin_early(txn_context, &options)
+        {
+            return Ok(txn);
         }
         let mut taken = None;
         let registry = txn_context.registry_for(&options);
@@ -105,7 +113,7 @@ impl Txn {
                 reading
             }
         };
-        let txn = Self::begun(txn_context, options, reading, false);
+        let txn = Self::begun(txn_context, options, reading, false, None);
         if let Some(at) = txn.inner.options.snapshot {
             // Registered after the last await, so that cancellation cannot leak it: dropping `txn` removes
             // it. `Timestamp::MAX` means that the last catalog change is unknown.
@@ -120,13 +128,26 @@ impl Txn {
     /// locked rows therefore stay unchanged for the retry after a conflict.
     pub async fn begin_retry(&self) -> Result<Self, Error> {
         let (txn_context, holder) = (&self.inner.txn_context, self.inner.holder);
-        let txn = Self::begin(txn_context, self.inner.options.clone()).await?;
+        let options = TxnOptions {
+            may_start_early: false,
+            ..self.inner.options.clone()
+        };
+        let txn = match self.requested_reading().await? {
+            Some(reading) => {
+                txn_context.active.enter(|| Some(reading.at));
+                Self::begun(txn_context, options, reading, false, None)
+            }
+            None => Self::begin(txn_context, options).await?,
+        };
+        let mut old = self.inner.state.lock();
+        old.end();
+        if old.locks.is_empty() && !old.has_compressed_locks && old.remote.is_empty() {
+            return Ok(txn);
+        }
         let mut inner = Arc::into_inner(txn.inner).ok_or(Error::Finished)?;
         // The lock owner must stay registered as open.
         txn_context.lock_only_txns.enter(|| Some(holder));
         inner.holder = holder;
-        let mut old = self.inner.state.lock();
-        old.end();
         HeldLocks::take(&self.inner, &mut old).put_into(inner.state.get_mut());
         inner.state.get_mut().remote_locks = std::mem::take(&mut old.remote_locks);
         drop(old);
@@ -136,6 +157,7 @@ impl Txn {
             pinned_read: None,
             is_validated: true,
             is_provisional: false,
+            rows_index: None,
         })
     }
 
@@ -158,6 +180,7 @@ impl Txn {
             options,
             OracleReading::with_unknown_catalog(at),
             false,
+            None,
         );
         txn.inner
             .records_for_other
@@ -166,16 +189,18 @@ impl Txn {
     }
 
     /// Builds a transaction whose timestamp is already registered as active.
-    fn begun(
+    pub(super) fn begun(
         txn_context: &Arc<TxnContext>,
         options: TxnOptions,
         reading: OracleReading,
         allows_follower_reads: bool,
+        early: Option<Box<EarlyStart>>,
     ) -> Self {
         let (start, catalog_changed_at) = (reading.at, reading.catalog_changed_at);
         txn_context.note_catalog_change(catalog_changed_at);
         let read_only = options.read_only || options.as_of.is_some();
-        let validates = !read_only && options.isolation == IsolationLevel::Serializable;
+        let validates =
+            early.is_some() || (!read_only && options.isolation == IsolationLevel::Serializable);
         let state = State {
             read: start,
             catalog_changed_at: reading.catalog_changed_at,
@@ -210,6 +235,7 @@ impl Txn {
             start,
             holder: start,
             registered_at: start,
+            early,
             validates,
             records_for_other: AtomicBool::new(false),
             has_locked_tables: AtomicBool::new(false),
@@ -224,6 +250,7 @@ impl Txn {
             pinned_read: None,
             is_validated: true,
             is_provisional: false,
+            rows_index: None,
         }
     }
 
@@ -532,14 +559,10 @@ impl Txn {
         let mut state = self.inner.state.lock();
         state.next_savepoint += 1;
         let id = state.next_savepoint;
-        let (writes, locks) = (state.writes.view(), state.locks.len());
+        let (writes, locks) = (state.writes.view(), state.lock_mark());
         let (private, covered_reads) = (state.private.view(), state.reads.covered_count());
-        let remote_locks = state.remote_locks.count();
-        let lock_strengths = state.lock_strengths.count();
         state.savepoints.push(SavepointState {
             id,
-            remote_locks,
-            lock_strengths,
             writes,
             private,
             locks,
@@ -569,11 +592,8 @@ impl Txn {
         state.referenced.clear();
         state.announced.clear();
         state.locked_table_reads.roll_back_to(savepoint);
-        let released = state.locks.split_off(saved.locks.min(state.locks.len()));
-        state
-            .remote_locks
-            .roll_back_to(saved.remote_locks, &state.locks);
-        state.lock_strengths.roll_back_to(saved.lock_strengths);
+        let mark = saved.locks;
+        let released = state.give_up_locks_after(mark);
         state.undo_events(savepoint);
         drop(guard);
         self.inner.release(&released);

@@ -361,6 +361,14 @@ fn checks_within(table: &TableDesc, cx: &BindContext<'_>) -> Vec<Expr> {
 }
 
 impl BoundExecutable {
+    /// Whether it may run in a transaction that has [started early](Txn::confirm_start).
+    pub fn suits_early_start(&self) -> bool {
+        self.calls == FunctionCalls::None
+            && !self.is_long
+            && !self.dependencies.lists_catalog
+            && self.statement.is_repeatable()
+    }
+
     /// A statement with what its binder has collected.
     fn new(bound: GuardedStatement, binder: &Binder<'_>) -> Result<Self, SqlError> {
         let (uses, cx) = (binder.uses(), binder.context());

@@ -16,7 +16,7 @@ use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_catalog::table::key;
 use pontoon_exec::peers::{BackendsRequest, ForgetSequenceRequest, StatisticsRequest};
 use pontoon_kv::concurrency::blocking_sessions;
-use pontoon_kv::{Key, StoredBytes, Timestamp};
+use pontoon_kv::{Key, StoredBytes, Timestamp, Txn};
 use pontoon_plan::eval::{NoRow, eval};
 use pontoon_types::context::advisory::AdvisoryCall;
 use pontoon_types::context::backend::{
@@ -146,6 +146,7 @@ impl SessionAccess for StatementContext {
     }
 
     fn advisory(&self, call: AdvisoryCall) -> Result<bool, SqlError> {
+        self.txn.iter().try_for_each(Txn::require_fresh_start)?;
         wait_blocking(self.interrupts.run(advisory::call(&self.shared, call)))
     }
 
@@ -159,6 +160,7 @@ impl SessionAccess for StatementContext {
     }
 
     fn sleep(&self, micros: i64) -> Result<(), SqlError> {
+        self.txn.iter().try_for_each(Txn::require_fresh_start)?;
         let span = Duration::from_micros(u64::try_from(micros).unwrap_or(0));
         self.shared.activity.lock().state = BackendState::Sleeping;
         let slept = wait_blocking(self.interrupts.run(async {
@@ -172,6 +174,8 @@ impl SessionAccess for StatementContext {
 
 impl TransactionAccess for StatementContext {
     fn transaction_id(&self) -> Result<i64, SqlError> {
+        // Ids ascend in real time.
+        self.txn()?.require_fresh_start()?;
         transaction_id(self.txn()?.start_timestamp())
     }
 
@@ -202,6 +206,7 @@ impl TransactionAccess for StatementContext {
 
     fn export_snapshot(&self) -> Result<String, SqlError> {
         self.shared.prevent_replay();
+        self.txn()?.require_fresh_start()?;
         Ok(snapshot_name(self.txn()?.read_timestamp()))
     }
 }

@@ -13,7 +13,7 @@ use parking_lot::{MappedMutexGuard, MutexGuard};
 use pontoon_base::error::SqlError;
 use pontoon_catalog::settings::values::Settings;
 use pontoon_exec::integrity::DeferredMark;
-use pontoon_kv::ConflictReason;
+use pontoon_kv::{ConflictReason, Txn};
 use rand_xoshiro::Xoroshiro128StarStar;
 
 use super::context::SharedSession;
@@ -103,6 +103,8 @@ pub(super) struct RetryFlags {
     is_replay_prevented: AtomicBool,
     /// The current statement has been retried.
     has_rewound: AtomicBool,
+    /// The KV transaction has started early, and may have to be repeated without any conflict.
+    is_early: AtomicBool,
 }
 
 /// The session before a statement: its state, and the lengths of the lists that statements append to.
@@ -214,7 +216,7 @@ impl SharedSession {
         self.advisory.replay_calls_from(point.advisory_calls);
         self.deferred.roll_back_to(&point.deferred);
         self.retry.has_rewound.store(true, Ordering::Relaxed);
-        if !self.is_replaying() {
+        if !self.is_replaying() && !self.is_early() {
             let mut calls = self.sequence_calls.lock();
             calls.forget_draws_after(&point.state.sequences);
         }
@@ -245,6 +247,18 @@ impl SharedSession {
         self.retry.is_replaying.load(Ordering::Relaxed)
     }
 
+    /// Whether the latest KV transaction of the open transaction has started early.
+    #[inline]
+    pub fn is_early(&self) -> bool {
+        self.retry.is_early.load(Ordering::Relaxed)
+    }
+
+    /// Records how a new KV transaction has started.
+    #[inline]
+    pub fn note_start(&self, txn: &Txn) {
+        self.retry.is_early.store(txn.is_early(), Ordering::Relaxed);
+    }
+
     /// Ends replay for the open transaction. A running replay fails.
     pub fn prevent_replay(&self) {
         self.retry
@@ -256,9 +270,10 @@ impl SharedSession {
         self.retry.is_replay_prevented.load(Ordering::Relaxed)
     }
 
-    /// Fails a running replay, before an effect that no rollback undoes and that the first run has not had.
+    /// Fails a running replay, before an effect that no rollback undoes and that the first run has not had. Also fails an
+    /// attempt that has started early, whose rights may be out of date.
     pub(super) fn check_not_replaying(&self) -> Result<(), SqlError> {
-        if !self.is_replaying() {
+        if !self.is_replaying() && !self.is_early() {
             return Ok(());
         }
         self.prevent_replay();
@@ -277,6 +292,7 @@ impl SharedSession {
         self.retry
             .is_replay_prevented
             .store(false, Ordering::Relaxed);
+        self.retry.is_early.store(false, Ordering::Relaxed);
         let calls = std::mem::take(&mut *self.sequence_calls.lock());
         let mut state = self.state();
         state.is_made_read_only = false;

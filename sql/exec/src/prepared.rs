@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use pontoon_base::error::SqlError;
 use pontoon_bind::GuardedStatement;
-use pontoon_bind::analysis::walk::{any_expr, every_expr_mut, is_volatile};
+use pontoon_bind::analysis::walk::{any_expr, every_expr_mut, is_volatile, is_volatile_rel};
 use pontoon_bind::rights::access::{self, Requirement, Requirements};
 use pontoon_bind::tree::{BoundStatement, Column, Expr, Rel};
 use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
@@ -18,6 +18,7 @@ use pontoon_types::registry::EvalContext;
 
 use crate::context::ExecContext;
 use crate::point::PointPlan;
+use crate::query::is_long;
 use crate::unlocked::UnlockedQuery;
 
 /// List length from which a custom plan for the parameter values is cheaper than comparing each row with
@@ -45,6 +46,7 @@ pub struct Executable {
     plans: Mutex<Vec<GuardedPlan>>,
     /// Whether the statement searches arrays built from parameters ([`is_parameter_array`]).
     has_arrays: OnceLock<bool>,
+    is_repeatable: OnceLock<bool>,
 }
 
 #[cfg(test)]
@@ -74,6 +76,7 @@ impl Executable {
             without_locks: OnceLock::new(),
             plans: Mutex::default(),
             has_arrays: OnceLock::new(),
+            is_repeatable: OnceLock::new(),
         }
     }
 
@@ -98,6 +101,23 @@ impl Executable {
     /// The table that it writes; `None` for a query.
     pub fn target_table(&self) -> Option<&TableDesc> {
         self.statement.target_table()
+    }
+
+    /// Whether a run in vain leaves no trace, if the next run takes the same values from sequences. An UPDATE that has
+    /// waited for a row must draw new ones.
+    pub fn is_repeatable(&self) -> bool {
+        *self.is_repeatable.get_or_init(|| match &self.statement {
+            BoundStatement::Query(query) => !query.takes_locks && !is_volatile_rel(&query.rel),
+            BoundStatement::Insert(insert) => {
+                let updates = insert.on_conflict.iter().flat_map(|on| &on.update);
+                !updates
+                    .flat_map(|update| &update.set)
+                    .any(|(_, value)| is_volatile(value))
+            }
+            BoundStatement::Update(update) => !is_volatile_rel(&update.source),
+            BoundStatement::Delete(delete) => !is_volatile_rel(&delete.source),
+            BoundStatement::Steps(_) => false,
+        })
     }
 
     /// The statement compiled to direct key access, which bypasses the planner; `None` if it needs a plan.
@@ -130,6 +150,10 @@ impl Executable {
                 None => self.cached_plan(source, &wanted, env),
             }
         })?;
+        if cx.txn.is_early() && (plan.starts_datafusion() || is_long(&plan)) {
+            // Its rows would stream before the start is confirmed, and a second run costs more than a timestamp.
+            cx.txn.require_fresh_start()?;
+        }
         if let Some(measurements) = &cx.measurements {
             let mut plans = measurements.plans.lock();
             plans

@@ -61,6 +61,11 @@ pub fn is_scan(plan: &Plan) -> bool {
 /// The estimated microseconds from which a statement moves to the thread pool for long statements.
 const LONG_PLAN_COST_MIN: f64 = 1_500.0;
 
+/// Whether a plan is estimated to take long.
+pub(crate) fn is_long(plan: &Plan) -> bool {
+    plan.cost.total >= LONG_PLAN_COST_MIN
+}
+
 /// Whether a plan calls a function that returns a set, which cannot yield however many rows it makes.
 fn has_set_function(plan: &Plan) -> bool {
     // An array among the parameters is short, or the statement has moved already.
@@ -174,7 +179,7 @@ pub(crate) async fn first_rows(
     cx: &ExecContext,
     enough: Option<u64>,
 ) -> Result<Vec<Vec<Datum>>, SqlError> {
-    let is_long = plan.cost.total >= LONG_PLAN_COST_MIN;
+    let is_long = is_long(plan);
     let _admission = match is_long {
         true => admission::admit().await?,
         false => Admission::default(),

@@ -102,6 +102,10 @@ impl RowReader {
             Keys::Spans(spans) => (VecDeque::new(), VecDeque::from(spans), None),
             Keys::Search(query) => (VecDeque::new(), VecDeque::new(), Some(query)),
         };
+        let txn = match through_index && search.is_none() {
+            true => txn.through_index(storage, key::PRIMARY),
+            false => txn,
+        };
         if options.reverse {
             points.make_contiguous().reverse();
             spans.make_contiguous().reverse();

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
+use futures::{FutureExt, TryFutureExt};
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::scheduling;
 use pontoon_bind::routines::user_function::FunctionCalls;
@@ -117,10 +117,12 @@ impl Session {
         let (mut attempt, changes) = (0, self.named.changes_by_functions());
         loop {
             self.excludes_writers = is_whole_txn && attempt >= EXCLUSIVE_ATTEMPT;
+            self.starts_early =
+                is_whole_txn && attempt == 0 && self.may_start_early(work.statement());
             let result = self
                 .run_with_retries(work, Arc::clone(&params), is_whole_txn)
                 .await;
-            self.excludes_writers = false;
+            (self.excludes_writers, self.starts_early) = (false, false);
             match result {
                 Err(error) if self.named.changes_by_functions() == changes => {
                     self.restart_or_replay(error, attempt).boxed().await?;
@@ -145,7 +147,11 @@ impl Session {
             }
             let result = self
                 .try_bound((work, &point.state), Arc::clone(&params), is_whole_txn)
-                .await;
+                .await
+                .map_err(|error| match self.shared.is_early() {
+                    true => self.after_early_failure(error),
+                    false => error,
+                });
             if result
                 .as_ref()
                 .is_err_and(|error| self.may_retry_after(error))
@@ -182,6 +188,9 @@ impl Session {
         .await?;
         let interrupts = runner.interrupts.clone();
         let mut bound = work.bound(&runner, &catalog)?;
+        if runner.txn.is_early() && !bound.suits_early_start() {
+            runner.txn.require_fresh_start()?;
+        }
         if bound.is_long && scheduling::is_on_session_thread() {
             scheduling::move_to_pool().await;
             // Bind again: slow calls are constant-folded only on the pool, where they block no other session.
@@ -294,6 +303,9 @@ impl Session {
         let outcome = super::functions::procedure::tagged(work.statement(), outcome?);
         if !is_whole_txn {
             self.note_tables_read(bound, (runner, catalog));
+        } else if runner.txn.is_early() {
+            let confirmed = runner.txn.confirm_start().map_err(SqlError::from);
+            runner.interrupts.run(confirmed).await?;
         }
 
         let may_write =

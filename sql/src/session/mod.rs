@@ -14,6 +14,7 @@ mod activity;
 mod attempts;
 mod catalog_choice;
 mod early_commit;
+mod early_start;
 mod functions;
 mod login;
 mod operator;

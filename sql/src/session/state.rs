@@ -120,6 +120,8 @@ pub struct Session {
     pub(super) last_rights: (Oid, Option<Arc<CatalogSnapshot>>),
     /// Set while a statement that has lost too many conflicts runs.
     pub(super) excludes_writers: bool,
+    /// Set during the first attempt of a statement whose KV transaction may start early.
+    pub(super) starts_early: bool,
     /// Start of the current statement, in microseconds since 1970.
     pub(super) statement_time: i64,
     /// The AS OF timestamp of a schema change's source query, if any.
@@ -183,6 +185,7 @@ impl Session {
             variables: None,
             last_rights: (shared.login_role, None),
             excludes_writers: false,
+            starts_early: false,
             shared,
             transaction: None,
             recent: RecentStatements::default(),

@@ -253,7 +253,10 @@ impl Session {
         let shared = Arc::clone(&self.shared);
         let (engine, advisory) = (&shared.engine, &shared.advisory);
         let (has_open_readers, session) = (self.has_open_readers, self.shared.pid);
-        let is_nested = self.caller.nesting.depth > 0;
+        let (is_nested, may_start_early) = (
+            self.caller.nesting.depth > 0,
+            std::mem::take(&mut self.starts_early),
+        );
         let tx = self.transaction();
         let mut is_new = false;
         let txn = match &tx.txn {
@@ -266,12 +269,14 @@ impl Session {
                     as_of: tx.as_of,
                     snapshot: tx.snapshot,
                     session,
+                    may_start_early,
                     ..TxnOptions::default()
                 };
                 let txn = match tx.previous_attempt.take() {
                     Some(previous) => previous.begin_retry().boxed().await?,
                     None => engine.db.begin(options).await?,
                 };
+                shared.note_start(&txn);
                 shared.temporary.attach(&txn);
                 tx.txn = Some(txn.clone());
                 txn
@@ -310,7 +315,9 @@ impl Session {
     /// inherits its locks, to avoid queueing again on contended rows. After a deadlock they are released
     /// instead, because other transactions wait for them.
     pub(crate) fn prepare_retry(&mut self, conflict: &SqlError) {
-        self.count_conflict(conflict, ConflictOutcome::Retried);
+        if !self.shared.is_early() {
+            self.count_conflict(conflict, ConflictOutcome::Retried);
+        }
         let keeps_locks = conflict.state == SqlState::SERIALIZATION_FAILURE;
         if !keeps_locks {
             self.shared.release_locks();

@@ -66,6 +66,8 @@ pub(crate) struct RecentWrites {
     /// Upper bound of the commits that `last` misses: those from before a restart, snapshot or merge. `None`
     /// while unknown.
     unrecorded_ceiling: Option<Timestamp>,
+    /// The number of calls of [`Self::forget`].
+    resets: u64,
 }
 
 impl RecentWrites {
@@ -127,6 +129,7 @@ impl RecentWrites {
             last: self.last,
             last_small: self.last_small,
             unrecorded_ceiling: self.unrecorded_ceiling,
+            resets: self.resets,
             ..Self::default()
         };
     }
@@ -174,6 +177,19 @@ impl RecentWrites {
         self.set_ceiling(now);
     }
 
+    /// The argument for [`Self::begin_after`], unless the cache is enabled.
+    pub(crate) fn resets_while_off(&self) -> Option<u64> {
+        self.since.is_none().then_some(self.resets)
+    }
+
+    /// [`Self::begin`] with a timestamp that was requested after [`Self::resets_while_off`]. The commits that were
+    /// applied since then may lie above it, but are all noted unless the cache was reset.
+    pub(crate) fn begin_after(&mut self, resets: u64, requested: Timestamp) {
+        if resets == self.resets {
+            self.begin(requested.max(self.last));
+        }
+    }
+
     /// Whether the span was written after `at`; `None` if the cache does not cover `at`.
     pub(crate) fn written_after(&mut self, read: &ReadSpan, at: Timestamp) -> Option<bool> {
         if self.commit_ceiling().is_some_and(|from| at >= from) {
@@ -205,7 +221,10 @@ impl RecentWrites {
 
     /// Resets the cache, after a snapshot or a merge.
     pub(crate) fn forget(&mut self) {
-        *self = Self::default();
+        *self = Self {
+            resets: self.resets + 1,
+            ..Self::default()
+        };
     }
 }
 

@@ -44,6 +44,7 @@ impl Txn {
     }
 
     async fn unlock(&self, key: &Key) -> Result<(), Error> {
+        self.inner.state.lock().prefetched.forget_locks();
         let request = ReleaseLocks {
             txn: self.inner.holder,
             what: Unlock::Keys(vec![key.clone()]),

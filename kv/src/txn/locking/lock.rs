@@ -23,6 +23,7 @@ use crate::routing::{Deadline, Route};
 use crate::timestamp::Timestamp;
 use crate::txn::api::IsolationLevel;
 use crate::txn::catalog_dependencies::CatalogDependencies;
+use crate::txn::locking::prefetch::GrantedLock;
 use crate::txn::state::Inner;
 use crate::txn::transaction::Txn;
 use crate::txn::writing::private::private_index;
@@ -215,24 +216,9 @@ impl Txn {
     pub async fn await_removals(&self, keys: &[Key], wait: LockWait) -> Result<(), Error> {
         // Longer runs would get compressed locks, which stay.
         for keys in keys.chunks(RUN_MIN - 1) {
-            let (local, remote, strengths) = {
-                let state = self.inner.state.lock();
-                (
-                    state.locks.len(),
-                    state.remote_locks.count(),
-                    state.lock_strengths.count(),
-                )
-            };
+            let mark = self.inner.state.lock().lock_mark();
             self.lock(keys, LockStrength::Presence, wait).await?;
-            let released = {
-                let state = &mut *self.inner.state.lock();
-                let released = state.locks.split_off(local.min(state.locks.len()));
-                state.remote_locks.roll_back_to(remote, &state.locks);
-                state.lock_strengths.roll_back_to(strengths);
-                released
-            };
-            self.inner.release(&released);
-            self.release_undone_locks().await;
+            self.release_locks_after(mark).await;
         }
         Ok(())
     }
@@ -320,11 +306,11 @@ impl Txn {
         Ok((read, held))
     }
 
-    /// The row's newest version; `None` unless a prefetch has locked the row with at least `strength`.
+    /// The row's newest version; `None` unless an earlier request has locked the row with at least `strength`.
     fn prefetched_lock(&self, key: &Key, strength: LockStrength) -> Option<NewestVersion> {
         let mut state = self.inner.state.lock();
-        let written = state.prefetched.take_lock(key, strength)?;
-        state.remote_locks.note(key);
+        let read = state.read;
+        let written = state.prefetched.use_lock(key, strength, read)?;
         Some(NewestVersion::found(written))
     }
 
@@ -347,7 +333,7 @@ impl Txn {
             found = self.last_written(&unknown).await?;
         }
         let mut found = found.into_iter();
-        let (mut keys, mut has_newer_version) = (Vec::with_capacity(held.len()), false);
+        let (mut keys, mut last_written) = (Vec::with_capacity(held.len()), read);
         {
             let mut state = self.inner.state.lock();
             for (key, newest) in held {
@@ -357,14 +343,14 @@ impl Txn {
                     NewestVersion::At(written) => Some(written),
                 };
                 match written {
-                    Some(newest) => has_newer_version |= newest > read,
+                    Some(newest) => last_written = last_written.max(newest),
                     None => state.absent_keys.add(read, key.clone()),
                 }
                 keys.push(key);
             }
         }
-        if has_newer_version {
-            self.refresh().await?;
+        if last_written > read {
+            self.refresh_past(last_written).await?;
         }
         Ok(keys)
     }
@@ -538,7 +524,7 @@ impl Txn {
         let span = route.span();
         let here = keys.iter().take_while(|key| span.contains(key));
         let mut left: Vec<Key> = here.take(ROWS_MAX).cloned().collect();
-        let count = left.len();
+        let (count, read) = (left.len(), self.read_timestamp());
         // Register first, so that the locks are released even if the call fails or is cancelled.
         self.inner.state.lock().note_remote(route);
         let mut queue_entry = RemoteQueueEntry {
@@ -577,7 +563,7 @@ impl Txn {
             for (key, locked) in left.drain(..locked.len().min(left.len())).zip(locked) {
                 if let Locked::Yes(written) = locked {
                     let newest = written.map_or(NewestVersion::Unknown, NewestVersion::found);
-                    self.inner.state.lock().remote_locks.note(&key);
+                    self.note_remote_lock(&key, policy.strength, (written, read));
                     held.push((key, newest));
                 }
             }
@@ -597,17 +583,41 @@ impl Txn {
         Ok(count)
     }
 
+    /// Records a lock at a remote leader. A row that no other transaction can write needs no second request.
+    fn note_remote_lock(
+        &self,
+        key: &Key,
+        strength: LockStrength,
+        (written, read): (Option<Option<Timestamp>>, Timestamp),
+    ) {
+        let mut state = self.inner.state.lock();
+        state.remote_locks.note(key);
+        if let Some(written) = written
+            && strength > LockStrength::KeyShare
+            && !self.inner.options.locks_only
+        {
+            let lock = GrantedLock {
+                strength,
+                written,
+                read,
+            };
+            state.prefetched.note_lock(key.clone(), lock);
+        }
+    }
+
     /// Moves the read timestamp to now. SERIALIZABLE first validates the reads of earlier statements;
     /// REPEATABLE READ and an imported snapshot always get a conflict.
     pub(in crate::txn) fn refresh(&self) -> BoxFuture<'_, Result<(), Error>> {
+        self.refresh_past(Timestamp::MAX)
+    }
+
+    /// [`Self::refresh`], for which the reading of an early start will do if it is above `version`.
+    fn refresh_past(&self, version: Timestamp) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
-            let reading = self
-                .inner
-                .txn_context
-                .router
-                .timestamps
-                .next_reading()
-                .await?;
+            let reading = match self.requested_reading().await? {
+                Some(requested) if requested.at > version => requested,
+                _ => self.txn_context().router.timestamps.next_reading().await?,
+            };
             let now = reading.at;
             let options = &self.inner.options;
             if options.isolation == IsolationLevel::RepeatableRead || options.snapshot.is_some() {

@@ -1,37 +1,54 @@
-//! Prefetching: reads and locks the rows of a transaction's next statements in one request.
+//! Prefetching: reads and locks the rows that a transaction is about to use, in one round of requests.
 //!
-//! Updating one row of a remote range takes two requests, a read and a lock. When a client pipelines
-//! statements, all their rows are known when the first starts. So a single request makes the leader lock and
-//! read them in order, stopping at the first lock conflict.
+//! Updating one row of a remote range takes a read and a lock, and an insert a lock for each unique key and each
+//! parent. When a client pipelines statements, all their rows are known when the first starts. So a single request to
+//! each range makes its leader lock and read them in order, stopping at the first lock conflict.
 //!
-//! This is only an optimization: reads at a timestamp are repeatable, and the locks would be taken shortly
-//! anyway. Rows are locked in statement order, because another order could introduce deadlocks.
+//! This is only an optimization: reads at a timestamp are repeatable, and the locks would be taken shortly anyway.
+//!
+//! Invariant: a prefetch keeps only the locks that precede the first row that it did not get, so it adds no deadlock.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 
+use crate::cluster::Feature;
 use crate::concurrency::LockStrength;
 use crate::keys::{Key, Span, Value};
-use crate::range::{PrefetchRequest, PrefetchRow, PrefetchedRow};
+use crate::range::{PrefetchLock, PrefetchRequest, PrefetchRow, PrefetchedRow};
 use crate::routing::Route;
 use crate::timestamp::Timestamp;
 use crate::txn::api::IsolationLevel;
-use crate::txn::state::KnownValue;
+use crate::txn::state::{KnownValue, State};
 use crate::txn::transaction::Txn;
 
 /// Maximum number of rows prefetched at once and cached.
 const ROWS_MAX: usize = 1_024;
 
-/// Prefetched values and locks.
+/// Bytes of values after which the cache starts anew.
+const BYTES_MAX: usize = 4 << 20;
+/// The most rows of [`Txn::prefetch_all`]. The batches of a bulk write share their requests anyway.
+const STATEMENT_ROWS_MAX: usize = 128;
+
+/// Prefetched values, and the locks that need no further request.
 #[derive(Debug, Default)]
 pub(in crate::txn) struct Prefetched {
     /// The read timestamp of `values`.
     read: Timestamp,
     values: BTreeMap<Key, Option<Value>>,
-    /// Locked rows, with a lower bound on the lock strength and their last commit timestamp, if any.
-    locked: BTreeMap<Key, (LockStrength, Option<Timestamp>)>,
+    bytes: usize,
+    locked: BTreeMap<Key, GrantedLock>,
+}
+
+/// A row lock that a leader has granted.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::txn) struct GrantedLock {
+    pub(in crate::txn) strength: LockStrength,
+    /// The row's last commit timestamp, if it has a version.
+    pub(in crate::txn) written: Option<Timestamp>,
+    /// The transaction's read timestamp at the time of the request.
+    pub(in crate::txn) read: Timestamp,
 }
 
 impl Prefetched {
@@ -41,15 +58,36 @@ impl Prefetched {
         known.then(|| self.values.get(key).cloned()).flatten()
     }
 
-    /// Consumes a prefetched lock and returns the row's last commit timestamp: `Some(None)` if the row has no
-    /// version, `None` if there is no prefetched lock of at least `strength`.
-    pub(in crate::txn) fn take_lock(
+    fn holds(&self, key: &Key, strength: LockStrength) -> bool {
+        let held = self.locked.get(key);
+        held.is_some_and(|held| held.strength >= strength)
+    }
+
+    /// The last commit timestamp of a row that is locked with at least `strength`; `Some(None)` if it has no version as
+    /// of `read`. A lock that admits writers serves only once.
+    pub(in crate::txn) fn use_lock(
         &mut self,
         key: &Key,
         strength: LockStrength,
+        read: Timestamp,
     ) -> Option<Option<Timestamp>> {
-        let (held, written) = self.locked.remove(key)?;
-        (held >= strength).then_some(written)
+        let held = *self.locked.get(key)?;
+        if held.strength <= LockStrength::KeyShare {
+            self.locked.remove(key);
+        }
+        // The lock may have been lost, and the key inserted below a later read timestamp.
+        let unknown = (held.read != read).then_some(Timestamp::ZERO);
+        (held.strength >= strength).then_some(held.written.or(unknown))
+    }
+
+    /// Records a granted lock.
+    pub(in crate::txn) fn note_lock(&mut self, key: Key, lock: GrantedLock) {
+        if self.locked.len() > 2 * ROWS_MAX {
+            self.locked.clear();
+        }
+        if !self.holds(&key, lock.strength) {
+            self.locked.insert(key, lock);
+        }
     }
 
     /// Has later statements request their locks again.
@@ -57,20 +95,84 @@ impl Prefetched {
         self.locked.clear();
     }
 
-    /// Caches `rows`, read at `read`. `weakest` is the weakest lock strength in the request, if it had locks.
-    fn note(&mut self, read: Timestamp, weakest: Option<LockStrength>, rows: Vec<PrefetchedRow>) {
-        if self.read != read || self.values.len() > ROWS_MAX {
+    /// Caches values that were read at `read`.
+    pub(in crate::txn) fn note_values(
+        &mut self,
+        read: Timestamp,
+        rows: impl IntoIterator<Item = (Key, Option<Value>)>,
+    ) {
+        if self.read != read || self.values.len() > ROWS_MAX || self.bytes > BYTES_MAX {
+            (self.read, self.bytes) = (read, 0);
             self.values.clear();
-            self.read = read;
         }
-        if self.locked.len() > ROWS_MAX {
-            self.locked.clear();
-        }
-        for PrefetchedRow { key, value, locked } in rows {
-            if let Some(lock) = weakest.zip(locked) {
-                self.locked.insert(key.clone(), lock);
-            }
+        for (key, value) in rows {
+            self.bytes += value.as_ref().map_or(0, Value::len);
             self.values.insert(key, value);
+        }
+    }
+}
+
+/// The rows that one range is asked for, each with its position among all.
+struct RangePrefetch {
+    route: Route,
+    rows: Vec<(usize, PrefetchRow)>,
+}
+
+/// A lock that a prefetch has obtained.
+struct PrefetchedLock {
+    /// The position of the requested row.
+    position: usize,
+    key: Key,
+    granted: GrantedLock,
+}
+
+impl RangePrefetch {
+    /// Adds the locks among `found` to `locks`. Returns the position of the first row that `found` lacks.
+    fn collect_locks(
+        &self,
+        (found, read): (&[PrefetchedRow], Timestamp),
+        locks: &mut Vec<PrefetchedLock>,
+    ) -> Option<usize> {
+        let mut found = found.iter();
+        for &(position, ref row) in &self.rows {
+            let Some(first) = found.next() else {
+                return Some(position);
+            };
+            let is_entry = row.row_key_prefix.is_some() && first.value.is_some();
+            let second = is_entry.then(|| found.next());
+            let lock = |own: &PrefetchedRow| {
+                Some(PrefetchedLock {
+                    position,
+                    key: own.key.clone(),
+                    granted: GrantedLock {
+                        strength: row.lock.strength()?,
+                        written: own.locked?,
+                        read,
+                    },
+                })
+            };
+            locks.extend(
+                [Some(first), second.flatten()]
+                    .into_iter()
+                    .flatten()
+                    .filter_map(lock),
+            );
+            if second == Some(None) {
+                return Some(position);
+            }
+        }
+        None
+    }
+}
+
+impl State {
+    /// Records prefetched locks, for the statements that need them and for a rollback to a savepoint.
+    fn note_prefetched_locks(&mut self, locks: Vec<PrefetchedLock>) {
+        for lock in locks {
+            self.remote_locks.note(&lock.key);
+            self.lock_strengths
+                .note(std::iter::once(&lock.key), lock.granted.strength);
+            self.prefetched.note_lock(lock.key, lock.granted);
         }
     }
 }
@@ -100,8 +202,74 @@ impl Txn {
         // Outside the state lock: the iterator may call into this transaction.
         let next = rows.take_while(|row| span.contains(&row.key) || !row.locks());
         let next: Vec<_> = next.take(ROWS_MAX).collect();
-        let request = self.prefetch_request(&span, first, next);
-        Some(self.send_prefetch(route, request).boxed())
+        let rows = self.useful_rows(&span, first, next);
+        let rows = rows.into_iter().enumerate().collect();
+        Some(
+            self.send_prefetches(vec![RangePrefetch { route, rows }])
+                .boxed(),
+        )
+    }
+
+    /// Whether [`Self::prefetch_all`] may be of use for this many rows.
+    pub fn may_prefetch(&self, rows: usize) -> bool {
+        self.txn_context().router.has_peers()
+            && rows <= STATEMENT_ROWS_MAX
+            && self.supports(Feature::CombinedReads)
+    }
+
+    /// Reads and locks rows in all their ranges at once. The statement would lock them in this order. `None` if no
+    /// other node has to be asked.
+    pub fn prefetch_all(&self, mut rows: Vec<PrefetchRow>) -> Option<BoxFuture<'_, ()>> {
+        if !self.may_prefetch(rows.len()) {
+            return None;
+        }
+        {
+            let state = self.inner.state.lock();
+            rows.retain(|row| self.lacks_lock(&state, row));
+        }
+        let router = &self.txn_context().router;
+        let (mut parts, mut remote_end) = (Vec::<RangePrefetch>::new(), 0);
+        for (position, row) in rows.into_iter().enumerate() {
+            let Ok(route) = router.route(&row.key) else {
+                break;
+            };
+            if router.led_by(&route) != Some(router.id()) {
+                remote_end = position + 1;
+            }
+            match parts
+                .iter_mut()
+                .find(|own| own.route.range() == route.range())
+            {
+                Some(part) => part.rows.push((position, row)),
+                None => parts.push(RangePrefetch {
+                    route,
+                    rows: vec![(position, row)],
+                }),
+            }
+        }
+        // The local rows after the last remote one are locked sooner by the statement itself.
+        parts.retain_mut(|part| {
+            part.rows.retain(|(position, _)| *position < remote_end);
+            !part.rows.is_empty()
+        });
+        (!parts.is_empty()).then(|| self.send_prefetches(parts).boxed())
+    }
+
+    fn lacks_lock(&self, state: &State, row: &PrefetchRow) -> bool {
+        let is_held = |strength| state.prefetched.holds(&row.key, strength);
+        let is_referenced =
+            row.lock == PrefetchLock::KeyShare && state.referenced.contains(&row.key);
+        let is_through_known_entry = row.lock == PrefetchLock::KeyShare
+            && (row.row_key_prefix.as_ref())
+                .zip(state.known(&row.key, state.read).flatten())
+                .is_some_and(|(prefix, entry)| {
+                    let row = Key::from([&prefix[..], &entry].concat());
+                    state.prefetched.holds(&row, LockStrength::KeyShare)
+                });
+        matches!(self.own_write(state, &row.key), Ok(None))
+            && !(row.lock.strength().is_some_and(is_held)
+                || is_referenced
+                || is_through_known_entry)
     }
 
     /// Whether `key` has a buffered write or a cached value, so that reading it needs no request.
@@ -111,13 +279,13 @@ impl Txn {
             || state.known(key, self.read_at(&state)).is_some()
     }
 
-    /// Builds the request from the rows in `span` that are worth prefetching.
-    fn prefetch_request(
+    /// The rows in `span` that are worth prefetching.
+    fn useful_rows(
         &self,
         span: &Span,
         first: PrefetchRow,
         next: Vec<PrefetchRow>,
-    ) -> PrefetchRequest {
+    ) -> Vec<PrefetchRow> {
         // At READ COMMITTED later statements read at a newer timestamp, so only their locks are useful.
         let is_read_committed = self.inner.options.isolation == IsolationLevel::ReadCommitted;
         let state = self.inner.state.lock();
@@ -133,31 +301,53 @@ impl Txn {
                 rows.push(row);
             }
         }
-        PrefetchRequest {
-            owner: self.owner(),
-            rows,
-            at,
-        }
+        rows
     }
 
-    async fn send_prefetch(&self, route: Route, request: PrefetchRequest) {
-        let weakest = request
-            .rows
-            .iter()
-            .filter_map(|row| row.lock.strength())
-            .min();
-        if weakest.is_some() {
-            // Register first, so that the locks are released even if the call fails or is cancelled.
-            self.inner.state.lock().note_remote(&route);
-        }
-        let (read, router) = (request.at, &self.txn_context().router);
+    async fn send_prefetches(&self, parts: Vec<RangePrefetch>) {
+        // A release that is still due would take the new locks away.
+        self.release_undone_locks().await;
+        let (read, router) = (self.read_timestamp(), &self.txn_context().router);
+        let deadline = &router.deadline();
+        let send = |part: &RangePrefetch| {
+            let request = PrefetchRequest {
+                owner: self.owner(),
+                rows: part.rows.iter().map(|(_, row)| row.clone()).collect(),
+                at: read,
+            };
+            if request.rows.iter().any(PrefetchRow::locks) {
+                // Register first, so that the locks are released even if the call fails or is cancelled.
+                self.inner.state.lock().note_remote(&part.route);
+            }
+            let route = part.route.clone();
+            async move { router.send(&route, request, deadline).await }
+        };
+        let answers = join_all(Vec::from_iter(parts.iter().map(send))).await;
         // Errors are ignored: the statement that needs a row requests it again and gets the error.
-        if let Ok(found) = router.send(&route, request, &router.deadline()).await {
-            self.inner
-                .state
-                .lock()
-                .prefetched
-                .note(read, weakest, found);
+        let answers = Vec::from_iter(answers.into_iter().map(Result::unwrap_or_default));
+        let mut locks = Vec::new();
+        let gaps = parts.iter().zip(&answers);
+        let gaps = gaps.filter_map(|(part, found)| part.collect_locks((found, read), &mut locks));
+        let first_gap = gaps.min().unwrap_or(usize::MAX);
+        let (kept, premature): (Vec<_>, _) = locks
+            .into_iter()
+            .partition(|lock| lock.position <= first_gap);
+        let mark = {
+            let mut state = self.inner.state.lock();
+            let values = answers
+                .into_iter()
+                .flatten()
+                .map(|row| (row.key, row.value));
+            state.prefetched.note_values(read, values);
+            state.note_prefetched_locks(kept);
+            // The transaction may have held one of the rows before, by a compressed lock.
+            let mark =
+                (!premature.is_empty() && !state.has_compressed_locks).then(|| state.lock_mark());
+            state.note_prefetched_locks(premature);
+            mark
+        };
+        if let Some(mark) = mark {
+            self.release_locks_after(mark).await;
         }
     }
 }

@@ -53,7 +53,31 @@ impl RemoteLocks {
     }
 }
 
+/// The lengths of a transaction's lists of row locks, to release those that it takes afterwards.
+#[derive(Clone, Copy)]
+pub(in crate::txn) struct LockMark {
+    local: usize,
+    remote: usize,
+    strengths: usize,
+}
+
 impl State {
+    pub(in crate::txn) fn lock_mark(&self) -> LockMark {
+        LockMark {
+            local: self.locks.len(),
+            remote: self.remote_locks.count(),
+            strengths: self.lock_strengths.count(),
+        }
+    }
+
+    /// Gives up the locks after `mark`. The caller releases the returned local ones.
+    pub(in crate::txn) fn give_up_locks_after(&mut self, mark: LockMark) -> Vec<Key> {
+        let released = self.locks.split_off(mark.local.min(self.locks.len()));
+        self.remote_locks.roll_back_to(mark.remote, &self.locks);
+        self.lock_strengths.roll_back_to(mark.strengths);
+        released
+    }
+
     /// Whether [`Txn::release_undone_locks`] has anything to tell a leader.
     pub(in crate::txn) fn has_undone_locks(&self) -> bool {
         !self.remote_locks.undone.is_empty() || self.lock_strengths.has_weakened()
@@ -73,6 +97,13 @@ impl Inner {
 }
 
 impl Txn {
+    /// Releases the locks after `mark`, on all nodes.
+    pub(in crate::txn) async fn release_locks_after(&self, mark: LockMark) {
+        let released = self.inner.state.lock().give_up_locks_after(mark);
+        self.inner.release(&released);
+        self.release_undone_locks().await;
+    }
+
     /// Completes [`Self::rollback_to`] at the leaders on other nodes, and weakens the locks that were upgraded. The next lock does so too.
     pub async fn release_undone_locks(&self) {
         let (undone, weakened) = {

@@ -60,7 +60,7 @@ impl Txn {
                         self.prepare_follower_read(&route, read_at, &deadline).await;
                         let values = txn_context
                             .router
-                            .get_many(&route, keys.clone(), read_at, &deadline)
+                            .get_many(&route, keys.clone(), (read_at, Some(self)), &deadline)
                             .await?;
                         self.note_values(&keys, &values);
                         Ok(values)

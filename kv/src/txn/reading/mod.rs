@@ -2,6 +2,7 @@
 //!
 //! * `read`: performs reads. `reads`: the read set. `many`: multi-key reads.
 
+mod extras;
 pub(crate) mod many;
 pub(crate) mod parked;
 pub(crate) mod read;

@@ -100,7 +100,10 @@ impl Txn {
             let found = || async {
                 let route = txn_context.router.route(key)?;
                 self.prepare_follower_read(&route, read, deadline).await;
-                txn_context.router.get(&route, key, read, deadline).await
+                txn_context
+                    .router
+                    .get(&route, key, (read, Some(self)), deadline)
+                    .await
             };
             let value = txn_context
                 .router
@@ -416,7 +419,7 @@ impl Txn {
                 .scan(
                     &route,
                     ScanPage { span, ..request },
-                    self.is_provisional,
+                    (self, self.is_provisional),
                     deadline,
                 )
                 .await

@@ -106,6 +106,11 @@ impl ReadSet {
         self.keep(uncovered);
     }
 
+    /// The reads to validate.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = &ReadEntry> {
+        self.earlier.iter().chain(&self.statement)
+    }
+
     /// Takes out everything.
     pub(crate) fn take(&mut self) -> Vec<ReadEntry> {
         self.end_statement();

@@ -254,7 +254,7 @@ impl Scan {
             .read_or_close(
                 &route,
                 (ScanPages(pages), FollowerRead::ScanPages),
-                at,
+                (at, Some(&txn)),
                 &router.deadline(),
             )
             .await

@@ -67,6 +67,10 @@ impl Txn {
     /// # Errors
     /// [`Error::Unavailable`] when no node issues timestamps.
     pub async fn allocate_row_ids(&self, count: u32) -> Result<AllocatedRowIds, Error> {
+        if count > 0 {
+            // New rows sort after those that were committed before.
+            self.require_fresh_start()?;
+        }
         let mut found = Vec::with_capacity(2);
         let mut missing = count;
         while missing > 0 {

@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures::FutureExt;
+use futures::future::join;
 use pontoon_base::error::SqlError;
 use pontoon_base::interrupt::InterruptCounter;
 use pontoon_base::memory_limit;
@@ -74,7 +76,8 @@ struct ChildSearch<'a> {
 }
 
 impl<'a> ChildSearch<'a> {
-    async fn start(removed: &'a Removed<'a>) -> Result<Self, SqlError> {
+    /// With `is_next`, the read timestamp stays until the children are read, so their first block may be read at once.
+    async fn start(removed: &'a Removed<'a>, is_next: bool) -> Result<Self, SqlError> {
         let Removed { link, parents } = removed;
         link.cx
             .lock_table(link.child.oid, pontoon_kv::LockMode::RowShare)
@@ -82,14 +85,24 @@ impl<'a> ChildSearch<'a> {
         let keys: Vec<Key> = parents.keys().cloned().collect();
         let lists: Vec<&[Datum]> = parents.values().map(|parent| &*parent.values).collect();
         let spans = link.child_spans(&lists, true)?;
-        let guard = link
-            .cx
-            .txn
-            .remove_parents(&link.relationship, &keys, &spans)
-            .await?;
+        let txn = &link.cx.txn;
+        let guard = txn.remove_parents(&link.relationship, &keys, &spans);
+        let (guard, reader) = match is_next && txn.may_prefetch(keys.len()) {
+            false => (guard.await?, None),
+            true => {
+                let (at, mut reader) = (txn.read_timestamp(), link.read_children(spans.clone()));
+                let (guard, read) = join(guard, RowReader::read_ahead(vec![&mut reader]))
+                    .boxed()
+                    .await;
+                (
+                    guard?,
+                    (read.is_ok() && txn.read_timestamp() == at).then_some(reader),
+                )
+            }
+        };
         Ok(Self {
             removed,
-            reader: link.read_children(spans),
+            reader: reader.unwrap_or_else(|| link.read_children(spans)),
             guard,
         })
     }
@@ -202,7 +215,7 @@ async fn refuse_children(removed: &Removed<'_>) -> Result<(), SqlError> {
 }
 
 async fn refuse_children_once(removed: &Removed<'_>) -> Result<(), SqlError> {
-    let (link, mut search) = (removed.link, ChildSearch::start(removed).await?);
+    let (link, mut search) = (removed.link, ChildSearch::start(removed, true).await?);
     while let Some(children) = search.next().await? {
         if let Some((row, parent)) = children.first() {
             // As in PostgreSQL, this waits for a transaction that is deleting the child.
@@ -263,7 +276,7 @@ async fn act_once(
 ) -> Result<(), SqlError> {
     let mut searches = Vec::new();
     for removed in all {
-        searches.push(ChildSearch::start(removed).await?);
+        searches.push(ChildSearch::start(removed, all.len() == 1).await?);
     }
     let (mut batch, mut batch_bytes) = (Vec::new(), 0);
     for search in &mut searches {
@@ -320,8 +333,11 @@ async fn act_with_triggers(
         true => (TriggerEvent::Delete, LockStrength::Update),
         false => (TriggerEvent::Update, LockStrength::NoKeyUpdate),
     };
-    let (mut search, mut children, mut keys) =
-        (ChildSearch::start(removed).await?, Vec::new(), Vec::new());
+    let (mut search, mut children, mut keys) = (
+        ChildSearch::start(removed, true).await?,
+        Vec::new(),
+        Vec::new(),
+    );
     while let Some(found) = search.next().await? {
         for (row, parent) in found {
             let bytes = row.iter().map(Datum::memory).sum();

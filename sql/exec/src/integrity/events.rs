@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use pontoon_base::error::SqlError;
 use pontoon_base::memory_limit;
 use pontoon_catalog::desc::{IndexDesc, IndexKind, TableDesc};
+use pontoon_catalog::relations::foreign_key::ForeignKeyDesc;
 use pontoon_catalog::table::key;
 use pontoon_kv::Key;
 use pontoon_types::{Datum, Oid, are_identical};
@@ -116,6 +117,18 @@ fn touching<'a>(
         })
 }
 
+/// The written rows whose parent has to be checked, each with its values of the foreign key.
+pub(super) fn new_children<'a>(
+    table: &'a TableDesc,
+    foreign_key: &'a ForeignKeyDesc,
+    changes: &'a [RowChange],
+) -> impl Iterator<Item = (&'a [Datum], Vec<Datum>)> {
+    touching(table, &foreign_key.columns, changes)
+        .filter_map(|change| change.new.as_deref())
+        .map(|row| (row, values_at(row, &foreign_key.columns)))
+        .filter(|(_, values)| parents::needs_parent(foreign_key, values))
+}
+
 /// Whether an update leaves a parent's key identical. Equality is not enough: ON UPDATE CASCADE must copy a
 /// change from 1.0 to 1.00 to the children.
 fn keeps_key(old: &[Datum], new: &[Datum], positions: &[usize]) -> bool {
@@ -150,12 +163,8 @@ impl Events {
                 table: table.oid,
                 written_table: table.oid,
             };
-            let changed = touching(table, &foreign_key.columns, changes);
-            for row in changed.filter_map(|change| change.new.as_ref()) {
-                let values = values_at(row, &foreign_key.columns);
-                if parents::needs_parent(foreign_key, &values) {
-                    self.push(subject, values, values_at(row, &table.storage_key))?;
-                }
+            for (row, values) in new_children(table, foreign_key, changes) {
+                self.push(subject, values, values_at(row, &table.storage_key))?;
             }
             // A later step of the statement may delete a parent that exists now.
             if cx.step.is_none()

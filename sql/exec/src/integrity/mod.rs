@@ -31,5 +31,6 @@ mod unique;
 pub use deferred::{Deferred, DeferredMark};
 pub use events::Events;
 pub(crate) use exclusion::Exclusion;
+pub(crate) use parents::parents_to_prefetch;
 pub use parents::validate_rows;
 pub use run::{check_deferred, run_actions_and_checks};

@@ -1,20 +1,22 @@
 //! Checks a foreign key: each new child (referencing row) has a parent (referenced row).
 
-use std::collections::{BTreeMap, HashSet};
+use std::borrow::Borrow;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use pontoon_base::error::SqlError;
+use pontoon_catalog::desc::TableDesc;
 use pontoon_catalog::relations::foreign_key::ForeignKeyDesc;
 use pontoon_catalog::table::key;
-use pontoon_kv::{IsolationLevel, Key, ParentLookup, ParentSnapshot, ScanOptions};
+use pontoon_kv::{IsolationLevel, Key, ParentLookup, ParentSnapshot, PrefetchRow, ScanOptions};
 use pontoon_types::{Datum, Oid};
 
-use super::events::{Event, equality_key};
+use super::events::{Event, equality_key, new_children};
 use super::link::{Link, key_to};
 use super::run::{ATTEMPTS_MAX, conflict};
 use crate::context::ExecContext;
-use crate::write::{lock_wait, values_at};
+use crate::write::{RowChange, lock_wait, values_at};
 
 /// Children whose parents are looked up together.
 const BATCH_ROWS: usize = 16_384;
@@ -25,6 +27,33 @@ pub(super) fn needs_parent(foreign_key: &ForeignKeyDesc, values: &[Datum]) -> bo
         true => !values.iter().all(Datum::is_null),
         false => !values.iter().any(Datum::is_null),
     }
+}
+
+/// The parents that the end of the statement will read and lock. The check itself reports any error.
+pub(crate) fn parents_to_prefetch(
+    table: &TableDesc,
+    changes: &[RowChange],
+    cx: &ExecContext,
+) -> Vec<PrefetchRow> {
+    let mut parents = Vec::new();
+    if cx.changes_to_check.is_none() || cx.eval.is_replica() {
+        return parents;
+    }
+    let is_due = |key: &&ForeignKeyDesc| {
+        table.is_constraint_enabled(key.oid) && !cx.deferred.defers(key.oid, key.deferral)
+    };
+    for foreign_key in table.foreign_keys.iter().map(Borrow::borrow).filter(is_due) {
+        let mut children = new_children(table, foreign_key, changes).peekable();
+        if children.peek().is_some()
+            && let Ok(link) = Link::new(table.oid, foreign_key, cx)
+            && !link.parent.is_partitioned()
+        {
+            let keys = children.filter_map(|(_, values)| link.referenced_key(&values).ok()?);
+            let keys = BTreeSet::from_iter(keys).into_iter();
+            parents.extend(keys.map(|key| link.relationship.parent_row(key)));
+        }
+    }
+    parents
 }
 
 /// Returns the orphans, and protects the other children's parents from removal. `None` if a parent was

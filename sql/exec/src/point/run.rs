@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::tree::{Column, Expr, Returning, RowTests};
 use pontoon_catalog::table::key;
-use pontoon_kv::{Key, PrefetchLock, PrefetchRow, Value};
+use pontoon_kv::{Key, PrefetchLock, PrefetchRow, Txn, Value};
 use pontoon_plan::access::{Keys, resolve};
 use pontoon_plan::all_hold;
 use pontoon_plan::eval::{NoRow, eval};
@@ -225,14 +225,18 @@ impl PointRead {
     ) -> Result<(), SqlError> {
         self.table.check_populated()?;
         let keys = self.keys(cx)?;
-        let mut values = get(cx, &keys).await?;
-        if self.access.index.is_some() {
-            let keys: Vec<Key> = values
-                .iter()
-                .map(|entry| key::row_key_of_entry(self.table.storage, entry))
-                .collect();
-            values = get(cx, &keys).await?;
-        }
+        let values = match self.access.index {
+            None => get(&cx.txn, &keys).await?,
+            Some(_) => {
+                let storage = self.table.storage;
+                let txn = cx.txn.clone().through_index(storage, key::PRIMARY);
+                let entries = get(&txn, &keys).await?;
+                let keys = entries
+                    .iter()
+                    .map(|entry| key::row_key_of_entry(storage, entry));
+                get(&txn, &Vec::from_iter(keys)).await?
+            }
+        };
         let layout = cx.layout(&self.table)?;
         for value in &values {
             let view = layout.view(value)?;
@@ -249,16 +253,10 @@ impl PointRead {
     }
 }
 
-async fn get(cx: &ExecContext, keys: &[Key]) -> Result<Vec<Value>, SqlError> {
+async fn get(txn: &Txn, keys: &[Key]) -> Result<Vec<Value>, SqlError> {
     match keys {
         [] => Ok(Vec::new()),
-        [key] => Ok(cx.txn.get(key).await?.into_iter().collect()),
-        keys => Ok(cx
-            .txn
-            .multi_get(keys)
-            .await?
-            .into_iter()
-            .flatten()
-            .collect()),
+        [key] => Ok(txn.get(key).await?.into_iter().collect()),
+        keys => Ok(txn.multi_get(keys).await?.into_iter().flatten().collect()),
     }
 }

@@ -31,6 +31,8 @@ impl Executor {
         outer: Option<&'a Env<'a>>,
         wanted: Option<u64>,
     ) -> Result<Vec<Values>, SqlError> {
+        // SKIP LOCKED does not validate the rows that it passes.
+        self.cx.txn.require_fresh_start()?;
         let mut rows = self.run(input, outer, wanted).await?;
         rows.truncate(
             wanted

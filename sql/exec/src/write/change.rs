@@ -1,7 +1,7 @@
 //! Turns row changes into writes of row and index keys: locks them, checks uniqueness, and buffers them in
 //! the transaction.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
@@ -10,7 +10,9 @@ use pontoon_base::memory_limit;
 use pontoon_catalog::desc::{IndexDesc, TableDesc};
 use pontoon_catalog::table::key;
 use pontoon_kv::keys::Packer;
-use pontoon_kv::{Key, LockMode, LockStrength, LockWait, RowChanges, Value};
+use pontoon_kv::{
+    Key, LockMode, LockStrength, LockWait, PrefetchLock, PrefetchRow, RowChanges, Value,
+};
 use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, PgType, are_identical, io};
 
@@ -18,6 +20,7 @@ use super::backfill::keep_entries_of_other_rows;
 use super::entries::indexed_row;
 use crate::context::ExecContext;
 use crate::error::rerun;
+use crate::integrity::parents_to_prefetch;
 
 /// Row and index keys per batch, for writes that can be split.
 const BATCH_KEYS: usize = 1 << 16;
@@ -294,6 +297,10 @@ pub async fn apply(
         true => LockStrength::Update,
         false => LockStrength::NoKeyUpdate,
     };
+    if cx.txn.may_prefetch(locks.len() + new_unique_keys.len()) {
+        let keys = (locks.as_slice(), new_unique_keys.as_slice());
+        Box::pin(prefetch(table, changes, keys, strength, cx)).await;
+    }
     if locks.is_empty() {
         lock_as(cx, &new_unique_keys, strength).await?;
     } else {
@@ -349,6 +356,29 @@ pub async fn apply(
     match &cx.changes_to_check {
         Some(events) => events.note(table, changes, cx).await,
         None => Ok(()),
+    }
+}
+
+/// Has other nodes lock and read the keys of the changes, and their parents, in one round of requests.
+async fn prefetch(
+    table: &TableDesc,
+    changes: &[RowChange],
+    (old_rows, new_unique_keys): (&[Key], &[Key]),
+    strength: LockStrength,
+    cx: &ExecContext,
+) {
+    let parents = parents_to_prefetch(table, changes, cx);
+    if new_unique_keys.is_empty() && parents.is_empty() {
+        return;
+    }
+    let keys = BTreeSet::from_iter(old_rows.iter().chain(new_unique_keys));
+    let keys = keys.into_iter().map(|key| PrefetchRow {
+        key: key.clone(),
+        row_key_prefix: None,
+        lock: PrefetchLock::Key(strength),
+    });
+    if let Some(request) = cx.txn.prefetch_all(keys.chain(parents).collect()) {
+        request.await;
     }
 }
 

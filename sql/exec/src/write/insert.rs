@@ -10,7 +10,7 @@ use pontoon_base::memory_limit;
 use pontoon_bind::tree::{BoundInsert, Column, ConflictUpdate, Expr, OnConflict};
 use pontoon_catalog::desc::{IndexDesc, TableDesc};
 use pontoon_catalog::table::key;
-use pontoon_kv::{Key, Value};
+use pontoon_kv::{Key, LockStrength, PrefetchLock, PrefetchRow, Value};
 use pontoon_plan::eval::eval;
 use pontoon_types::Datum;
 
@@ -204,6 +204,19 @@ fn arbiter_key(
     }
 }
 
+/// Has other nodes lock and read the arbiter keys of DO UPDATE, and the rows that have them.
+async fn prefetch_arbiters(table: &TableDesc, keys: &[Key], cx: &ExecContext) {
+    let rows = key::row_key_of_entry(table.storage, &[]);
+    let wanted = |key: &Key| PrefetchRow {
+        key: key.clone(),
+        row_key_prefix: (!key.starts_with(&rows)).then(|| rows.clone()),
+        lock: PrefetchLock::Key(LockStrength::NoKeyUpdate),
+    };
+    if let Some(request) = cx.txn.prefetch_all(keys.iter().map(wanted).collect()) {
+        request.await;
+    }
+}
+
 impl<'a> Arbiter<'a> {
     /// Locks and reads the arbiter keys of the proposed `rows`.
     pub(super) async fn new(
@@ -248,6 +261,9 @@ impl<'a> Arbiter<'a> {
         keys.sort_unstable();
         keys.dedup();
         if conflict.update.is_some() {
+            if cx.txn.may_prefetch(keys.len()) {
+                Box::pin(prefetch_arbiters(table, &keys, cx)).await;
+            }
             lock(cx, &keys).await?;
         }
         let found = cx.txn.multi_get(&keys).await?;

@@ -240,6 +240,8 @@ impl Caller {
     ) -> Result<T, SqlError> {
         cx.interrupts.check()?;
         let (mut nesting, txn) = (self.nesting_of(function)?, cx.txn()?);
+        // A handler in the function could catch the conflict that repeats an early start.
+        txn.require_fresh_start()?;
         nesting.trigger_depth += i32::from(cx.is_in_action);
         let _permit = (nesting.depth == 1)
             .then(|| CALLERS.try_acquire().map_err(too_many_callers))

@@ -65,13 +65,8 @@ impl Session {
         runner: &'a Runner,
     ) -> Option<BoxFuture<'a, ()>> {
         let current_rows = exec::rows_to_prefetch(statement, cx)?;
-        // A lone statement gains only if it locks rows or finds them through an index entry: a plain read
-        // by key takes one round trip anyway.
-        if self.pipelined_statements.is_empty()
-            && !current_rows
-                .iter()
-                .any(|row| row.locks() || row.row_key_prefix.is_some())
-        {
+        // A lone statement gains only if it locks rows: a plain read takes one round trip anyway.
+        if self.pipelined_statements.is_empty() && !current_rows.iter().any(|row| row.locks()) {
             return None;
         }
         let next = self

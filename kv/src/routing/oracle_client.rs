@@ -1,0 +1,323 @@
+//! [`ClusterTimestamps`]: the client of the timestamp oracle on any node. It batches and retries requests, and keeps the
+//! spare timestamps of their answers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use pontoon_raft::NodeId;
+use tokio::sync::oneshot;
+
+use crate::cluster::{
+    Call, CallAnswer, CoordinatorHint, Feature, PeerError, Peers, Recipient, ViewCache,
+};
+use crate::error::Error;
+use crate::oracle::{LeaseState, OracleReading, SPARES, SpareReading, Spares, TimestampSource};
+use crate::range::Refusal;
+use crate::routing::OracleService;
+use crate::shell::Runtime;
+use crate::timestamp::Timestamp;
+
+/// The retry delay when no coordinator is found.
+const RETRY_DELAY: Duration = Duration::from_millis(20);
+/// The maximum number of callers batched into one request.
+const BATCH_MAX: usize = 4_096;
+/// How long one node may take to answer.
+const RPC_TIMEOUT: Duration = Duration::from_millis(1_000);
+
+/// Timestamps from whichever node leads range 1.
+pub(crate) struct ClusterTimestamps {
+    inner: Arc<OracleClient>,
+}
+
+struct OracleClient {
+    local: Arc<OracleService>,
+    peers: Arc<dyn Peers>,
+    view_cache: Arc<ViewCache>,
+    coordinator_hint: Arc<CoordinatorHint>,
+    me: NodeId,
+    runtime: Runtime,
+    time_limit: Duration,
+    queue: Mutex<Queue>,
+    spares: Mutex<Spares>,
+}
+
+/// Callers that wait for a timestamp from a remote oracle.
+#[derive(Default)]
+struct Queue {
+    waiting: Vec<oneshot::Sender<Result<OracleReading, Error>>>,
+    /// A task is serving the queue.
+    is_served: bool,
+    /// The next request asks for a lease.
+    wants_lease: bool,
+}
+
+impl ClusterTimestamps {
+    pub(crate) fn new(
+        local: Arc<OracleService>,
+        peers: Arc<dyn Peers>,
+        (view_cache, coordinator_hint): (Arc<ViewCache>, Arc<CoordinatorHint>),
+        me: NodeId,
+        runtime: Runtime,
+        time_limit: Duration,
+    ) -> Self {
+        let inner = OracleClient {
+            local,
+            peers,
+            view_cache,
+            coordinator_hint,
+            me,
+            runtime,
+            time_limit,
+            queue: Mutex::default(),
+            spares: Mutex::default(),
+        };
+        Self {
+            inner: Arc::new(inner),
+        }
+    }
+}
+
+impl TimestampSource for ClusterTimestamps {
+    fn try_reading(&self) -> Option<OracleReading> {
+        self.inner.local.take()
+    }
+
+    fn try_block(&self, count: u32) -> Option<Timestamp> {
+        self.inner.local.try_block(count)
+    }
+
+    fn block(&self, count: u32) -> BoxFuture<'_, Result<Timestamp, Error>> {
+        let response = self.inner.ask(OracleRequest::Block(count));
+        response.map(|answer| Ok(answer?.reading.at)).boxed()
+    }
+
+    fn for_catalog_change(&self) -> BoxFuture<'_, Result<Timestamp, Error>> {
+        // Too rare to need batching.
+        let response = self.inner.ask(OracleRequest::CatalogChange);
+        response.map(|answer| Ok(answer?.reading.at)).boxed()
+    }
+
+    fn reading(&self) -> BoxFuture<'_, Result<OracleReading, Error>> {
+        async move {
+            if let Some(now) = self.inner.local.take() {
+                return Ok(now);
+            }
+            self.inner.enqueue(false).await
+        }
+        .boxed()
+    }
+
+    fn try_spare(&self, known_change: Timestamp) -> Option<SpareReading> {
+        let client = &self.inner;
+        if client.local.leads() {
+            return None;
+        }
+        let now = client.runtime.monotonic();
+        let (spare, lease) = client.spares.lock().take(now, known_change)?;
+        if lease == LeaseState::Ending && !client.queue.lock().is_served {
+            drop(client.enqueue(true));
+        }
+        let fresh = (lease == LeaseState::Ended).then(|| client.enqueue(true).boxed().shared());
+        Some(SpareReading { spare, fresh })
+    }
+}
+
+/// An answer of the oracle.
+#[derive(Clone, Copy)]
+struct OracleAnswer {
+    /// The first of its timestamps.
+    reading: OracleReading,
+    is_leased: bool,
+}
+
+impl From<OracleReading> for OracleAnswer {
+    fn from(reading: OracleReading) -> Self {
+        Self {
+            reading,
+            is_leased: false,
+        }
+    }
+}
+
+/// A request to the oracle.
+#[derive(Clone, Copy)]
+enum OracleRequest {
+    /// This many consecutive timestamps.
+    Block(u32),
+    /// The same, with a lease on the catalog.
+    LeasedBlock(u32),
+    /// The commit timestamp of a catalog change, which later readings report.
+    CatalogChange,
+}
+
+fn no_coordinator(reason: &str) -> Error {
+    Error::Unavailable {
+        message: format!("no node issues timestamps: {reason}"),
+    }
+}
+
+impl OracleClient {
+    /// Joins the next batch, whether or not the result is awaited.
+    fn enqueue(
+        self: &Arc<Self>,
+        wants_lease: bool,
+    ) -> impl Future<Output = Result<OracleReading, Error>> + use<> {
+        let (sender, receiver) = oneshot::channel();
+        let is_first = {
+            let mut queue = self.queue.lock();
+            queue.waiting.push(sender);
+            queue.wants_lease |= wants_lease;
+            !std::mem::replace(&mut queue.is_served, true)
+        };
+        if is_first {
+            // A separate task, so that cancelling this caller does not affect the other waiters.
+            self.runtime.spawn(Arc::clone(self).serve_all());
+        }
+        receiver.map(|answer| {
+            answer.unwrap_or_else(|_| Err(no_coordinator("the node is shutting down")))
+        })
+    }
+
+    /// Requests the timestamps of a batch, and spares above them.
+    async fn ask_for_batch(&self, count: u32, wants_lease: bool) -> Result<OracleReading, Error> {
+        if !self
+            .view_cache
+            .cluster_version()
+            .supports(Feature::EarlyStarts)
+        {
+            return Ok(self.ask(OracleRequest::Block(count)).await?.reading);
+        }
+        let requested_at = self.runtime.monotonic();
+        let request = match wants_lease {
+            true => OracleRequest::LeasedBlock(count + SPARES),
+            false => OracleRequest::Block(count + SPARES),
+        };
+        let OracleAnswer { reading, is_leased } = self.ask(request).await?;
+        let at = Timestamp(reading.at.0 + u64::from(count));
+        self.spares
+            .lock()
+            .refill(OracleReading { at, ..reading }, requested_at, is_leased);
+        Ok(reading)
+    }
+
+    /// Serves the queue until it is empty, one request at a time. A request serves only callers
+    /// that arrived before it was sent, so each gets a timestamp above all issued before its call.
+    async fn serve_all(self: Arc<Self>) {
+        loop {
+            let (waiting, wants_lease) = {
+                let mut queue = self.queue.lock();
+                if queue.waiting.is_empty() {
+                    queue.is_served = false;
+                    return;
+                }
+                let batch_len = queue.waiting.len().min(BATCH_MAX);
+                let later = queue.waiting.split_off(batch_len);
+                let waiting = std::mem::replace(&mut queue.waiting, later);
+                (waiting, std::mem::take(&mut queue.wants_lease))
+            };
+            let count = u32::try_from(waiting.len()).unwrap_or(1);
+            let answer = self.ask_for_batch(count, wants_lease).await;
+            for (n, waiter) in (0..).zip(waiting) {
+                // Each caller gets a distinct timestamp, because it is also the transaction id.
+                let own = answer.clone().map(
+                    |OracleReading {
+                         at,
+                         catalog_changed_at,
+                     }| OracleReading {
+                        at: Timestamp(at.0 + n),
+                        catalog_changed_at,
+                    },
+                );
+                // The caller may have been cancelled.
+                let _ = waiter.send(own);
+            }
+        }
+    }
+
+    /// Requests timestamps from the leader of range 1, with retries, and returns the first.
+    async fn ask(&self, wanted: OracleRequest) -> Result<OracleAnswer, Error> {
+        let until = self.runtime.monotonic() + self.time_limit;
+        loop {
+            let here = Recipient::Node(self.me);
+            let recipient = match self.local.leads() {
+                true => Some(here.clone()),
+                false => self
+                    .coordinator_hint
+                    .next(self.local.led_by(), &self.view_cache, None),
+            };
+            // Without another candidate, this node may be about to become the leader.
+            let answer = match recipient.unwrap_or(here.clone()) {
+                recipient if recipient == here => self.request_local(wanted).await,
+                recipient => self.request_remote(recipient, wanted).await,
+            };
+            let reason = match answer {
+                Ok(now) => return Ok(now),
+                Err(reason) => reason,
+            };
+            if self.runtime.monotonic() >= until {
+                return Err(no_coordinator(&reason));
+            }
+            self.runtime.sleep(RETRY_DELAY).await;
+        }
+    }
+
+    async fn request_local(&self, wanted: OracleRequest) -> Result<OracleAnswer, String> {
+        let taken = async {
+            match wanted {
+                OracleRequest::Block(count) | OracleRequest::LeasedBlock(count) => {
+                    self.local.next_block(count).await
+                }
+                OracleRequest::CatalogChange => self
+                    .local
+                    .next_for_catalog_change()
+                    .await
+                    .map(OracleReading::with_unknown_catalog),
+            }
+        };
+        let reason = match self.runtime.timeout(RPC_TIMEOUT, taken).await {
+            Some(Ok(now)) => {
+                self.coordinator_hint.found(self.me);
+                return Ok(now.into());
+            }
+            Some(Err(error)) => error.to_string(),
+            None => "range 1 has no leader".to_owned(),
+        };
+        self.coordinator_hint.failed(&Recipient::Node(self.me));
+        Err(reason)
+    }
+
+    async fn request_remote(
+        &self,
+        recipient: Recipient,
+        wanted: OracleRequest,
+    ) -> Result<OracleAnswer, String> {
+        let call = match wanted {
+            OracleRequest::Block(count) => Call::Now { count },
+            OracleRequest::LeasedBlock(count) => Call::NowWithLease { count },
+            OracleRequest::CatalogChange => Call::CatalogTimestamp,
+        };
+        let response = self.peers.call(recipient.clone(), call);
+        let reason = match self.runtime.timeout(RPC_TIMEOUT, response).await {
+            Some(Ok(ref answer @ (CallAnswer::Now(reading) | CallAnswer::Leased(reading)))) => {
+                if let Recipient::Node(node) = recipient {
+                    self.coordinator_hint.found(node);
+                }
+                let is_leased = matches!(answer, CallAnswer::Leased(_));
+                return Ok(OracleAnswer { reading, is_leased });
+            }
+            Some(Err(PeerError::Refused(Refusal::NotLeader(peer)))) => {
+                let leader_node = peer.map(|peer| peer.node_store.node);
+                self.coordinator_hint.redirected(&recipient, leader_node);
+                return Err(format!("{recipient} is not the coordinator"));
+            }
+            Some(Ok(_)) => format!("{recipient} sent an unexpected response"),
+            Some(Err(error)) => format!("{recipient}: {error}"),
+            None => format!("{recipient} does not answer"),
+        };
+        self.coordinator_hint.failed(&recipient);
+        Err(reason)
+    }
+}

@@ -1,0 +1,166 @@
+//! *Early starts*: a transaction of one statement begins at a spare timestamp, and does its work beside the request to
+//! the oracle, or under a lease without one.
+//!
+//! Its snapshot may lack commits that were acknowledged before it began. So it reveals nothing before
+//! [`Txn::confirm_start`], and validates its reads at every isolation level. After a conflict the caller repeats the
+//! statement in [`Txn::begin_retry`].
+//!
+//! Invariant: a confirmed transaction without writes has read the state at the last timestamp that was issued before it
+//! began. One with writes has the catalog of that timestamp, and is validated at its commit timestamp.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+
+use crate::concurrency::ReadSpan;
+use crate::error::Error;
+use crate::fault::Fault;
+use crate::keys::{Key, Span};
+use crate::oracle::{OracleReading, RequestedReading, SpareReading};
+use crate::range::{ReadEntry, not_current};
+use crate::timestamp::Timestamp;
+use crate::txn::{Txn, TxnContext, TxnOptions};
+
+/// The spans that remote leaders have found to be current are listed up to this number.
+const CURRENT_SPANS_MAX: usize = 256;
+
+/// What is known of a transaction that has started early.
+pub(super) struct EarlyStart {
+    /// Its first read timestamp.
+    read: Timestamp,
+    /// See [`SpareReading::fresh`].
+    fresh: Option<RequestedReading>,
+    current: Mutex<CurrentReads>,
+}
+
+#[derive(Default)]
+struct CurrentReads {
+    keys: BTreeSet<Key>,
+    spans: Vec<Span>,
+}
+
+impl CurrentReads {
+    fn contains(&self, read: &ReadSpan) -> bool {
+        matches!(read, ReadSpan::Point(key) if self.keys.contains(key))
+            || self.spans.iter().any(|span| read.lies_in(span))
+    }
+}
+
+impl EarlyStart {
+    pub(super) fn note_current(&self, reads: Vec<ReadEntry>) {
+        let mut current = self.current.lock();
+        for read in reads {
+            match read.span {
+                ReadSpan::Point(key) => drop(current.keys.insert(key)),
+                ReadSpan::Range(span) if current.spans.len() < CURRENT_SPANS_MAX => {
+                    current.spans.push(span)
+                }
+                ReadSpan::Range(_) => {}
+            }
+        }
+    }
+}
+
+impl Txn {
+    /// Begins at a spare timestamp; `None` if the node has none, or needs none.
+    pub(super) fn begin_early(txn_context: &Arc<TxnContext>, options: &TxnOptions) -> Option<Self> {
+        let known_change = txn_context.last_catalog_change();
+        let SpareReading { spare, fresh } =
+            txn_context.router.timestamps.try_spare(known_change)?;
+        // A client often reads what it has just written.
+        let read = spare
+            .at
+            .max(Timestamp(txn_context.last_commit.load(Ordering::Relaxed)));
+        txn_context.active.enter(|| Some(spare.at));
+        let current = Mutex::default();
+        let early = Box::new(EarlyStart {
+            read,
+            fresh,
+            current,
+        });
+        let txn = Self::begun(txn_context, options.clone(), spare, false, Some(early));
+        txn.inner.state.lock().read = read;
+        Some(txn)
+    }
+
+    /// Whether it has begun at a spare timestamp.
+    #[inline]
+    pub fn is_early(&self) -> bool {
+        self.inner.early.is_some()
+    }
+
+    /// Its early start, if `at` is the read timestamp of that.
+    pub(super) fn early_at(&self, at: Timestamp) -> Option<&EarlyStart> {
+        self.inner.early.as_deref().filter(|early| early.read == at)
+    }
+
+    /// Precedes work that depends on a timestamp from after the statement's arrival.
+    ///
+    /// # Errors
+    /// [`Error::Conflict`] after an early start.
+    #[inline]
+    pub fn require_fresh_start(&self) -> Result<(), Error> {
+        match self.is_early() {
+            true => Err(not_current()),
+            false => Ok(()),
+        }
+    }
+
+    /// The reading that was requested at an early start, if one was.
+    pub(super) async fn requested_reading(&self) -> Result<Option<OracleReading>, Error> {
+        match self
+            .inner
+            .early
+            .as_ref()
+            .and_then(|early| early.fresh.clone())
+        {
+            Some(requested) => requested.await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    /// Shows that an early start has missed nothing. Call it after the last read, before the commit and before the client
+    /// learns of any result.
+    ///
+    /// # Errors
+    /// [`Error::Conflict`] if it may have.
+    pub fn confirm_start(&self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            let (txn_context, unchecked) = (self.txn_context(), self.unchecked_reads());
+            if !unchecked.is_empty() && !txn_context.router.are_current(unchecked).await? {
+                return Err(not_current());
+            }
+            match self.requested_reading().await? {
+                Some(fresh) if !fresh.catalog_unchanged_since(self.inner.start) => {
+                    Err(not_current())
+                }
+                _ => Ok(()),
+            }
+        })
+    }
+
+    /// The reads that are not known to be current, unless a commit or a refresh validates them.
+    fn unchecked_reads(&self) -> Vec<ReadEntry> {
+        let state = self.inner.state.lock();
+        let is_trusting = self
+            .txn_context()
+            .router
+            .planted
+            .has(Fault::TrustsEarlyReads);
+        let Some(early) = self
+            .early_at(state.read)
+            .filter(|_| state.writes.is_empty() && !is_trusting)
+        else {
+            return Vec::new();
+        };
+        let current = early.current.lock();
+        let unchecked = state
+            .reads
+            .entries()
+            .filter(|read| !current.contains(&read.span));
+        unchecked.cloned().collect()
+    }
+}

@@ -1,0 +1,206 @@
+//! A statement outside a block starts at a spare timestamp on the nodes that issue none. No client can tell, except by
+//! the number of requests.
+
+use pontoon_sqllogictest::wire::Client;
+
+use super::Cluster;
+
+const SCHEMA: &str = "
+    CREATE TABLE users (id int PRIMARY KEY, email text UNIQUE, visits int DEFAULT 0);
+    CREATE TABLE orders (id serial PRIMARY KEY, user_id int REFERENCES users ON DELETE CASCADE, note text);
+    CREATE INDEX ON orders (user_id);
+    CREATE TABLE log (n int)";
+
+fn cluster_with_schema() -> Cluster {
+    let cluster = Cluster::start(3);
+    cluster.client(0).query_all(SCHEMA).unwrap();
+    cluster.wait_for_replicas();
+    cluster
+}
+
+/// The values of the result, or the tag of a statement without rows, or the SQLSTATE.
+fn answer(client: &mut Client, sql: &str) -> String {
+    match client.query(sql) {
+        Ok(done) if done.rows.is_empty() => done.tag,
+        Ok(done) => Vec::from_iter(done.rows.into_iter().flatten().flatten()).join(" "),
+        Err(error) => error.code().unwrap().to_owned(),
+    }
+}
+
+/// Runs each statement through another node than the one before it.
+fn in_turns(cluster: &Cluster, settings: &str) -> impl FnMut(&str) -> String + use<> {
+    let mut clients = [0, 1, 2].map(|node| cluster.client(node));
+    for client in &mut clients {
+        client.query_all(settings).unwrap();
+    }
+    let mut turn = 0_usize;
+    move |sql| {
+        turn += 1;
+        answer(&mut clients[(turn + turn / 7) % 3], sql)
+    }
+}
+
+#[test]
+fn a_statement_sees_what_another_node_has_just_committed() {
+    let cluster = cluster_with_schema();
+    let mut id = 0;
+    for level in ["serializable", "repeatable read", "read committed"] {
+        let mut run = in_turns(
+            &cluster,
+            &format!("SET default_transaction_isolation = '{level}'"),
+        );
+        for _ in 0..7 {
+            id += 1;
+            for (sql, expected) in [
+                ("INSERT INTO users VALUES (#, 'u#')", "INSERT 0 1"),
+                ("INSERT INTO orders (user_id) VALUES (#)", "INSERT 0 1"),
+                (
+                    "SELECT count(note), count(*) FROM orders WHERE user_id = #",
+                    "0 1",
+                ),
+                ("UPDATE orders SET note = 'a' WHERE user_id = #", "UPDATE 1"),
+                (
+                    "SELECT note FROM users u JOIN orders ON user_id = u.id WHERE email = 'u#'",
+                    "a",
+                ),
+                (
+                    "INSERT INTO users VALUES (-#, 'u#') ON CONFLICT (email) DO UPDATE SET visits = users.visits + 1",
+                    "INSERT 0 1",
+                ),
+                (
+                    "UPDATE users SET visits = visits + 1 WHERE id = # AND visits = 1",
+                    "UPDATE 1",
+                ),
+                ("SELECT visits FROM users WHERE email = 'u#'", "2"),
+                ("DELETE FROM users WHERE id = #", "DELETE 1"),
+                ("SELECT FROM orders WHERE user_id = #", "SELECT 0"),
+                (
+                    "INSERT INTO users VALUES (#, 'u#') ON CONFLICT DO NOTHING",
+                    "INSERT 0 1",
+                ),
+                ("INSERT INTO users VALUES (-#, 'u#')", "23505"),
+                ("UPDATE users SET visits = 1 WHERE id = #", "UPDATE 1"),
+                ("SELECT 1 / visits FROM users WHERE id = #", "1"),
+            ] {
+                let sql = sql.replace('#', &id.to_string());
+                assert_eq!(run(&sql), expected, "{level}: {sql}");
+            }
+        }
+    }
+}
+
+#[test]
+fn ids_ascend_and_skip_locked_sees_the_newest_row_across_nodes() {
+    let cluster = cluster_with_schema();
+    let (mut run, mut last_id) = (in_turns(&cluster, "SELECT"), 0);
+    for n in 0..40 {
+        run(&format!("INSERT INTO log VALUES ({n})"));
+        let id: u64 = run("SELECT txid_current()").parse().unwrap();
+        assert!(id > last_id);
+        last_id = id;
+        run(&format!("INSERT INTO users VALUES ({n})"));
+        let claim = "UPDATE users SET visits = 1 WHERE id = \
+                     (SELECT id FROM users WHERE visits = 0 ORDER BY id DESC LIMIT 1 FOR UPDATE SKIP LOCKED) RETURNING id";
+        run(&format!("INSERT INTO users VALUES (-1 - {n})"));
+        run(&format!("INSERT INTO users VALUES (1000 + {n})"));
+        assert_eq!(run(claim), (1000 + n).to_string());
+    }
+    let numbers = Vec::from_iter((0..40).map(|n| n.to_string()));
+    assert_eq!(run("SELECT n FROM log"), numbers.join(" "));
+}
+
+#[test]
+fn a_second_run_draws_no_further_value_and_no_handler_sees_the_first() {
+    let cluster = cluster_with_schema();
+    let mut clients = [0, 1, 2].map(|node| cluster.client(node));
+    let checked = "
+        CREATE FUNCTION is_user(n int) RETURNS bool STABLE LANGUAGE plpgsql AS $$
+        BEGIN RETURN txid_current() > 0 AND EXISTS (SELECT FROM users WHERE id = n);
+        EXCEPTION WHEN OTHERS THEN RETURN true; END $$;
+        CREATE DOMAIN user_id AS int CHECK (is_user(VALUE));
+        CREATE TABLE notes (id int PRIMARY KEY, author user_id)";
+    clients[0].query_all(checked).unwrap();
+    for node in 0..3 {
+        let mut ids = Vec::new();
+        for user in node * 10..node * 10 + 10 {
+            answer(
+                &mut clients[(node + 1) % 3],
+                &format!("INSERT INTO users VALUES ({user})"),
+            );
+            let order = format!("INSERT INTO orders (user_id) VALUES ({user}) RETURNING id");
+            ids.push(answer(&mut clients[node], &order).parse::<u64>().unwrap());
+            let note = format!("INSERT INTO notes VALUES ({user}, -1)");
+            assert_eq!(answer(&mut clients[node], &note), "23514");
+        }
+        assert!(ids.windows(2).all(|pair| pair[1] == pair[0] + 1), "{ids:?}");
+    }
+}
+
+#[test]
+fn a_busy_node_applies_a_schema_change_and_a_revoke_at_once() {
+    let cluster = cluster_with_schema();
+    let setup = "CREATE ROLE reader; INSERT INTO users VALUES (1, 'a')";
+    cluster.client(0).query_all(setup).unwrap();
+    let (mut owner, mut reader) = (
+        in_turns(&cluster, "SELECT"),
+        in_turns(&cluster, "SET ROLE reader"),
+    );
+    for n in 0..10 {
+        for (change, expected) in [
+            ("GRANT SELECT ON users TO reader".to_owned(), "42703"),
+            (format!("ALTER TABLE users ADD c{n} int DEFAULT 7"), "7"),
+            ("REVOKE SELECT ON users FROM reader".to_owned(), "42501"),
+        ] {
+            owner(&change);
+            for _ in 0..6 {
+                let seen = reader(&format!("SELECT c{n} FROM users WHERE id = 1"));
+                assert_eq!(seen, expected, "after {change}");
+            }
+        }
+    }
+}
+
+#[test]
+fn everyday_statements_send_few_requests() {
+    const RUNS: u64 = 40;
+    let mut cluster = Cluster::start(1);
+    let rows = "INSERT INTO users SELECT n, 'u' || n FROM generate_series(1, 2000) n;
+                INSERT INTO orders (user_id) SELECT n % 2000 + 1 FROM generate_series(1, 6000) n; ANALYZE";
+    for sql in [SCHEMA, rows] {
+        cluster.client(0).query_all(sql).unwrap();
+    }
+    cluster.join_with_flags(2, &["--role", "query"]);
+    let mut client = cluster.client(1);
+    let requests = || cluster.metric_of(1, "pontoon_rpc_sent_total{class=\"data\"}");
+    // Each statement may also ask for a timestamp.
+    for (sql, requests_max) in [
+        ("SELECT * FROM users WHERE email = 'u#'", 1),
+        (
+            "SELECT * FROM orders WHERE user_id = # ORDER BY id LIMIT 10",
+            1,
+        ),
+        ("UPDATE users SET visits = 1 WHERE id = #", 2),
+        (
+            "INSERT INTO users VALUES (-#, 'u#') ON CONFLICT (email) DO UPDATE SET visits = 2",
+            2,
+        ),
+        ("INSERT INTO orders (user_id) VALUES (# + 100)", 2),
+        ("DELETE FROM users WHERE id = #", 5),
+        (
+            "BEGIN; SELECT FROM users WHERE id = # + 100 FOR UPDATE; UPDATE users SET visits = 3 WHERE id = # + 100; COMMIT",
+            4,
+        ),
+    ] {
+        let mut before = 0;
+        for n in 0..=RUNS {
+            client
+                .query_all(&sql.replace('#', &(n + 1).to_string()))
+                .unwrap();
+            if n == 0 {
+                before = requests();
+            }
+        }
+        let sent = requests() - before;
+        assert!(sent < (requests_max + 1) * RUNS + RUNS / 2, "{sent}: {sql}");
+    }
+}
