@@ -22,6 +22,7 @@ use pontoon_exec::unlocked::RowDemand;
 use pontoon_plan::result::Outcome;
 use pontoon_types::Datum;
 
+use super::early_start::after_early_failure;
 use super::state::{Session, StatementToRun, check_read_only};
 use crate::session::replay::is_conflict;
 
@@ -47,7 +48,6 @@ impl Session {
                 } else {
                     SOLE_ATTEMPTS_MAX
                 }
-            && self.interrupts().check().is_ok()
             && self.transaction.as_ref().is_none_or(|t| t.statements == 0)
     }
 
@@ -99,6 +99,7 @@ impl Session {
         if !self.may_restart(&error, attempt) {
             return self.replay(error, attempt, false).await;
         }
+        self.interrupts().check()?;
         self.prepare_retry(&error);
         self.back_off(attempt).await?;
         self.restore_savepoints().await
@@ -149,7 +150,7 @@ impl Session {
                 .try_bound((work, &point.state), Arc::clone(&params), is_whole_txn)
                 .await
                 .map_err(|error| match self.shared.is_early() {
-                    true => self.after_early_failure(error),
+                    true => after_early_failure(error),
                     false => error,
                 });
             if result

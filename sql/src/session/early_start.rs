@@ -19,6 +19,15 @@ fn is_independent_of_snapshot(error: &SqlError) -> bool {
         || error.state == SqlState::LOCK_NOT_AVAILABLE
 }
 
+/// The error of an attempt that has started early, or else a conflict that restarts its statement.
+pub(super) fn after_early_failure(error: SqlError) -> SqlError {
+    if is_rerun(&error) || is_conflict(&error) || is_independent_of_snapshot(&error) {
+        return error;
+    }
+    let reason = ConflictReason::ReadWrite;
+    pontoon_kv::Error::Conflict { reason }.into()
+}
+
 impl Session {
     /// Whether a statement that is its whole transaction may start early, as far as that is known before it is bound.
     pub(super) fn may_start_early(&self, statement: &Statement) -> bool {
@@ -34,20 +43,5 @@ impl Session {
             && self.is_client()
             && !self.is_continued()
             && !self.shared.settings().current().forces_replay
-    }
-
-    /// The error of an attempt that has started early, or else a conflict that restarts its statement.
-    pub(super) fn after_early_failure(&self, error: SqlError) -> SqlError {
-        if is_rerun(&error) || is_independent_of_snapshot(&error) {
-            return error;
-        }
-        match self.interrupts().check() {
-            Err(interrupt) => interrupt,
-            Ok(()) if is_conflict(&error) => error,
-            Ok(()) => {
-                let reason = ConflictReason::ReadWrite;
-                pontoon_kv::Error::Conflict { reason }.into()
-            }
-        }
     }
 }
