@@ -42,8 +42,8 @@ pub struct DbConfig {
     /// The size of a range's rows above which it is split. Larger ranges mean fewer multi-range
     /// commits, which cost several times as much.
     pub split_bytes: u64,
-    /// Requests per second above which a range is split, if a split divides its load; 0 disables this.
-    pub split_requests: u64,
+    /// The cost per second, in reads by key, above which a range is split, if a split divides its load.
+    pub split_cost: u64,
     /// How many replicas ranges have, and when they are replaced.
     pub placement: PlacementConfig,
     /// Disk space that commits leave free; `None` derives it from the file system size.
@@ -193,7 +193,7 @@ impl Default for DbConfig {
             split_bytes: 512 << 20,
             // A load that keeps a few cores busy. It is this high because a split slows every transaction
             // that touches both halves.
-            split_requests: 10_000,
+            split_cost: 10_000,
             placement: PlacementConfig::default(),
             disk_reserve_bytes: None,
             before_raft_group_alloc: || {},

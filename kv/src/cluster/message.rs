@@ -168,6 +168,8 @@ pub enum Call {
         /// The number of timestamps.
         count: u32,
     },
+    /// [`Self::Heartbeat`] with the [`RangeReport::cost`] of each range. Needs [`crate::Feature::RangeCosts`].
+    HeartbeatWithCosts(Report, Vec<u64>),
 }
 
 /// SHA-256 of the secret of a join token.
@@ -469,6 +471,16 @@ pub struct RangeReport {
     pub top_source: Option<RequestSource>,
     /// The leader's term.
     pub term: u64,
+    /// The cost per second of its requests, in reads by key; 0 if unknown. Only [`Call::HeartbeatWithCosts`] carries it.
+    #[serde(skip)]
+    pub cost: u64,
+}
+
+impl RangeReport {
+    /// What placement balances: the cost per second, which is at least one read for each request.
+    pub fn load(&self) -> u64 {
+        self.cost.max(self.requests)
+    }
 }
 
 /// Sends join requests, with the authentication that the cluster requires.

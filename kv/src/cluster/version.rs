@@ -47,6 +47,7 @@ impl ClusterVersion {
             Feature::PresenceLocks => Self(4),
             Feature::CombinedReads => Self(4),
             Feature::EarlyStarts => Self(4),
+            Feature::RangeCosts => Self(4),
         }
     }
 
@@ -138,6 +139,8 @@ pub enum Feature {
     CombinedReads,
     /// Nodes keep spare timestamps, and a catalog change waits for their leases.
     EarlyStarts,
+    /// Heartbeats carry the cost of each range's requests.
+    RangeCosts,
 }
 
 impl NodeRow {

@@ -172,7 +172,15 @@ impl Coordinator {
                 let Some(recipient) = self.router.next_coordinator() else {
                     return false;
                 };
-                let called = peers.call(recipient.clone(), Call::Heartbeat(report));
+                let version = self.router.view_cache.cluster_version();
+                let call = match version.supports(Feature::RangeCosts) {
+                    true => {
+                        let costs = report.leads.iter().map(|range| range.cost).collect();
+                        Call::HeartbeatWithCosts(report, costs)
+                    }
+                    false => Call::Heartbeat(report),
+                };
+                let called = peers.call(recipient.clone(), call);
                 match self.runtime.timeout(RPC_TIMEOUT, called).await {
                     Some(Ok(CallAnswer::View(view))) => {
                         self.router.coordinator_hint.found(view.coordinator);

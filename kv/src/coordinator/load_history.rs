@@ -8,8 +8,8 @@ use pontoon_raft::NodeId;
 use crate::cluster::RangeReport;
 use crate::range::RequestSource;
 
-/// The time that a new leader needs to measure its range's request rate.
-const MEASURED_AFTER: Duration = Duration::from_secs(5);
+/// The time that a new leader needs to measure its range's load.
+const MEASURED_AFTER: Duration = Duration::from_secs(8);
 /// A new leader's main request source (the node that sends it the most requests) is trusted after this many
 /// requests.
 const SOURCE_REQUESTS_MIN: u64 = 300;
@@ -30,6 +30,7 @@ struct LoadSample {
     since: Duration,
     /// Requests per second.
     requests: u64,
+    cost: u64,
     top_source: Option<RequestSource>,
 }
 
@@ -43,6 +44,7 @@ impl LoadHistory {
                 leader,
                 since: now,
                 requests: 0,
+                cost: 0,
                 top_source: None,
             });
             if sample.leader != leader {
@@ -51,8 +53,9 @@ impl LoadHistory {
             let leader_age = now.saturating_sub(sample.since);
             if leader_age < MEASURED_AFTER {
                 range.requests = range.requests.max(sample.requests);
+                range.cost = range.cost.max(sample.cost);
             } else {
-                sample.requests = range.requests;
+                (sample.requests, sample.cost) = (range.requests, range.cost);
             }
             let total_requests = range.top_source.map_or(0, |source| source.total_requests);
             if total_requests < SOURCE_REQUESTS_MIN && leader_age < FORGOTTEN_AFTER {
@@ -102,6 +105,7 @@ pub(super) mod tests {
                 total_requests: requests,
             }),
             term: 1,
+            cost: 0,
         }
     }
 
@@ -113,15 +117,15 @@ pub(super) mod tests {
             history.carry_over(&mut ranges, Duration::from_secs(seconds));
             (ranges[&7].requests, ranges[&7].top_source.unwrap().node.0)
         };
-        assert_eq!(seen(10, 1, 3_000), (3_000, 1));
+        assert_eq!(seen(7, 1, 3_000), (3_000, 1));
         assert_eq!(seen(15, 1, 4_000), (4_000, 1));
         assert_eq!(seen(16, 2, 0), (4_000, 1));
         let unmeasured = "the range was not measured in between";
         assert_eq!(seen(17, 3, 100), (4_000, 1), "{unmeasured}");
         assert_eq!(seen(18, 3, 5_000), (5_000, 3));
-        assert_eq!(seen(22, 3, 900), (900, 3));
-        assert_eq!(seen(23, 1, 0), (900, 3));
-        assert_eq!(seen(82, 1, 10), (10, 3), "it may be a pause");
-        assert_eq!(seen(83, 1, 10), (10, 1));
+        assert_eq!(seen(25, 3, 900), (900, 3));
+        assert_eq!(seen(26, 1, 0), (900, 3));
+        assert_eq!(seen(85, 1, 10), (10, 3), "it may be a pause");
+        assert_eq!(seen(86, 1, 10), (10, 1));
     }
 }

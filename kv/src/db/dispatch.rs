@@ -80,6 +80,12 @@ impl Node {
                 Ok(CallAnswer::Done)
             }
             Call::Heartbeat(report) => self.coordinator.receive_or_relay(report).await,
+            Call::HeartbeatWithCosts(mut report, costs) => {
+                for (range, cost) in report.leads.iter_mut().zip(costs) {
+                    range.cost = cost;
+                }
+                self.coordinator.receive_or_relay(report).await
+            }
             Call::RelayedHeartbeat(report) => self
                 .coordinator
                 .receive_report(report)

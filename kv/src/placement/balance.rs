@@ -49,7 +49,8 @@ impl PlanningState<'_> {
         let movable = voters
             .iter()
             .filter(|replica| !self.is_only_preferred_voter(range, &voters, **replica))
-            .filter_map(|replica| self.node_state(range, *replica));
+            .filter_map(|replica| self.node_state(range, *replica))
+            .filter(|node_state| !node_state.is_top_requester(range));
         let most = movable.max_by_key(|node_state| node_state.replicas);
         if let (Some((node, least)), Some(most)) = (least, most)
             && least.replicas + 2 <= most.replicas
@@ -66,9 +67,9 @@ impl PlanningState<'_> {
         let excess = leader.leaders.checked_sub(successor.leaders)?;
         // Load-based rebalancing may create a difference of `LEADER_IMBALANCE_MAX`. Reduce that one only if
         // load does not become less even.
-        let keeps_load_even = leader.requests.saturating_sub(successor.requests) >= range.requests;
+        let keeps_load_even = leader.load.saturating_sub(successor.load) >= range.load();
         let uneven = excess > LEADER_IMBALANCE_MAX
-            || excess == LEADER_IMBALANCE_MAX && (keeps_load_even || range.requests == 0);
+            || excess == LEADER_IMBALANCE_MAX && (keeps_load_even || range.load() == 0);
         uneven.then_some((ChangeKind::Lead(to), "nodes lead unequal numbers of ranges"))
     }
 

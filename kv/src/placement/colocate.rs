@@ -125,7 +125,7 @@ fn colocation_step(
 }
 
 /// How many voters a range has, or is about to have.
-fn voter_count(range: &RangeReport) -> usize {
+pub(super) fn voter_count(range: &RangeReport) -> usize {
     range.membership.configs.last().map_or(0, BTreeSet::len)
 }
 

@@ -51,7 +51,7 @@ impl Model {
             let start = &pair[1].descriptor.span.start;
             pair[0].descriptor.span.end == *start
                 && pair[0].bytes + pair[1].bytes <= placement_config.merge_bytes
-                && pair[0].requests + pair[1].requests <= placement_config.merge_requests
+                && pair[0].requests + pair[1].requests <= placement_config.merge_load
                 && !self.planner_input.manual_splits.contains(start)
         });
         pairs.count()

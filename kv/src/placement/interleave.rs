@@ -13,8 +13,8 @@ use crate::range::SYSTEM_RANGE;
 
 /// A new leader measures a range only up to this size.
 const LARGE_BYTES: u64 = 32 << 20;
-/// Between nodes that together serve fewer requests a second, no leader moves for load.
-const QUIET_REQUESTS: u64 = 1_000;
+/// Between nodes that together have less load, no leader moves for load.
+const QUIET_LOAD: u64 = 1_000;
 /// The ranges that are tried in exchange for one.
 const PARTNERS_MAX: usize = 16;
 const REASON: &str = "neighbouring large ranges have the same leader";
@@ -122,9 +122,8 @@ impl PlanningState<'_> {
     ) -> Option<Vec<Planned<'r>>> {
         let from = range.leader.node_store.node;
         let (source, target) = (self.node_states.get(&from)?, self.node_states.get(&to)?);
-        let keeps_load = |returned: u64| {
-            returned == range.requests || source.requests + target.requests < QUIET_REQUESTS
-        };
+        let keeps_load =
+            |returned: u64| returned == range.load() || source.load + target.load < QUIET_LOAD;
         let transfer = neighbours.is_improved_by(&[(range, to)]).then_some((
             range,
             ChangeKind::Lead(replica),
@@ -135,7 +134,7 @@ impl PlanningState<'_> {
         }
         // A size of 0 is not known yet.
         let partners = stable.iter().filter(|other| {
-            other.leader.node_store.node == to && other.bytes > 0 && keeps_load(other.requests)
+            other.leader.node_store.node == to && other.bytes > 0 && keeps_load(other.load())
         });
         let back = partners.take(PARTNERS_MAX).find_map(|other| {
             let (replica, _) = self.next_leaders(other).find(|(_, node)| *node == from)?;

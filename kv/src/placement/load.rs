@@ -1,6 +1,6 @@
 //! Load-based rebalancing of leaders and replicas.
 //!
-//! A node's load is the request rate of the ranges that it leads. Leadership moves to a member on a
+//! A node's load is the [cost](RangeReport::load) of the ranges that it leads. Leadership moves to a member on a
 //! much less loaded node. If there is none, a replica moves to such a node first, and leadership
 //! follows once it is a voter. A replica is moved only if leadership would follow.
 //!
@@ -28,7 +28,7 @@ use crate::placement::hypothetical::{moved, needs_no_member_repair, voter, with_
 use crate::placement::plan::{Planned, PlannedNode, PlannerInput, PlanningState};
 use crate::range::SYSTEM_RANGE;
 
-/// The minimum load difference that moves a leader, in requests per second.
+/// The minimum load difference that moves a leader.
 const LOAD_MIN: u64 = 1_000;
 /// The maximum number of candidate replica moves evaluated per round, best first.
 const TRIED_MAX: usize = 64;
@@ -37,35 +37,35 @@ const REASON_LEAD: &str = "load is uneven";
 const REASON_ADD: &str = "load is uneven, and a less loaded node will lead it";
 const REASON_FREE_SLOT: &str = "it frees capacity on a less loaded node for another range's leader";
 
-/// A node's leader count, and the total requests per second to those ranges.
+/// A node's leader count, and the total load of those ranges.
 #[derive(Clone, Copy)]
 struct NodeLoad {
     ranges: usize,
-    requests: u64,
+    load: u64,
 }
 
 impl NodeLoad {
     fn of(node_state: &PlannedNode<'_>) -> Self {
         Self {
             ranges: node_state.leaders,
-            requests: node_state.requests,
+            load: node_state.load,
         }
     }
 
     /// The amount by which this load exceeds `other`, if it is significant.
     fn significant_excess(self, other: u64) -> Option<u64> {
-        let excess = self.requests.checked_sub(other)?;
-        (excess > LOAD_MIN && excess > self.requests / 3).then_some(excess)
+        let excess = self.load.checked_sub(other)?;
+        (excess > LOAD_MIN && excess > self.load / 3).then_some(excess)
     }
 
     /// Half the average load of the ranges that the node leads. A move is worthwhile if it shifts more load
     /// than the smaller of this and a fixed share of the imbalance: with many small ranges, no move would reach
     /// that share.
     fn small_move_threshold(self) -> u64 {
-        self.requests / (self.ranges.max(1) as u64) / 2
+        self.load / (self.ranges.max(1) as u64) / 2
     }
 
-    /// Whether moving `moved_load` requests per second to a node with load `other` reduces the imbalance
+    /// Whether moving `moved_load` to a node with load `other` reduces the imbalance
     /// by enough that measurement noise cannot reverse the move.
     fn reduces_imbalance(self, other: u64, moved_load: u64) -> bool {
         self.significant_excess(other).is_some_and(|excess| {
@@ -77,7 +77,7 @@ impl NodeLoad {
     /// Like [`Self::reduces_imbalance`], with the higher thresholds that justify copying the range.
     fn justifies_move(self, other: u64, moved_load: u64) -> bool {
         self.significant_excess(other).is_some_and(|excess| {
-            let is_large = excess > LOAD_MIN * 2 && excess > self.requests / 2;
+            let is_large = excess > LOAD_MIN * 2 && excess > self.load / 2;
             is_large
                 && moved_load > (excess / 5).min(self.small_move_threshold())
                 && moved_load < excess / 5 * 3
@@ -137,7 +137,7 @@ impl<'a> PlanningState<'a> {
         let mut others: Vec<(ReplicaId, &PlannedNode<'_>)> = others
             .filter_map(|to| Some((to, self.node_state(range, to)?)))
             .collect();
-        others.sort_by_key(|(to, node_state)| (node_state.requests, *to));
+        others.sort_by_key(|(to, node_state)| (node_state.load, *to));
         let mut targets = others.into_iter().filter_map(|(to, node_state)| {
             Some((to, self.counter_move(range, leader, node_state, stable)?))
         });
@@ -153,16 +153,15 @@ impl<'a> PlanningState<'a> {
         other: &PlannedNode<'_>,
         stable: &[&'r RangeReport],
     ) -> Option<Option<(&'r RangeReport, ReplicaId)>> {
-        let improves =
-            |moved_load| NodeLoad::of(leader).reduces_imbalance(other.requests, moved_load);
+        let improves = |moved_load| NodeLoad::of(leader).reduces_imbalance(other.load, moved_load);
         if other.leaders < leader.leaders {
-            return improves(range.requests).then_some(None);
+            return improves(range.load()).then_some(None);
         }
         let back = self.swap_candidate(range, leader, other, stable);
         if back.is_some() || other.leaders > leader.leaders || !self.stays_even(leader, other) {
             return back.map(Some);
         }
-        improves(range.requests).then_some(None)
+        improves(range.load()).then_some(None)
     }
 
     /// A range led by `other` that can swap leaders with `range`, if that improves load balance, and its
@@ -188,9 +187,9 @@ impl<'a> PlanningState<'a> {
                 .then_some((*candidate, transfer_target))
         })?;
         // Ranges with similar load would otherwise swap on measurement noise.
-        let moved_load = range.requests.saturating_sub(back.requests);
-        (moved_load >= back.requests
-            && NodeLoad::of(leader).reduces_imbalance(other.requests, moved_load))
+        let moved_load = range.load().saturating_sub(back.load());
+        (moved_load >= back.load()
+            && NodeLoad::of(leader).reduces_imbalance(other.load, moved_load))
         .then_some((back, transfer_target))
     }
 
@@ -232,12 +231,12 @@ impl<'a> PlanningState<'a> {
                 continue;
             }
             for (node, node_state) in self.candidates(range) {
-                let (most, least) = (leader.requests, node_state.requests);
-                let worth = NodeLoad::of(leader).justifies_move(least, range.requests);
+                let (most, least) = (leader.load, node_state.load);
+                let worth = NodeLoad::of(leader).justifies_move(least, range.load());
                 if worth && !in_progress.contains(node) {
                     let excess = most.saturating_sub(least);
                     // Proportional to the decrease in the sum of squared loads.
-                    let gain = range.requests * (excess - range.requests);
+                    let gain = range.load() * (excess - range.load());
                     best.push((Reverse(gain), range.descriptor.range, *node, *range));
                 }
             }
@@ -364,7 +363,7 @@ impl<'a> PlanningState<'a> {
 
     /// The node that would lose its replica if `node` gained one; `None` if the move would reduce
     /// locality diversity or be undone.
-    fn displaced_node(&self, range: &RangeReport, node: NodeId) -> Option<NodeId> {
+    pub(super) fn displaced_node(&self, range: &RangeReport, node: NodeId) -> Option<NodeId> {
         let (enlarged, new) = with_voter(range, node);
         let voters = enlarged.membership.voters();
         let old = self.surplus(&enlarged, &voters, &BTreeSet::from([new]))?;
@@ -407,10 +406,10 @@ impl<'a> PlanningState<'a> {
         transfer_target.is_some_and(|transfer_target| {
             let meanwhile = NodeLoad {
                 ranges: transfer_target.leaders + 1,
-                requests: transfer_target.requests + range.requests,
+                load: transfer_target.load + range.load(),
             };
             incoming.leaders < leader.leaders
-                && meanwhile.reduces_imbalance(incoming.requests, range.requests)
+                && meanwhile.reduces_imbalance(incoming.load, range.load())
         })
     }
 
@@ -432,7 +431,7 @@ fn is_same(one: &RangeReport, other: &RangeReport) -> bool {
 
 /// Whether a user range has several voters and no learners. A sole replica would have to transfer
 /// leadership to the new one before its removal.
-fn can_move_replicas(range: &RangeReport) -> bool {
+pub(super) fn can_move_replicas(range: &RangeReport) -> bool {
     range.descriptor.range != SYSTEM_RANGE
         && range.membership.learners().is_empty()
         && range.membership.voters().len() > 1

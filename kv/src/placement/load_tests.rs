@@ -3,6 +3,7 @@
 //! The model's first range is the system range: `skip(1)` leaves it out, while `Model::counts` includes it.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use pontoon_raft::NodeId;
 use proptest::prelude::*;
@@ -282,6 +283,73 @@ fn leaders_follow_the_workload_with_hysteresis() {
         }
         model.settle();
         assert!(leads.contains(&led_by(&model, 2)), "{percent} %");
+    }
+}
+
+#[test]
+fn a_replica_and_then_the_leader_move_to_the_clients_of_a_range() {
+    let shapes: Vec<Shape> = (0..6).map(|_| (vec![1, 2, 3], 2_000)).collect();
+    let mut model = Model::with_load(6, &shapes);
+    model.settle();
+    for shift in [0, 3, 1] {
+        let node_of = |range: u64| (range + shift) % 6 + 1;
+        for range in model.planner_input.ranges.iter_mut().skip(1) {
+            set_top_source(range, node_of(range.descriptor.range), 90);
+        }
+        model.settle();
+        model.assert_even();
+        for range in model.planner_input.ranges.iter().skip(1) {
+            assert_eq!(
+                range.leader.node_store.node.0,
+                node_of(range.descriptor.range)
+            );
+        }
+    }
+}
+
+#[test]
+fn one_node_with_all_clients_gets_no_more_than_its_share_of_the_replicas() {
+    let shapes: Vec<Shape> = (0..12).map(|_| (vec![1, 2, 3], 2_000)).collect();
+    let mut model = Model::with_load(6, &shapes);
+    for range in model.planner_input.ranges.iter_mut().skip(1) {
+        set_top_source(range, 6, 100);
+    }
+    model.settle();
+    model.assert_even();
+    assert_eq!(model.counts()[&6].1, 6);
+}
+
+#[test]
+fn leaders_are_balanced_by_cost_and_not_by_requests() {
+    let shapes: Vec<Shape> = (0..6)
+        .map(|n| {
+            (
+                vec![n / 2 + 1, (n / 2 + 1) % 3 + 1, (n / 2 + 2) % 3 + 1],
+                300,
+            )
+        })
+        .collect();
+    let mut model = Model::with_load(3, &shapes);
+    assert_eq!(model.settle(), 0);
+    for range in &mut model.planner_input.ranges[1..3] {
+        range.cost = 9_000;
+    }
+    model.settle();
+    let ranges = &model.planner_input.ranges;
+    assert_ne!(ranges[1].leader.node_store, ranges[2].leader.node_store);
+}
+
+#[test]
+fn neighbours_with_the_clients_of_different_nodes_are_not_merged() {
+    for (other_node, ranges_left) in [(2, 3), (1, 2)] {
+        let mut model = Model::with_load(3, &[(vec![1, 2, 3], 200), (vec![1, 2, 3], 200)]);
+        let input = &mut model.planner_input;
+        for (range, node) in input.ranges.iter_mut().skip(1).zip([1, other_node]) {
+            set_top_source(range, node, 90);
+            (input.bounds_age).insert(range.descriptor.range, Duration::from_secs(3_600));
+        }
+        model.settle();
+        assert_eq!(model.planner_input.ranges.len(), ranges_left);
     }
 }
 

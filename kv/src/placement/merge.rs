@@ -6,6 +6,7 @@ use pontoon_raft::NodeId;
 
 use crate::cluster::RangeReport;
 use crate::keys;
+use crate::placement::follow_workload::serve_different_nodes;
 use crate::placement::plan::{PlannerInput, PlanningState};
 use crate::range::SYSTEM_RANGE;
 
@@ -48,7 +49,8 @@ pub(super) fn pairs<'r>(
             bytes(pair) <= placement_config.merge_bytes && placement_config.merge_bytes > 0
         })
         // Busy ranges would be split again, or would put two nodes' load on one.
-        .filter(|(left, right)| left.requests + right.requests <= placement_config.merge_requests)
+        .filter(|(left, right)| left.load() + right.load() <= placement_config.merge_load)
+        .filter(|(left, right)| !serve_different_nodes(left, right))
         .collect()
 }
 

@@ -11,6 +11,7 @@ use crate::cluster::{
     ChangeKind, DEFAULT_REPLICAS, NodeState, NodeStatus, RangeChange, RangeReport, Rules,
 };
 use crate::placement::colocate::{self, Colocation};
+use crate::placement::follow_workload::top_requester;
 use crate::placement::full::{AVOIDED_FOR, FULL_FOR};
 use crate::placement::merge::{self, Pair};
 use crate::placement::operator;
@@ -35,8 +36,8 @@ pub struct PlacementConfig {
     pub dead_after: Duration,
     /// The maximum combined size of two ranges to merge; 0 disables merges.
     pub merge_bytes: u64,
-    /// The maximum combined requests per second of two ranges to merge.
-    pub merge_requests: u64,
+    /// The maximum combined load of two ranges to merge.
+    pub merge_load: u64,
     /// How long a range's bounds must be unchanged before it is merged.
     pub merge_after: Duration,
 }
@@ -49,8 +50,8 @@ impl Default for PlacementConfig {
             dead_after: Duration::from_secs(60),
             // A sixteenth of the default split size, so a merged range is not split again soon.
             merge_bytes: 32 << 20,
-            // A quarter of the default request rate at which a range is split.
-            merge_requests: 2_500,
+            // A quarter of the default load at which a range is split.
+            merge_load: 2_500,
             merge_after: Duration::from_secs(300),
         }
     }
@@ -127,13 +128,27 @@ pub(super) struct PlannedNode<'a> {
     /// It may lead.
     pub(super) may_lead: bool,
     /// It may become a leader: its last heartbeat is recent enough, and it has had no trouble lately.
-    is_responsive: bool,
+    pub(super) is_responsive: bool,
     /// The number of its replicas, including planned steps. Range 1 is not counted.
     pub(super) replicas: usize,
     /// The number of ranges that it leads, including planned and pending transfers. Range 1 is not counted.
     pub(super) leaders: usize,
-    /// Requests a second to the ranges that it leads.
-    pub(super) requests: u64,
+    /// The load of the ranges that it leads.
+    pub(super) load: u64,
+    /// The number of its replicas whose ranges get most of their requests from it.
+    pub(super) requested_replicas: usize,
+}
+
+impl PlannedNode<'_> {
+    fn add_replica(&mut self, range: &RangeReport) {
+        self.replicas += 1;
+        self.requested_replicas += usize::from(self.is_top_requester(range));
+    }
+
+    /// Whether it sends most of a range's requests, so that it should keep its replica.
+    pub(super) fn is_top_requester(&self, range: &RangeReport) -> bool {
+        top_requester(range) == Some(self.status.row.node_store.node)
+    }
 }
 
 /// The working state of one planner run. Each planned step updates the counts in `node_states`.
@@ -143,6 +158,8 @@ pub(super) struct PlanningState<'a> {
     /// [`PlannerInput::lost`].
     pub(super) lost: &'a BTreeSet<(u64, ReplicaId)>,
     pub(super) node_states: BTreeMap<NodeId, PlannedNode<'a>>,
+    /// The voters of all ranges but range 1.
+    pub(super) voter_count: usize,
 }
 
 /// The next steps: repairs and requested moves in the order of the input, then merges and rebalancing.
@@ -309,7 +326,8 @@ impl<'a> PlanningState<'a> {
                     && !planner_input.troubled.contains(&status.row.node_store.node),
                 replicas: 0,
                 leaders: 0,
-                requests: 0,
+                load: 0,
+                requested_replicas: 0,
             };
             (status.row.node_store.node, node_state)
         };
@@ -318,14 +336,16 @@ impl<'a> PlanningState<'a> {
             rules: &planner_input.rules,
             lost: &planner_input.lost,
             node_states: planner_input.nodes.iter().map(node_state).collect(),
+            voter_count: 0,
         };
         // Range 1 is not counted: it is small, and counting it would push other leaders off its leader's
         // node, where they get timestamps from the oracle without a round trip.
         let counted = planner_input.ranges.iter();
         for range in counted.filter(|range| range.descriptor.range != SYSTEM_RANGE) {
+            plan.voter_count += colocate::voter_count(range);
             for node_store in range.membership.members.values() {
                 if let Some(node_state) = plan.node_states.get_mut(&node_store.node) {
-                    node_state.replicas += 1;
+                    node_state.add_replica(range);
                 }
             }
             if let Some(node_state) = plan.node_states.get_mut(&range.leader.node_store.node) {
@@ -333,7 +353,7 @@ impl<'a> PlanningState<'a> {
                     .next_leaders
                     .contains_key(&range.descriptor.range);
                 node_state.leaders += usize::from(!is_in_transfer);
-                node_state.requests += range.requests;
+                node_state.load += range.load();
             }
         }
         for (range, node) in &planner_input.next_leaders {
@@ -367,20 +387,20 @@ impl<'a> PlanningState<'a> {
         match what {
             ChangeKind::Add(node) => {
                 if let Some(node_state) = self.node_states.get_mut(node) {
-                    node_state.replicas += 1;
+                    node_state.add_replica(range);
                 }
             }
             ChangeKind::Lead(to) => {
                 if let Some(node_state) = self.node_states.get_mut(&range.leader.node_store.node) {
                     node_state.leaders = node_state.leaders.saturating_sub(1);
-                    node_state.requests = node_state.requests.saturating_sub(range.requests);
+                    node_state.load = node_state.load.saturating_sub(range.load());
                 }
                 let node_store = range.membership.members.get(to);
                 if let Some(node_state) =
                     node_store.and_then(|node_store| self.node_states.get_mut(&node_store.node))
                 {
                     node_state.leaders += 1;
-                    node_state.requests += range.requests;
+                    node_state.load += range.load();
                 }
             }
             ChangeKind::Voters(voters) => {
@@ -440,7 +460,7 @@ impl<'a> PlanningState<'a> {
         let stable = healthy.iter().filter(|range| !is_exempt(range)).copied();
         let mut stable: Vec<&RangeReport> = stable.collect();
         // Least loaded first, because requests stall during a leadership transfer.
-        stable.sort_by_key(|range| range.requests);
+        stable.sort_by_key(|range| range.load());
         let mut planned = self.plan_steps(&stable, Self::follow_workload);
         if planned.is_empty() {
             planned = self.plan_steps(&stable, Self::even_out_counts);
@@ -601,7 +621,7 @@ impl<'a> PlanningState<'a> {
 
     /// The voter to remove: preferably one that must be replaced or is down, then the one that adds least
     /// locality diversity, on the node with most replicas. Spares those in `new` and, if possible, the only
-    /// voter that matches the leader preference.
+    /// voter that matches the leader preference, and the one whose node sends most requests.
     pub(super) fn surplus(
         &self,
         range: &RangeReport,
@@ -633,6 +653,7 @@ impl<'a> PlanningState<'a> {
                     is_down,
                     !is_only_preferred,
                     shared_tiers(**replica),
+                    node_state.is_none_or(|node_state| !node_state.is_top_requester(range)),
                     replica_count,
                     follows,
                     **replica,

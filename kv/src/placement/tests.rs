@@ -74,6 +74,7 @@ impl Model {
             requests: 0,
             top_source: None,
             term: 1,
+            cost: 0,
         };
         Self {
             planner_input: PlannerInput {

@@ -1,14 +1,11 @@
-//! [`Load`]: the request rate of a range, and a split key that balances it.
+//! [`Load`]: the requests to a range, what they cost, and which nodes send them.
 //!
-//! The keys of reads and writes are sampled. Their median becomes a split candidate, which is accepted only
-//! if later requests fall on both sides of it. So an append-only range is not split repeatedly, and a range
-//! with a single hot key is not split at all.
-//!
-//! It also tracks which node sends the most requests: see [`RequestSource`].
+//! A *cost* is an estimate of the leader's processor time, in reads by key. A busy range also samples its keys, for
+//! [`super::split_points`].
 //!
 //! Deterministic: the caller passes the elapsed time, and sampling depends only on the request count.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -17,14 +14,36 @@ use parking_lot::Mutex;
 use pontoon_raft::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// Sampling interval, in requests.
-const SAMPLED_EVERY: u64 = 64;
-/// Number of samples whose median becomes the candidate.
-const MEDIAN_SAMPLES: usize = 64;
-/// Number of samples that test a candidate.
-const SAMPLES_MIN: u32 = 128;
-/// Each side of a split needs at least `1 / SIDE_DIVISOR` of those samples.
-const SIDE_DIVISOR: u32 = 4;
+use crate::range::split_points::{KeySample, KeySamples, SET_SAMPLES, SplitPoints};
+
+/// The cost of a log entry with writes.
+const ENTRY_COST: u64 = 8;
+/// This many written keys cost as much as a read.
+const WRITTEN_KEYS_PER_READ: u64 = 2;
+/// This many scanned rows cost as much as a read.
+const SCANNED_ROWS_PER_READ: u64 = 32;
+/// The reported load is the median of this many updates, so that a single scan or load moves nothing.
+const MEDIAN_UPDATES: usize = 9;
+
+/// The cost per second from which a range samples its keys.
+const SAMPLED_COST_MIN: f64 = 1_000.0;
+/// The seconds over which a set of samples is spread.
+const SET_SECONDS: f64 = 5.0;
+/// 2^64 divided by the golden ratio: its multiples are spread evenly, whatever the period of a client's requests.
+const GOLDEN_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
+
+tokio::task_local! {
+    /// The other node whose request is being evaluated.
+    static SOURCE: NodeId;
+}
+
+/// Attributes the reads and writes of `evaluation`, in all ranges, to another node.
+pub(crate) fn on_behalf_of<T>(
+    node: NodeId,
+    evaluation: impl Future<Output = T>,
+) -> impl Future<Output = T> {
+    SOURCE.scope(node, evaluation)
+}
 
 /// Half-life of the per-node request counts. A pause does not change the top node; equal load from another
 /// node does after this long.
@@ -45,66 +64,102 @@ pub struct RequestSource {
 #[derive(Debug, Default)]
 pub(crate) struct Load {
     requests: AtomicU64,
+    /// The cost of writes beyond that of a read, since the last `update`.
+    write_cost: AtomicU64,
+    /// Rows scanned since the last `update`.
+    scanned_rows: AtomicU64,
     /// Requests from other nodes since the last `update`.
     remote_requests: Mutex<BTreeMap<NodeId, u64>>,
     rates: Mutex<RequestRates>,
-    samples: Mutex<Samples>,
+    /// The probability that a read is sampled, as a share of `u64::MAX`.
+    sampled_share: AtomicU64,
+    samples: Mutex<KeySamples>,
 }
 
 #[derive(Debug, Default)]
 struct RequestRates {
-    /// The request count at the last `update`.
+    /// The request count and the range's generation at the last `update`.
     requests: u64,
+    generation: u64,
     /// Requests per second, smoothed.
     rate: f64,
+    /// Their cost per second without scanned rows, smoothed.
+    cost: f64,
+    /// The whole cost per second at the last updates.
+    recent_costs: VecDeque<u64>,
     /// Decaying request count per node.
     recent_requests: BTreeMap<NodeId, f64>,
 }
 
-/// The sampled keys. They are collected until their median becomes the candidate; later ones test it.
-#[derive(Debug, Default)]
-struct Samples {
-    keys: Vec<Bytes>,
-    candidate: Option<SplitCandidate>,
-}
-
-/// A possible split key, with the number of later samples below it and at or above it.
-#[derive(Debug)]
-struct SplitCandidate {
-    key: Bytes,
-    below: u32,
-    above: u32,
-}
-
 #[expect(clippy::cast_possible_truncation, reason = "rates are rounded down")]
 impl Load {
-    /// Counts a request for a key, or for a span that starts at it.
-    pub(crate) fn note(&self, key: &[u8]) {
-        let before = self.requests.fetch_add(1, Ordering::Relaxed);
-        if before.is_multiple_of(SAMPLED_EVERY)
-            && let Some(mut samples) = self.samples.try_lock()
+    /// Counts a read of a key, or of a span that starts at it.
+    pub(crate) fn note_read(&self, key: &[u8]) {
+        self.note(1, |_| {
+            let key = Bytes::copy_from_slice(key);
+            Some((key.clone(), key))
+        });
+    }
+
+    /// Counts the rows of a scan.
+    pub(crate) fn note_scanned(&self, rows: usize) {
+        self.scanned_rows.fetch_add(rows as u64, Ordering::Relaxed);
+    }
+
+    /// Counts a commit of sorted keys in this range alone, which a split between them would make more expensive.
+    pub(crate) fn note_commit(&self, keys: &[Bytes]) {
+        self.note_write(keys, |_| Some((copy(keys.first()?), copy(keys.last()?))));
+    }
+
+    /// Counts this range's part of a commit in several.
+    pub(crate) fn note_prewrite(&self, keys: &[Bytes]) {
+        self.note_write(keys, |request| {
+            let key = copy(keys.get(request.checked_rem(keys.len() as u64)? as usize)?);
+            Some((key.clone(), key))
+        });
+    }
+
+    fn note_write(&self, keys: &[Bytes], sampled: impl FnOnce(u64) -> Option<(Bytes, Bytes)>) {
+        let cost = ENTRY_COST + keys.len() as u64 / WRITTEN_KEYS_PER_READ;
+        self.write_cost.fetch_add(cost - 1, Ordering::Relaxed);
+        self.note(cost, sampled);
+    }
+
+    /// Counts a request. `sampled` takes a pseudo-random number, and returns the first and the last key.
+    fn note(&self, cost: u64, sampled: impl FnOnce(u64) -> Option<(Bytes, Bytes)>) {
+        let request = self.requests.fetch_add(1, Ordering::Relaxed);
+        let source = SOURCE.try_with(|node| *node).ok();
+        if let Some(node) = source {
+            *self.remote_requests.lock().entry(node).or_default() += 1;
+        }
+        let share = self.sampled_share.load(Ordering::Relaxed);
+        let draw = request.wrapping_mul(GOLDEN_STEP);
+        if draw < share.saturating_mul(cost)
+            && let Some((first, last)) = sampled(draw >> 32)
         {
-            samples.take(key);
+            self.samples.lock().add(KeySample {
+                first,
+                last,
+                source,
+            });
         }
     }
 
-    /// Attributes some of the counted requests to another node.
-    pub(crate) fn note_remote_use(&self, node: NodeId, requests: u64) {
-        if requests > 0 {
-            *self.remote_requests.lock().entry(node).or_default() += requests;
-        }
-    }
-
-    /// Updates the statistics and returns requests per second. `elapsed` is the time since the last call.
-    pub(crate) fn update(&self, elapsed: Duration, local_node: NodeId) -> u64 {
+    /// Updates the statistics. `elapsed` is the time since the last call, and `generation` that of the range's bounds.
+    pub(crate) fn update(&self, elapsed: Duration, local_node: NodeId, generation: u64) {
         let others = std::mem::take(&mut *self.remote_requests.lock());
         let requests = self.requests.load(Ordering::Relaxed);
-        let elapsed = elapsed.as_secs_f64();
+        let seconds = elapsed.as_secs_f64().max(0.001);
         let mut rates = self.rates.lock();
-        let new = requests.saturating_sub(rates.requests);
-        rates.requests = requests;
-        rates.rate = (rates.rate + new as f64 / elapsed.max(0.001)) / 2.0;
-        let decay = 0.5_f64.powf(elapsed / HALF_LIFE.as_secs_f64());
+        let new = requests.saturating_sub(std::mem::replace(&mut rates.requests, requests));
+        let cost = new + self.write_cost.swap(0, Ordering::Relaxed);
+        let scan_cost = self.scanned_rows.swap(0, Ordering::Relaxed) / SCANNED_ROWS_PER_READ;
+        rates.rate = (rates.rate + new as f64 / seconds) / 2.0;
+        rates.cost = (rates.cost + cost as f64 / seconds) / 2.0;
+        let whole_cost = (cost + scan_cost) as f64 / seconds;
+        rates.recent_costs.push_front(whole_cost as u64);
+        rates.recent_costs.resize(MEDIAN_UPDATES, 0);
+        let decay = 0.5_f64.powf(seconds / HALF_LIFE.as_secs_f64());
         rates.recent_requests.retain(|_, requests| {
             *requests *= decay;
             *requests >= 1.0
@@ -113,7 +168,24 @@ impl Load {
         for (node, new) in others.into_iter().chain([(local_node, local_requests)]) {
             *rates.recent_requests.entry(node).or_default() += new as f64;
         }
-        rates.rate as u64
+        let earlier = std::mem::replace(&mut rates.generation, generation);
+        if earlier != generation && earlier > 0 {
+            // These were requests for other keys.
+            rates.recent_requests.clear();
+            *self.samples.lock() = KeySamples::default();
+        }
+    }
+
+    /// The cost per second of its reads by key and its writes, as of the last `update`.
+    pub(crate) fn keyed_cost(&self) -> u64 {
+        self.rates.lock().cost as u64
+    }
+
+    /// The cost per second that has lasted for most of the last updates.
+    pub(crate) fn lasting_cost(&self) -> u64 {
+        let mut costs = Vec::from(self.rates.lock().recent_costs.clone());
+        costs.sort_unstable();
+        costs.get(MEDIAN_UPDATES / 2).copied().unwrap_or_default()
     }
 
     /// Requests per second, as of the last `update`.
@@ -137,104 +209,98 @@ impl Load {
         source.filter(|source| source.requests > 0)
     }
 
-    /// A split key that balances the load, if one is found. Sampling restarts once a candidate is accepted or
-    /// rejected.
-    pub(crate) fn split_key(&self) -> Option<Bytes> {
-        self.samples.lock().split_key()
+    /// The keys at which the samples suggest a split. Keys are sampled until the next call if the range is busy and
+    /// `may_split`.
+    pub(crate) fn split_points(&self, may_split: bool) -> SplitPoints {
+        let cost = self.rates.lock().cost;
+        let share = match may_split && cost >= SAMPLED_COST_MIN {
+            true => SET_SAMPLES as f64 / SET_SECONDS / cost * u64::MAX as f64,
+            false => 0.0,
+        } as u64;
+        self.sampled_share.store(share, Ordering::Relaxed);
+        let mut samples = self.samples.lock();
+        if share == 0 {
+            *samples = KeySamples::default();
+        }
+        samples.split_points()
     }
 }
 
-impl Samples {
-    /// Adds `key` as a sample.
-    fn take(&mut self, key: &[u8]) {
-        match &mut self.candidate {
-            Some(candidate) if *key < *candidate.key => candidate.below += 1,
-            Some(candidate) => candidate.above += 1,
-            None => {
-                self.keys.push(Bytes::copy_from_slice(key));
-                if self.keys.len() >= MEDIAN_SAMPLES {
-                    self.keys.sort();
-                    let key = self.keys.swap_remove(MEDIAN_SAMPLES / 2);
-                    self.keys.clear();
-                    self.candidate = Some(SplitCandidate {
-                        key,
-                        below: 0,
-                        above: 0,
-                    });
-                }
-            }
-        }
-    }
-
-    fn split_key(&mut self) -> Option<Bytes> {
-        let has_enough_samples = |c: &&SplitCandidate| c.below + c.above >= SAMPLES_MIN;
-        let SplitCandidate { key, below, above } =
-            self.candidate.as_ref().filter(has_enough_samples)?;
-        let even = (*below).min(*above) >= (below + above) / SIDE_DIVISOR;
-        let found = even.then(|| key.clone());
-        self.candidate = None;
-        found
-    }
+/// A key that does not keep a message's buffer alive.
+fn copy(key: &[u8]) -> Bytes {
+    Bytes::copy_from_slice(key)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn key(n: u64) -> [u8; 8] {
-        n.to_be_bytes()
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn key(n: u64) -> Bytes {
+        copy(&n.to_be_bytes())
     }
 
-    /// Requests needed to pick and test a candidate.
-    const ENOUGH: u64 = SAMPLED_EVERY * (MEDIAN_SAMPLES as u64 + SAMPLES_MIN as u64 - 1) + 1;
-
-    #[test]
-    fn uniform_load_is_split_near_the_median() {
-        let load = Load::default();
-        for n in 0..ENOUGH {
-            assert_eq!(load.split_key(), None);
-            load.note(&key(n.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32));
-        }
-        let middle = load.split_key().unwrap();
-        let whole = 1_u64 << 32;
-        let (least, most) = (key(whole / 4), key(whole / 4 * 3));
-        assert!(*middle > least[..] && *middle < most[..]);
-        assert_eq!(load.split_key(), None, "sampling restarts");
-    }
-
-    #[test]
-    fn ascending_keys_and_a_single_hot_key_cause_no_split() {
-        for key_step in [0, 1] {
-            let load = Load::default();
-            for n in 0..5 * ENOUGH {
-                load.note(&key(n * key_step));
-                assert_eq!(load.split_key(), None, "at {n}");
-            }
+    fn reads(load: &Load, node: Option<u64>, keys: impl Iterator<Item = u64>) {
+        let read = || keys.for_each(|n| load.note_read(&key(n)));
+        match node {
+            Some(node) => SOURCE.sync_scope(NodeId(node), read),
+            None => read(),
         }
     }
 
     #[test]
     fn the_rate_follows_the_requests() {
         let load = Load::default();
-        let second = Duration::from_secs(1);
         for _ in 0..20 {
-            (0..1_000).for_each(|n| load.note(&key(n)));
-            load.update(second, NodeId(1));
+            reads(&load, None, 0..1_000);
+            load.update(SECOND, NodeId(1), 1);
         }
         assert!((990..=1_000).contains(&load.per_second()));
-        assert_eq!(load.update(second, NodeId(1)), load.per_second());
-        (0..20).for_each(|_| _ = load.update(second, NodeId(1)));
+        (0..20).for_each(|_| load.update(SECOND, NodeId(1), 1));
         assert_eq!(load.per_second(), 0);
     }
 
     #[test]
-    fn the_main_request_source_survives_a_pause() {
+    fn the_cost_counts_writes_and_scans_once_they_last() {
+        let load = Load::default();
+        let keys = Vec::from_iter((0..4).map(key));
+        let costs = (0..6).map(|_| {
+            (0..100).for_each(|_| load.note_commit(&keys));
+            load.note_scanned(64_000);
+            load.update(SECOND, NodeId(1), 1);
+            load.lasting_cost()
+        });
+        assert_eq!(Vec::from_iter(costs), [0, 0, 0, 0, 3_000, 3_000]);
+        assert!((980..=1_000).contains(&load.keyed_cost()));
+    }
+
+    #[test]
+    fn only_a_busy_range_is_split_between_its_sources() {
+        let seconds_until_split = |rate: u64| {
+            let load = Load::default();
+            (1..60).find(|_| {
+                reads(&load, None, 0..rate / 2);
+                reads(&load, Some(2), (0..rate / 2).map(|n| n + (1 << 32)));
+                load.update(SECOND, NodeId(1), 1);
+                let boundaries = load.split_points(true).boundaries;
+                boundaries == [key(1 << 32).slice(..4)]
+            })
+        };
+        assert_eq!(seconds_until_split(900), None);
+        for rate in [1_200, 50_000] {
+            assert!((8..=16).contains(&seconds_until_split(rate).unwrap()));
+        }
+    }
+
+    #[test]
+    fn the_main_request_source_survives_a_pause_but_no_split() {
         let load = Load::default();
         let top_after_seconds = |n: u64, local_rate: u64, remote_rate: u64| {
             for _ in 0..n {
-                (0..local_rate + remote_rate).for_each(|n| load.note(&key(n)));
-                load.note_remote_use(NodeId(2), remote_rate);
-                load.update(Duration::from_secs(1), NodeId(1));
+                reads(&load, None, 0..local_rate);
+                reads(&load, Some(2), 0..remote_rate);
+                load.update(SECOND, NodeId(1), 1);
             }
             load.top_source()
         };
@@ -247,5 +313,8 @@ mod tests {
         assert!(later.requests.abs_diff(source.requests / 2) < 10);
         assert_eq!(top_after_seconds(12, 1_000, 0).unwrap().node, NodeId(1));
         assert_eq!(top_after_seconds(300, 0, 0), None);
+        assert!(top_after_seconds(5, 1_000, 0).is_some());
+        load.update(SECOND, NodeId(1), 2);
+        assert_eq!(load.top_source(), None);
     }
 }

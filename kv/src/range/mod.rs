@@ -31,7 +31,8 @@
 //! * `event_counter`: a counter on which tasks wait for the next event.
 //! * `joint`: a range's part of a prewrite that one node makes in several ranges.
 //! * `heartbeats`: transaction heartbeats, which detect abandoned transactions.
-//! * `load`: a range's request rate. `RequestSource`: the node that sends it the most requests.
+//! * `load`: a range's requests and their cost. `RequestSource`: the node that sends it the most requests.
+//! * `split_points`: where a busy range should split.
 //! * `Prefetch...`: reads, and optionally locks, the rows of a transaction's next statements in one request.
 //! * `Locked`: the result of locking one row. `Prewritten`: the result of a *prewrite*, which writes intents.
 //! * `holds_bytes`: whether the stored versions of a span reach a given size.
@@ -62,6 +63,7 @@ mod many;
 mod push;
 mod replica;
 mod split_merge;
+mod split_points;
 mod state;
 mod two_phase;
 mod writes;
@@ -94,6 +96,7 @@ pub use history::watch::Watch;
 pub use intents::ForeignIntent;
 pub(crate) use joint::LatchedPrewrite;
 pub use load::RequestSource;
+pub(crate) use load::on_behalf_of;
 pub use local_replicas::LocalReplicas;
 pub use locking::{
     LockRequest, Locked, PrefetchLock, PrefetchRequest, PrefetchRow, PrefetchedRow, Unlock,

@@ -233,7 +233,7 @@ impl Replica {
         if !self.state.contains(key) {
             return None;
         }
-        self.state.load.note(key);
+        self.state.load.note_read(key);
         if !self.state.latches.is_empty() || !self.state.intents.is_empty() {
             let span = ReadSpan::Point(Bytes::copy_from_slice(key));
             if self.state.latches.blocks_read(&span, at).is_some() {
@@ -286,7 +286,7 @@ impl Replica {
         let span = ReadSpan::Point(Bytes::copy_from_slice(key));
         let epoch = self.rows_epoch();
         self.prepare_read(&span, NO_TXN, at).await?;
-        self.state.load.note(key);
+        self.state.load.note_read(key);
         self.check_history(at)?;
         let version = mvcc::version_at(&*self.state.engine, key, at)?;
         self.check_rows_epoch(epoch)?;
@@ -396,7 +396,7 @@ impl Replica {
             Some(_) => self.check_readable(&read, NO_TXN, at)?,
             None => self.prepare_read(&read, NO_TXN, at).await?,
         }
-        self.state.load.note(&span.start);
+        self.state.load.note_read(&span.start);
         self.check_history(at)?;
         let snapshot = self.state.engine.snapshot();
         self.check_rows_epoch(epoch)?;
@@ -549,9 +549,7 @@ impl Replica {
             self.admit(&request.writes, request.bytes())?;
         }
         let keys: Arc<[Bytes]> = request.writes.keys().cloned().collect();
-        if let Some(first) = keys.first() {
-            self.state.load.note(first);
-        }
+        self.state.load.note_commit(&keys);
         let mut may_have_committed = is_retry;
         for _ in 0..ATTEMPTS_MAX {
             let attempt = if may_have_committed {

@@ -232,9 +232,7 @@ impl Replica {
     ) -> Result<Prewritten, Refusal> {
         self.admit(&request.writes, request.bytes())?;
         let keys: Arc<[Bytes]> = request.writes.keys().cloned().collect();
-        if let Some(first) = keys.first() {
-            self.state().load.note(first);
-        }
+        self.state().load.note_prewrite(&keys);
         let is_async = matches!(request.by, DecidedBy::AllIntents { .. });
         let timestamps = is_async.then_some(timestamps);
         let evaluate = |reading| self.evaluate_prewrite(request, reading);

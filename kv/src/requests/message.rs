@@ -196,18 +196,6 @@ impl Request {
         }
     }
 
-    /// The weight of this request in the range's statistics of which node sends it the most reads and writes.
-    pub(crate) fn load(&self) -> u64 {
-        match self {
-            Self::Get(_) | Self::GetMany(_) | Self::ScanPage(_) | Self::ScanPages(_) => 1,
-            Self::ReadOrClose(_) | Self::Commit(_) | Self::Prewrite(_) => 1,
-            Self::CommitWithReads(_) | Self::JointPrewrite(_) => 1,
-            Self::CombinedRead(_) | Self::CheckCurrent(_) => 1,
-            Self::Prefetch(request) => request.rows.len() as u64,
-            _ => 0,
-        }
-    }
-
     /// Approximate bytes that it writes.
     pub(crate) fn written_bytes(&self) -> u64 {
         match self {

@@ -112,6 +112,7 @@ impl Evaluate for ScanPage {
             page.rows.push((key, value));
             page.more = page.rows.len() as u64 >= self.rows_max || bytes >= self.bytes_max;
         }
+        leader.replica.state().load.note_scanned(page.rows.len());
         page.saw_newer_version = scan.saw_newer_version();
         Ok(page)
     }
@@ -280,7 +281,7 @@ impl Evaluate for ReadOrClose {
         if let Some(key) = self.read.first_key()
             && leader.replica.is_closed_by(self.at, self.applied)
         {
-            leader.replica.state().load.note(key);
+            leader.replica.state().load.note_read(key);
             return Ok(None);
         }
         Ok(Some(Box::new(self.read.serve(leader).await?)))

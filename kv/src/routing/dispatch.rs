@@ -8,7 +8,7 @@ use pontoon_raft::NodeId;
 
 use crate::cluster::{Call, CallAnswer, PeerError, Recipient};
 use crate::error::Error;
-use crate::range::{Refusal, Replica, SYSTEM_RANGE, into_error};
+use crate::range::{Refusal, Replica, SYSTEM_RANGE, into_error, on_behalf_of};
 use crate::requests::{Leader, RangeRequest, Request, Response};
 use crate::routing::range_cache::RemoteRange;
 use crate::routing::{Deadline, Route, Router};
@@ -404,8 +404,7 @@ impl Router {
                 return Err(Refusal::NotLeader(leader));
             }
         }
-        replica.state().load.note_remote_use(from, request.load());
-        request.evaluate(self.leader(&replica)).await
+        on_behalf_of(from, request.evaluate(self.leader(&replica))).await
     }
 
     fn leader<'a>(&'a self, replica: &'a Replica) -> Leader<'a> {

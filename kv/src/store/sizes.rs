@@ -54,7 +54,11 @@ pub(super) async fn split_ranges(store: Weak<Store>) {
         let mut scanned_bytes = 0;
         for replica in strong.router.replicas() {
             let range = replica.state().range;
-            let requests = replica.state().load.update(elapsed, strong.router.id());
+            let (load, generation) = (
+                &replica.state().load,
+                replica.state().descriptor().generation,
+            );
+            load.update(elapsed, strong.router.id(), generation);
             if has_one_data_node {
                 continue;
             }
@@ -62,13 +66,12 @@ pub(super) async fn split_ranges(store: Weak<Store>) {
             if scanned_bytes < strong.router.config.split_bytes / SMALL_RANGE_DIVISOR {
                 result = result.and(strong.measure_size(&replica, &mut scanned_bytes).await);
             }
-            if strong.is_hot(&replica, requests) {
-                let since = hot.get(&range).copied().unwrap_or(now);
-                still_hot.insert(range, since);
-                if now.saturating_sub(since) >= HOT_FOR {
-                    result = result.and(strong.split_by_load(&replica, requests).await);
-                }
+            if load.keyed_cost() > strong.router.config.split_cost {
+                still_hot.insert(range, hot.get(&range).copied().unwrap_or(now));
             }
+            let is_overloaded =
+                (still_hot.get(&range)).is_some_and(|since| now.saturating_sub(*since) >= HOT_FOR);
+            result = result.and(strong.split_by_load(&replica, is_overloaded).await);
             if let Err(error) = result {
                 tracing::debug!(range, %error, "the range could not be split");
             }
@@ -132,28 +135,28 @@ impl Store {
         Ok(())
     }
 
-    /// Whether `requests` per second overload a range that this node leads and may split.
-    fn is_hot(&self, replica: &Replica, requests: u64) -> bool {
-        let state = replica.state();
-        let system = keys::system_span().contains(&state.descriptor().span.start);
-        let limit = self.router.config.split_requests;
-        limit > 0 && requests > limit && !system && replica.is_presumed_leader()
-    }
-
-    /// Splits an overloaded range at the key that divides its load, if there is one.
-    async fn split_by_load(&self, replica: &Replica, requests: u64) -> Result<(), Error> {
-        let state = replica.state();
-        let middle = state.load.split_key();
-        let is_valid_split_key = |key: &Bytes| {
-            let descriptor = state.descriptor();
-            descriptor.serves(key) && descriptor.span.start < *key && keys::is_within_limit(key)
+    /// Splits a busy range that this node leads between the keys of different nodes' clients. Without such keys, an
+    /// overloaded one is split in the middle of its load.
+    async fn split_by_load(&self, replica: &Replica, is_overloaded: bool) -> Result<(), Error> {
+        let descriptor = replica.state().descriptor();
+        let is_system = keys::system_span().contains(&descriptor.span.start);
+        let may_split = !is_system && replica.is_presumed_leader();
+        let points = replica.state().load.split_points(may_split);
+        let (keys, reason) = match points.middle {
+            Some(middle) if is_overloaded && points.boundaries.is_empty() => {
+                (vec![middle], "it is overloaded")
+            }
+            _ => (points.boundaries, "different nodes use its parts"),
         };
-        let Some(middle) = middle.filter(is_valid_split_key) else {
-            return Ok(());
+        let is_valid_split_key = |key: &&Bytes| {
+            descriptor.serves(key) && descriptor.span.start < **key && keys::is_within_limit(key)
         };
-        let range = state.range;
-        tracing::info!("splitting range {range} by load: {requests} requests per second");
-        self.split_at(&middle).await
+        // From the top, so that each split is one of this range, which has a leader already.
+        for key in keys.iter().rev().filter(is_valid_split_key) {
+            tracing::info!("splitting range {}: {reason}", descriptor.range);
+            self.split_at(key).await?;
+        }
+        Ok(())
     }
 
     /// Scans a range and returns its approximate size in bytes.

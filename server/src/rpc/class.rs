@@ -42,9 +42,11 @@ impl Class {
     /// The class of a key-value request.
     pub(super) fn of_call(call: &Call) -> Self {
         match call {
-            Call::Heartbeat(_) | Call::RelayedHeartbeat(_) | Call::Clock | Call::Notice(_) => {
-                Self::Control
-            }
+            Call::Heartbeat(_)
+            | Call::HeartbeatWithCosts(..)
+            | Call::RelayedHeartbeat(_)
+            | Call::Clock
+            | Call::Notice(_) => Self::Control,
             _ => Self::Data,
         }
     }

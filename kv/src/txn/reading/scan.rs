@@ -26,6 +26,8 @@ use crate::txn::writing::private::private_index;
 /// the previous page.
 const PAGE_ROWS_MIN: u64 = if cfg!(test) { 2 } else { 16 };
 const PAGE_ROWS_MAX: u64 = 4_096;
+/// A smaller batch adds too little to its range's load to look up the range.
+const COUNTED_ROWS_MIN: usize = 32;
 
 /// A running scan.
 pub struct Scan {
@@ -289,6 +291,12 @@ impl Scan {
             }
         };
         self.saw_newer_version |= rows.saw_newer_version();
+        if batch.len() >= COUNTED_ROWS_MIN
+            && matches!(rows, ScannedRows::Store(_))
+            && let Some(replica) = self.txn.txn_context().router.ranges.at(&self.part.start)
+        {
+            replica.state().load.note_scanned(batch.len());
+        }
         self.rows_left -= u64::try_from(batch.len())
             .unwrap_or(u64::MAX)
             .min(self.rows_left);

@@ -332,6 +332,7 @@ pub(crate) mod tests {
             requests: 7,
             top_source: None,
             term: 1,
+            cost: 0,
         }
     }
 

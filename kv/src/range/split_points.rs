@@ -1,0 +1,272 @@
+//! [`KeySamples`]: finds where a busy range should split.
+//!
+//! Requests are sampled in proportion to their cost. One set of samples proposes split keys, and the next set
+//! tests them. So an append-only range, a single hot key and a passing burst cause no split.
+//!
+//! There are two kinds of keys. A *boundary* separates the keys of different nodes' clients, so that each part can
+//! be led there. The *middle* divides the load, whichever nodes send it. Neither cuts through many commits.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use pontoon_raft::NodeId;
+
+/// The samples in a set.
+pub(super) const SET_SAMPLES: usize = 512;
+/// The samples that each side of a boundary needs.
+const SIDE_SAMPLES_MIN: usize = 16;
+/// The fall in Gini impurity, in samples, that makes a key a candidate. Chance reaches about half of it.
+const PURITY_GAIN_MIN: f64 = 10.0;
+/// A commit in two ranges costs each of them this many commits in one.
+const CUT_COMMIT_FACTOR: usize = 2;
+/// A boundary cuts at most one commit for this many samples on its smaller side.
+const SAMPLES_PER_CUT_COMMIT: usize = 8;
+
+/// A request for the keys from `first` to `last`.
+#[derive(Clone, Debug)]
+pub(super) struct KeySample {
+    pub(super) first: Bytes,
+    pub(super) last: Bytes,
+    /// The node that sent it; `None` for this one.
+    pub(super) source: Option<NodeId>,
+}
+
+impl KeySample {
+    fn is_cut_by(&self, key: &Bytes) -> bool {
+        self.first < *key && *key <= self.last
+    }
+}
+
+/// Keys at which to split a range.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct SplitPoints {
+    /// In ascending order.
+    pub(crate) boundaries: Vec<Bytes>,
+    pub(crate) middle: Option<Bytes>,
+}
+
+/// The current set of samples, and the candidates of the previous one.
+#[derive(Debug, Default)]
+pub(super) struct KeySamples {
+    samples: Vec<KeySample>,
+    candidates: SplitPoints,
+}
+
+impl KeySamples {
+    pub(super) fn add(&mut self, sample: KeySample) {
+        if self.samples.len() < SET_SAMPLES {
+            self.samples.push(sample);
+        }
+    }
+
+    /// The candidates that a complete set confirms. That set proposes the next ones.
+    pub(super) fn split_points(&mut self) -> SplitPoints {
+        if self.samples.len() < SET_SAMPLES {
+            return SplitPoints::default();
+        }
+        let mut samples = std::mem::take(&mut self.samples);
+        samples.sort_by(|one, other| one.first.cmp(&other.first));
+        let mut next = SplitPoints {
+            boundaries: Vec::new(),
+            middle: (samples.get(SET_SAMPLES / 2)).map(|sample| sample.first.clone()),
+        };
+        find_boundaries(&samples, &mut next.boundaries);
+        let SplitPoints { boundaries, middle } = std::mem::replace(&mut self.candidates, next);
+        SplitPoints {
+            boundaries: confirmed_boundaries(&samples, &boundaries),
+            middle: middle.filter(|key| divides_load(&samples, key)),
+        }
+    }
+}
+
+/// The number of samples from each node.
+#[derive(Default)]
+struct SourceCounts {
+    counts: BTreeMap<Option<NodeId>, usize>,
+    total: usize,
+}
+
+impl SourceCounts {
+    fn of(samples: &[KeySample]) -> Self {
+        let mut counts = Self::default();
+        samples.iter().for_each(|sample| counts.add(sample));
+        counts
+    }
+
+    fn add(&mut self, sample: &KeySample) {
+        *self.counts.entry(sample.source).or_default() += 1;
+        self.total += 1;
+    }
+
+    fn remove(&mut self, sample: &KeySample) {
+        *self.counts.entry(sample.source).or_default() -= 1;
+        self.total -= 1;
+    }
+
+    /// The number of samples less their Gini impurity: all of them if they have one source.
+    fn purity(&self) -> f64 {
+        let squares: usize = self.counts.values().map(|count| count * count).sum();
+        squares as f64 / self.total.max(1) as f64
+    }
+
+    /// Whether one node has three quarters of these samples, and at most a third of the others.
+    fn has_other_source_than(&self, other: &Self) -> bool {
+        self.counts.iter().any(|(source, count)| {
+            let elsewhere = other.counts.get(source).copied().unwrap_or_default();
+            4 * count >= 3 * self.total && 3 * elsewhere <= other.total
+        })
+    }
+}
+
+/// Partitions sorted samples by their source, as a decision tree does (Breiman et al., 1984).
+fn find_boundaries(samples: &[KeySample], boundaries: &mut Vec<Bytes>) {
+    let (mut below, mut above) = (SourceCounts::default(), SourceCounts::of(samples));
+    let (mut purity, mut best) = (above.purity() + PURITY_GAIN_MIN, None);
+    for (last, next) in samples.iter().zip(samples.iter().skip(1)) {
+        below.add(last);
+        above.remove(last);
+        let is_cut = last.first < next.first && below.total.min(above.total) >= SIDE_SAMPLES_MIN;
+        if is_cut && below.purity() + above.purity() > purity {
+            purity = below.purity() + above.purity();
+            best = Some((below.total, separator(&last.first, &next.first)));
+        }
+    }
+    if let Some((count, key)) = best {
+        let (below, above) = samples.split_at(count);
+        find_boundaries(below, boundaries);
+        boundaries.push(key);
+        find_boundaries(above, boundaries);
+    }
+}
+
+/// The shortest key above `lower` and up to `upper`. Between two tenants, that is the start of the second.
+fn separator(lower: &Bytes, upper: &Bytes) -> Bytes {
+    let shared = lower.iter().zip(upper).take_while(|(a, b)| a == b).count();
+    upper.slice(..upper.len().min(shared + 1))
+}
+
+fn confirmed_boundaries(samples: &[KeySample], candidates: &[Bytes]) -> Vec<Bytes> {
+    let (mut parts, mut rest) = (Vec::new(), samples);
+    for key in candidates {
+        let (part, later) = rest.split_at(rest.partition_point(|sample| sample.first < *key));
+        parts.push(SourceCounts::of(part));
+        rest = later;
+    }
+    parts.push(SourceCounts::of(rest));
+    let sides = parts.iter().zip(parts.iter().skip(1));
+    let confirmed = candidates
+        .iter()
+        .zip(sides)
+        .filter(|(key, (below, above))| {
+            let smaller = below.total.min(above.total);
+            let cut = samples.iter().filter(|sample| sample.is_cut_by(key));
+            smaller >= SIDE_SAMPLES_MIN
+                && cut.count() * SAMPLES_PER_CUT_COMMIT <= smaller
+                && (below.has_other_source_than(above) || above.has_other_source_than(below))
+        });
+    confirmed.map(|(key, _)| key.clone()).collect()
+}
+
+/// Whether each side of `key` would have at most three quarters of the load.
+fn divides_load(samples: &[KeySample], key: &Bytes) -> bool {
+    let below = samples.iter().filter(|sample| sample.last < *key).count();
+    let above = samples.iter().filter(|sample| sample.first >= *key).count();
+    let cut = samples.len() - below - above;
+    4 * (below.max(above) + cut * CUT_COMMIT_FACTOR) <= 3 * samples.len()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn key(tenant: u64, id: u64) -> Bytes {
+        Bytes::from([[7].as_slice(), &tenant.to_be_bytes(), &id.to_be_bytes()].concat())
+    }
+
+    fn sample(first: Bytes, node: u64) -> KeySample {
+        KeySample {
+            last: first.clone(),
+            first,
+            source: (node > 0).then_some(NodeId(node)),
+        }
+    }
+
+    /// The result of each of `sets` sets. `request` gets its number and a source of random numbers below a bound.
+    fn results(
+        sets: u64,
+        request: impl Fn(u64, &mut dyn FnMut(u64) -> u64) -> KeySample,
+    ) -> Vec<SplitPoints> {
+        let (mut samples, mut seed) = (KeySamples::default(), 1_u64);
+        let mut random = |bound: u64| {
+            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            (seed >> 33) % bound
+        };
+        let size = SET_SAMPLES as u64;
+        let result = |set: u64| {
+            (0..size).for_each(|n| samples.add(request(set * size + n, &mut random)));
+            samples.split_points()
+        };
+        (0..sets).map(result).collect()
+    }
+
+    #[test]
+    fn boundaries_are_the_first_keys_of_each_nodes_tenants() {
+        let found = results(2, |_, random| {
+            let tenant = random(12);
+            sample(key(tenant, random(20_000)), tenant / 2)
+        });
+        assert_eq!(found[0], SplitPoints::default(), "nothing is tested yet");
+        let expected = [2, 4, 6, 8, 10].map(|tenant| key(tenant, 0).slice(..9));
+        assert_eq!(found[1].boundaries, expected);
+    }
+
+    #[test]
+    fn a_tenth_of_stray_requests_hides_no_boundary() {
+        let found = results(2, |_, random| {
+            let tenant = random(3);
+            let node = if random(10) == 0 { random(3) } else { tenant };
+            sample(key(tenant, 1_000 + random(20_000)), node)
+        });
+        let [first, second] = &found[1].boundaries[..] else {
+            panic!("{found:?}");
+        };
+        assert!(key(0, 20_000) < *first && *first < key(1, 2_000));
+        assert!(key(1, 20_000) < *second && *second < key(2, 2_000));
+    }
+
+    #[test]
+    fn keys_that_all_nodes_use_have_a_middle_and_no_boundary() {
+        for nodes in [[0, 1, 2, 3], [0, 0, 1, 1], [0, 0, 0, 1]] {
+            let found = results(300, |_, random| {
+                let node = nodes[usize::try_from(random(4)).unwrap()];
+                sample(key(0, random(1_000)), node)
+            });
+            for points in &found[1..] {
+                assert!(points.boundaries.is_empty(), "{points:?}");
+                let middle = points.middle.as_ref().unwrap();
+                assert!(key(0, 400) < *middle && *middle < key(0, 600));
+            }
+        }
+    }
+
+    #[test]
+    fn ascending_keys_and_a_single_hot_key_cause_no_split() {
+        for step in [0, 1] {
+            let found = results(5, |n, _| sample(key(0, n * step), n / 100 % 3));
+            assert!(found.iter().all(|points| *points == SplitPoints::default()));
+        }
+    }
+
+    #[test]
+    fn no_split_cuts_through_most_commits() {
+        let found = results(5, |_, random| {
+            let tenant = random(3);
+            let mut request = sample(key(tenant, random(20_000)), tenant);
+            if random(4) > 0 {
+                request.last = key(100 + tenant, 0);
+            }
+            request
+        });
+        assert!(found.iter().all(|points| *points == SplitPoints::default()));
+    }
+}
