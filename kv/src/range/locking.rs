@@ -294,20 +294,22 @@ impl Replica {
                 Err(_) => return Ok(None),
             }
         }
-        let Ok(value) = self.get(&key, request.at).await else {
-            return Ok(None);
+        let read = async {
+            let value = self.get(&key, request.at).await.ok()?;
+            let is_kept = value.is_some() || !is_new_lock || matches!(lock, PrefetchLock::Key(_));
+            let locked = match strength.is_some() && is_kept {
+                true => Some(self.last_written(&key, Timestamp::MAX).await.ok()?),
+                false => None,
+            };
+            Some((value, locked))
         };
-        let mut locked = None;
-        if is_new_lock && value.is_none() && !matches!(lock, PrefetchLock::Key(_)) {
+        let read = read.await;
+        // The transaction can release only the locks that the reply lists.
+        if is_new_lock && !matches!(read, Some((_, Some(_)))) {
             let table = self.lock_table_for(&key).ok_or(Refusal::NotServed)?;
             table.release(txn, [&key]);
-        } else if strength.is_some() {
-            let Ok(written) = self.last_written(&key, Timestamp::MAX).await else {
-                return Ok(None);
-            };
-            locked = Some(written);
         }
-        Ok(Some(PrefetchedRow { key, value, locked }))
+        Ok(read.map(|(value, locked)| PrefetchedRow { key, value, locked }))
     }
 
     /// Releases locks of a remote transaction.

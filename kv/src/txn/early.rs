@@ -3,7 +3,7 @@
 //!
 //! Its snapshot may lack commits that were acknowledged before it began. So it reveals nothing before
 //! [`Txn::confirm_start`], and validates its reads at every isolation level. After a conflict the caller repeats the
-//! statement in [`Txn::begin_retry`].
+//! statement in [`Txn::begin_retry`]. It waits for no lock, since a newer snapshot may not need that lock.
 //!
 //! Invariant: a confirmed transaction without writes has read the state at the last timestamp that was issued before it
 //! began. One with writes has the catalog of that timestamp, and is validated at its commit timestamp.
@@ -67,13 +67,12 @@ impl EarlyStart {
 impl Txn {
     /// Begins at a spare timestamp; `None` if the node has none, or needs none.
     pub(super) fn begin_early(txn_context: &Arc<TxnContext>, options: &TxnOptions) -> Option<Self> {
+        // A client often reads what it has just written. The lease covers only the commits before its check.
+        let last_commit = Timestamp(txn_context.last_commit.load(Ordering::Relaxed));
         let known_change = txn_context.last_catalog_change();
         let SpareReading { spare, fresh } =
             txn_context.router.timestamps.try_spare(known_change)?;
-        // A client often reads what it has just written.
-        let read = spare
-            .at
-            .max(Timestamp(txn_context.last_commit.load(Ordering::Relaxed)));
+        let read = spare.at.max(last_commit);
         txn_context.active.enter(|| Some(spare.at));
         let current = Mutex::default();
         let early = Box::new(EarlyStart {

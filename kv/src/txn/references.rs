@@ -236,8 +236,12 @@ impl Txn {
         let mut versions = held.iter().map(|(_, newest)| *newest);
         let are_unchanged =
             versions.all(|newest| matches!(newest, NewestVersion::At(at) if at <= read));
-        if !are_unchanged && !self.are_current(&removals).await? {
-            return Ok(false);
+        if !are_unchanged {
+            // A writer that checks no constraints leaves no marker, and may have ended before this transaction.
+            self.require_fresh_start()?;
+            if !self.are_current(&removals).await? {
+                return Ok(false);
+            }
         }
         if self
             .txn_context()
@@ -275,6 +279,8 @@ impl Txn {
         let Some(additions) = &relationship.additions else {
             return self.guard(children).await;
         };
+        // As for the markers of removals in `hold_parents`.
+        self.require_fresh_start()?;
         let markers = parents
             .iter()
             .map(|key| Span::prefix(&marker(additions, key)));

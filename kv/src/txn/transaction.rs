@@ -132,7 +132,8 @@ impl Txn {
             may_start_early: false,
             ..self.inner.options.clone()
         };
-        let txn = match self.requested_reading().await? {
+        let requested = self.requested_reading().await?;
+        let txn = match requested.filter(|reading| reading.at >= self.read_timestamp()) {
             Some(reading) => {
                 txn_context.active.enter(|| Some(reading.at));
                 Self::begun(txn_context, options, reading, false, None)

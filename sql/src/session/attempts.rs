@@ -322,6 +322,10 @@ impl Session {
             };
             return self.commit_sole_statement().await.map(|()| outcome);
         }
+        if may_write {
+            // Its rows precede the commit that would validate them.
+            runner.txn.require_fresh_start()?;
+        }
         self.transaction().statements += 1;
         Ok(self.record_for_replay(work, params, before, (outcome, may_write)))
     }

@@ -55,6 +55,7 @@ pub(super) fn is_validated(txn: &Txn) -> bool {
 
 /// Waits for contended locks. The statement then begins again, and sees the rows that their holders have written.
 async fn wait_for_locks(runner: &Runner, locks: &[(Oid, LockMode)]) -> Result<(), SqlError> {
+    runner.txn.require_fresh_start()?;
     let waiting = async {
         runner
             .shared

@@ -1,9 +1,11 @@
 //! A statement outside a block starts at a spare timestamp on the nodes that issue none. No client can tell, except by
 //! the number of requests.
 
+use std::thread::{self, JoinHandle};
+
 use pontoon_sqllogictest::wire::Client;
 
-use super::Cluster;
+use super::{Cluster, wait_for};
 
 const SCHEMA: &str = "
     CREATE TABLE users (id int PRIMARY KEY, email text UNIQUE, visits int DEFAULT 0);
@@ -203,4 +205,113 @@ fn everyday_statements_send_few_requests() {
         let sent = requests() - before;
         assert!(sent < (requests_max + 1) * RUNS + RUNS / 2, "{sent}: {sql}");
     }
+}
+
+/// A client of the second node that has just received spare timestamps.
+fn with_spares(client: &mut Client) -> &mut Client {
+    client.query_all("BEGIN; SELECT 1; COMMIT").unwrap();
+    client
+}
+
+#[test]
+fn foreign_keys_see_the_writes_of_a_replica_session() {
+    let cluster = cluster_with_schema();
+    let (mut replica, mut client) = (cluster.client(0), cluster.client(1));
+    let setup = "CREATE TABLE notes (id int PRIMARY KEY, author int REFERENCES users);
+                 INSERT INTO users VALUES (1), (2); SET session_replication_role = replica";
+    replica.query_all(setup).unwrap();
+    answer(&mut client, "SELECT FROM notes");
+    for (first, second) in [
+        (
+            "INSERT INTO notes VALUES (1, 1)",
+            "DELETE FROM users WHERE id = 1",
+        ),
+        (
+            "DELETE FROM users WHERE id = 2",
+            "INSERT INTO notes VALUES (2, 2)",
+        ),
+    ] {
+        with_spares(&mut client);
+        replica.query_all(first).unwrap();
+        assert_eq!(answer(&mut client, second), "23503", "{second}");
+    }
+}
+
+/// Runs `sql` in a thread, and returns when it waits for a lock.
+fn waiting(cluster: &Cluster, mut client: Client, sql: &'static str) -> JoinHandle<String> {
+    let statement = thread::spawn(move || {
+        let answer = answer(&mut client, sql);
+        client.query_all("COMMIT").unwrap();
+        answer
+    });
+    let mut watcher = cluster.client(0);
+    wait_for("t", || {
+        answer(&mut watcher, "SELECT bool_or(NOT granted) FROM pg_locks")
+    });
+    statement
+}
+
+#[test]
+fn a_statement_sees_the_rows_of_the_table_lock_that_it_has_waited_for() {
+    let cluster = cluster_with_schema();
+    let (mut holder, mut client) = (cluster.client(0), cluster.client(1));
+    answer(
+        &mut client,
+        "SET default_transaction_isolation = 'read committed'",
+    );
+    let hold = "BEGIN; LOCK log IN EXCLUSIVE MODE; INSERT INTO log VALUES (1)";
+    holder.query_all(hold).unwrap();
+    with_spares(&mut client);
+    let insert = "INSERT INTO log SELECT coalesce(max(n), 0) + 1 FROM log RETURNING n";
+    let insert = waiting(&cluster, client, insert);
+    holder.query_all("COMMIT").unwrap();
+    assert_eq!(insert.join().unwrap(), "2");
+}
+
+#[test]
+fn a_row_that_only_the_spare_snapshot_matches_causes_no_wait_and_no_error() {
+    let mut cluster = Cluster::start(1);
+    cluster.join_with_flags(2, &["--locality", "zone=b"]);
+    let (mut other, mut client) = (cluster.client(0), cluster.client(1));
+    // Under an advisory lock a commit takes its timestamp on the first node, so that the second keeps its spares.
+    let setup = "CREATE TABLE jobs (id int PRIMARY KEY, state text) WITH (replicas = 1, placement = 'zone=b');
+                 CREATE TABLE copies (id int PRIMARY KEY, state text);
+                 INSERT INTO jobs VALUES (1, 'new'), (2, 'new'); SELECT pg_advisory_lock(1)";
+    other.query_all(setup).unwrap();
+    let leader = "SELECT leader_node FROM pontoon_internal.ranges WHERE table_name = 'jobs'";
+    wait_for("2", || answer(&mut other, leader));
+    answer(&mut client, "SET lock_timeout = '1s'");
+    with_spares(&mut client);
+    answer(&mut other, "UPDATE jobs SET state = 'done' WHERE id = 2");
+    let copy = "INSERT INTO copies SELECT * FROM jobs WHERE id = 2
+                RETURNING state, set_config('TimeZone', 'Asia/Tokyo', false)";
+    assert_eq!(answer(&mut client, copy), "done Asia/Tokyo");
+    with_spares(&mut client);
+    answer(&mut other, "UPDATE jobs SET state = 'taken' WHERE id = 1");
+    other
+        .query_all("BEGIN; DELETE FROM jobs WHERE id = 1")
+        .unwrap();
+    let take = "UPDATE jobs SET state = 'taken' WHERE id = 1 AND state = 'new'";
+    assert_eq!(answer(&mut client, take), "UPDATE 0");
+}
+
+#[test]
+fn parents_are_locked_after_all_rows_of_a_statement() {
+    let mut cluster = Cluster::start(1);
+    cluster.join_with_flags(2, &["--role", "query"]);
+    let (mut holder, mut client) = (cluster.client(0), cluster.client(1));
+    for sql in [SCHEMA, "INSERT INTO users VALUES (1), (2)"] {
+        holder.query_all(sql).unwrap();
+    }
+    holder
+        .query_all("BEGIN; UPDATE users SET visits = 1 WHERE id = 2")
+        .unwrap();
+    answer(&mut client, "BEGIN ISOLATION LEVEL READ COMMITTED");
+    let both = "WITH new AS (INSERT INTO orders (user_id) VALUES (1) RETURNING 1 AS one)
+                UPDATE users SET visits = visits + one FROM new WHERE id = 2";
+    let both = waiting(&cluster, client, both);
+    let lock = "SELECT id FROM users WHERE id = 1 FOR UPDATE NOWAIT";
+    assert_eq!(answer(&mut holder, lock), "1");
+    holder.query_all("COMMIT").unwrap();
+    assert_eq!(both.join().unwrap(), "UPDATE 1");
 }

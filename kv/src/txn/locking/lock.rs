@@ -17,7 +17,9 @@ use crate::error::{ConflictReason, Error};
 use crate::fault::Fault;
 use crate::keys::{Key, Value};
 use crate::oracle::OracleReading;
-use crate::range::{LockRequest, Locked, ReadEntry, Refusal, Replica, Unlock, into_error};
+use crate::range::{
+    LockRequest, Locked, ReadEntry, Refusal, Replica, Unlock, into_error, not_current,
+};
 use crate::requests::ReleaseLocks;
 use crate::routing::{Deadline, Route};
 use crate::timestamp::Timestamp;
@@ -248,6 +250,10 @@ impl Txn {
             older if older != strength && !self.supports(Feature::PresenceLocks) => older,
             _ => strength,
         };
+        let wait = match wait {
+            LockWait::Wait(_) if self.is_early() => LockWait::NoWait,
+            _ => wait,
+        };
         let policy = LockPolicy { strength, wait };
         let sorted;
         let keys = if keys.is_sorted() {
@@ -287,7 +293,10 @@ impl Txn {
                 }
                 Some(Err(Error::LockNotAvailable)) if wait == LockWait::SkipLocked => rest,
                 _ => {
-                    let done = self.lock_some(left, policy, &mut held).await?;
+                    let done = match self.lock_some(left, policy, &mut held).await {
+                        Err(Error::LockNotAvailable) if self.is_early() => Err(not_current()),
+                        done => done,
+                    }?;
                     left.get(done..).unwrap_or_default()
                 }
             };

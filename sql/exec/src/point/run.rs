@@ -19,7 +19,7 @@ use crate::context::ExecContext;
 use crate::rows::Env;
 use crate::write::update::{evaluated, return_updated};
 use crate::write::{
-    Returned, RowChange, RowCompleter, RowRules, apply, insert_all, outcome, rows_per_batch,
+    Returned, RowChange, RowCompleter, RowRules, apply_all, insert_all, outcome, rows_per_batch,
 };
 
 /// The few rows of a point read.
@@ -111,7 +111,7 @@ pub async fn run(plan: &PointPlan, cx: &ExecContext) -> Result<Option<Outcome>, 
                 Ok(())
             })
             .await?;
-            apply(&read.table, &changes, cx).await?;
+            apply_all(&read.table, &changes, cx).await?;
             returned.count = changes.len();
             outcome(returned, returning.as_ref(), "DELETE").map(Some)
         }
@@ -151,7 +151,7 @@ async fn update(
             .complete(&rules, old.as_deref(), new, &RowTests::default(), cx)
             .await?;
     }
-    apply(&read.table, &changes, cx).await?;
+    apply_all(&read.table, &changes, cx).await?;
     let mut returned = Returned {
         rows: Vec::new(),
         count: changes.len(),

@@ -266,9 +266,28 @@ impl<'a> KeyChanges<'a> {
 
 /// Locks, checks uniqueness and buffers the changes, and notes them for the constraints that are checked
 /// at the end of the statement.
-pub async fn apply(
+pub fn apply<'a>(
+    table: &'a Arc<TableDesc>,
+    changes: &'a [RowChange],
+    cx: &'a ExecContext,
+) -> impl Future<Output = Result<(), SqlError>> + 'a {
+    apply_batch(table, changes, false, cx)
+}
+
+/// [`apply`] for all changes of a write. Unless the statement has further writes, the parents are next to be locked.
+pub(crate) fn apply_all<'a>(
+    table: &'a Arc<TableDesc>,
+    changes: &'a [RowChange],
+    cx: &'a ExecContext,
+) -> impl Future<Output = Result<(), SqlError>> + 'a {
+    let is_last = cx.step.is_none() && cx.triggers.is_none();
+    apply_batch(table, changes, is_last, cx)
+}
+
+async fn apply_batch(
     table: &Arc<TableDesc>,
     changes: &[RowChange],
+    is_last: bool,
     cx: &ExecContext,
 ) -> Result<(), SqlError> {
     if cx.lock_table(table.oid, LockMode::RowExclusive).await? {
@@ -299,7 +318,8 @@ pub async fn apply(
     };
     if cx.txn.may_prefetch(locks.len() + new_unique_keys.len()) {
         let keys = (locks.as_slice(), new_unique_keys.as_slice());
-        Box::pin(prefetch(table, changes, keys, strength, cx)).await;
+        let children = if is_last { changes } else { &[] };
+        Box::pin(prefetch(table, children, keys, strength, cx)).await;
     }
     if locks.is_empty() {
         lock_as(cx, &new_unique_keys, strength).await?;
@@ -359,15 +379,15 @@ pub async fn apply(
     }
 }
 
-/// Has other nodes lock and read the keys of the changes, and their parents, in one round of requests.
+/// Has other nodes lock and read the written keys, and the parents of `children`, in one round of requests.
 async fn prefetch(
     table: &TableDesc,
-    changes: &[RowChange],
+    children: &[RowChange],
     (old_rows, new_unique_keys): (&[Key], &[Key]),
     strength: LockStrength,
     cx: &ExecContext,
 ) {
-    let parents = parents_to_prefetch(table, changes, cx);
+    let parents = parents_to_prefetch(table, children, cx);
     if new_unique_keys.is_empty() && parents.is_empty() {
         return;
     }

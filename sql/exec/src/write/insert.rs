@@ -15,7 +15,7 @@ use pontoon_plan::eval::eval;
 use pontoon_types::Datum;
 
 use super::batches::{BatchedWrite, Batching};
-use super::change::{RowChange, apply, await_removals, lock};
+use super::change::{RowChange, apply_all, await_removals, lock};
 use super::completion::{RowCompleter, RowRules, changes_unique_key};
 use super::entries::indexed_row;
 use super::partition::{all_or_nothing, is_within_bounds};
@@ -93,7 +93,7 @@ pub async fn insert_all(
     cx: &ExecContext,
 ) -> Result<Returned, SqlError> {
     let changes = changes_of(insert, sources, &WrittenRows::default(), cx).await?;
-    apply(&insert.table, &changes, cx).await?;
+    apply_all(&insert.table, &changes, cx).await?;
     Ok(Returned {
         rows: return_inserted(insert, &changes, cx)?,
         count: changes.len(),

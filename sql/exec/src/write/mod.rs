@@ -37,6 +37,7 @@ pub(crate) mod update;
 mod written_rows;
 
 pub use backfill::backfill_rows;
+pub(crate) use change::apply_all;
 pub use change::{RowChange, apply, lock, lock_wait, rows_per_batch};
 pub(crate) use change::{duplicate_key_error, index_values_text, values_at, values_text};
 pub use comparison::index_matches_rows;

@@ -297,6 +297,7 @@ impl ExecContext {
         {
             return Ok(false);
         }
+        self.txn.require_fresh_start()?;
         Box::pin(async {
             let (key, wait) = ([self.locks.key(table)], lock_wait(self.eval.as_ref()));
             let has_waited = self.locks.take(&key, mode, wait).await?;
