@@ -82,6 +82,10 @@ impl TxnContext {
         if *cycles > PASSING_SEARCHES {
             abort_youngest(&cycle)?;
         }
+        // The oldest has the first turn, whichever search happens to find the cycle.
+        if *cycles == 1 && cycle.iter().any(|other| other.txn < waiter.txn) {
+            return Ok(());
+        }
         let (txn, what) = (waiter.txn, Unlock::PassWaiters(key.clone()));
         // After a failure the next search asks again.
         if let Ok(route) = self.router.route(key) {
