@@ -521,6 +521,20 @@ async fn garbage_collection_keeps_the_versions_of_open_readers() {
 }
 
 #[tokio::test]
+async fn an_old_reader_holds_the_safe_point_for_seven_days_beyond_the_retention() {
+    let db = Db::in_memory();
+    let now = put(&db, "k", Some("1")).await;
+    let (node, day_ms) = (db.node(), 24 * 3_600_000);
+    let user = &node.router.replicas()[1];
+    for (age_days, kept_days) in [(30, 8), (5, 5)] {
+        let reader = Timestamp::from_millis(now.millis() - age_days * day_ms);
+        node.store.collect(user, reader).await.unwrap();
+        let kept_ms = now.millis() - user.state().safe_point().millis();
+        assert!(kept_ms.abs_diff(kept_days * day_ms) < 60_000, "{kept_ms}");
+    }
+}
+
+#[tokio::test]
 async fn as_of_reads_old_versions_and_refuses_future_timestamps() {
     let db = Db::in_memory();
     let at = put(&db, "a", Some("1")).await;

@@ -97,6 +97,8 @@ kinds! {
     Upgrade = "upgrade", Info;
     /// A job has failed.
     JobFailed = "job_failed", Warning;
+    /// A transaction has been open for a day.
+    OldTransaction = "old_transaction", Warning;
 
     /// A backup is complete, has expired or is restored, or a series begins.
     Backup = "backup", Info;

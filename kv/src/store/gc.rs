@@ -5,7 +5,7 @@
 //! A range's *safe point* is the timestamp below which its history may be gone. The task advances it at most
 //! to one *retention period* before the present, which the cluster's timeline measures.
 //!
-//! Versions that an open transaction on any node may read are kept, however old it is: before it advances a
+//! Versions that an open transaction on any node may read are kept, up to [`HELD_MS_MAX`] beyond the retention: before it advances a
 //! safe point, a pass asks the other nodes for their oldest read timestamp. Unresponsive nodes are ignored;
 //! if one of their transactions needs removed history, its read fails.
 
@@ -18,6 +18,7 @@ use bytes::Bytes;
 
 use crate::cluster::{Call, CallAnswer, NOTIFICATION_RETENTION_MS};
 use crate::error::Error;
+use crate::events::EventKind;
 use crate::fault::Fault;
 use crate::keys::{self, Span};
 use crate::mvcc;
@@ -32,6 +33,11 @@ const STEP_ENTRIES: usize = 512;
 /// A range under continuous writes is scanned this many times per retention period. A scan reads all of the
 /// range's history, but finds only the versions that the safe point has passed since the previous scan.
 const SCANS_PER_RETENTION: u32 = 16;
+
+/// How far open transactions can hold back a safe point.
+const HELD_MS_MAX: u64 = 7 * 24 * 3_600_000;
+/// A transaction that is open for this long is reported.
+const REPORTED_AFTER: Duration = Duration::from_secs(24 * 3_600);
 
 /// A span within a range, and the timestamp below which its history is not needed.
 type Part = (Span, Timestamp);
@@ -107,9 +113,29 @@ impl GcState {
     }
 }
 
+/// The oldest open transaction of a node.
+#[derive(Debug, Default)]
+struct OldestTxn {
+    at: Option<Timestamp>,
+    /// When it became the oldest; `None` once it is reported.
+    since: Option<Duration>,
+}
+
+impl OldestTxn {
+    /// Returns true once for a transaction that has been the oldest for [`REPORTED_AFTER`].
+    fn is_due(&mut self, at: Option<Timestamp>, now: Duration) -> bool {
+        if std::mem::replace(&mut self.at, at) != at {
+            self.since = at.map(|_| now);
+        }
+        let is_old = |since: &mut Duration| now.saturating_sub(*since) >= REPORTED_AFTER;
+        self.since.take_if(is_old).is_some()
+    }
+}
+
 /// Runs garbage collection passes until the node is dropped.
 pub(super) async fn collect_garbage(store: Weak<Store>) {
     let mut gc_state: BTreeMap<u64, GcState> = BTreeMap::new();
+    let mut oldest_txn = OldestTxn::default();
     loop {
         let Some(strong) = store.upgrade() else {
             return;
@@ -121,6 +147,7 @@ pub(super) async fn collect_garbage(store: Weak<Store>) {
         let Some(strong) = store.upgrade() else {
             return;
         };
+        strong.report_old_transaction(&mut oldest_txn);
         // Removal writes tombstones before it frees any space.
         if strong.disk_budget.is_tight() {
             continue;
@@ -174,6 +201,14 @@ pub(super) async fn collect_garbage(store: Weak<Store>) {
 }
 
 impl Store {
+    fn report_old_transaction(&self, oldest: &mut OldestTxn) {
+        if oldest.is_due(self.txn_context.active.oldest(), self.runtime.monotonic()) {
+            let message = "a transaction has been open for a day, and keeps old versions on all nodes; \
+                           see xact_start in pg_stat_activity";
+            self.router.record_event(EventKind::OldTransaction, message);
+        }
+    }
+
     /// The oldest timestamp that a transaction of another node reads at, or [`Timestamp::MAX`].
     pub(crate) async fn oldest_read_elsewhere(&self) -> Timestamp {
         let view = self.router.view();
@@ -215,8 +250,11 @@ impl Store {
             let retention_ms = self
                 .metadata
                 .retention_ms(&replica.state().descriptor().span);
-            // Invariant: the safe point never passes an active read timestamp.
-            let oldest = oldest.unwrap_or(now).min(oldest_remote_read);
+            // Invariant: the safe point passes no active read timestamp within the limit.
+            let limit = self
+                .oracle
+                .aged(now, retention_ms.saturating_add(HELD_MS_MAX));
+            let oldest = oldest.unwrap_or(now).min(oldest_remote_read).max(limit);
             let safe_point = self.oracle.aged(now, retention_ms).min(oldest);
             if safe_point > replica.state().safe_point() {
                 let proposed = replica.propose(Body::SafePoint(safe_point)).await;
@@ -317,6 +355,22 @@ mod tests {
 
     const MINUTE: Duration = Duration::from_secs(60);
     const RETENTION_MINUTES: u32 = 24 * 60;
+
+    #[test]
+    fn a_transaction_is_reported_once_after_a_day() {
+        let mut oldest = OldestTxn::default();
+        let at = |hour| {
+            [
+                None,
+                None,
+                Some(Timestamp(1)),
+                Some(Timestamp(1)),
+                Some(Timestamp(2)),
+            ][hour as usize / 30]
+        };
+        let reported = (0..150_u32).filter(|hour| oldest.is_due(at(*hour), MINUTE * 60 * *hour));
+        assert_eq!(Vec::from_iter(reported), [84, 144]);
+    }
 
     /// Runs the task's decisions once a minute for three retention periods, over a range that is written
     /// until `last_write` and whose pass fails at `failure`. Returns the minutes of the complete scans.
