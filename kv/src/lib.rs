@@ -9,6 +9,7 @@
 //! * `coordinator`: tracks node liveness and moves replicas.
 //! * `placement`: plans those moves. `requests`: the requests to a range. `routing`: sends them to its leader.
 //! * `events`: the cluster's log of what an operator must know afterwards.
+//! * `traffic`: counts the round trips of a task.
 //! * `shell`: the interface to the operating system and the async runtime.
 //! * `fault`: injected bugs that the simulator (`sim`) must detect.
 //! * `Watch`: records the keys written in a span, for cache invalidation.
@@ -56,6 +57,7 @@ pub mod shell;
 mod sim;
 pub mod storage;
 pub mod store;
+mod traffic;
 pub mod txn;
 
 pub use cluster::{ClusterVersion, Feature};
@@ -70,6 +72,7 @@ pub use pontoon_kv_api::timestamp::{self, Timestamp};
 pub use pontoon_raft::NodeId;
 pub use range::{PrefetchLock, PrefetchRow, StoredBytes, Watch};
 pub use storage::DiskStats;
+pub use traffic::{CommitKind, Traffic};
 pub use txn::{
     AllocatedRowIds, CatalogCacheEntry, CommitInfo, FIRST_PRIVATE_TABLE_ID,
     ForeignKeyMarkerPrefixes, IsolationLevel, KvBatch, LeaderSpan, LongWait, ObjectLocks,

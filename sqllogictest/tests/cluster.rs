@@ -48,6 +48,8 @@ mod restart;
 mod rights;
 #[path = "cluster/roles.rs"]
 mod roles;
+#[path = "cluster/round_trips.rs"]
+mod round_trips;
 #[path = "cluster/row_locks.rs"]
 mod row_locks;
 #[path = "cluster/row_versions.rs"]
@@ -64,6 +66,8 @@ mod sequences;
 mod sessions;
 #[path = "cluster/statistics.rs"]
 mod statistics;
+#[path = "cluster/tenants.rs"]
+mod tenants;
 #[path = "cluster/triggers.rs"]
 mod triggers;
 #[path = "cluster/verify.rs"]

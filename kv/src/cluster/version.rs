@@ -48,6 +48,7 @@ impl ClusterVersion {
             Feature::CombinedReads => Self(4),
             Feature::EarlyStarts => Self(4),
             Feature::RangeCosts => Self(4),
+            Feature::StatementTraffic => Self(4),
         }
     }
 
@@ -141,6 +142,8 @@ pub enum Feature {
     EarlyStarts,
     /// Heartbeats carry the cost of each range's requests.
     RangeCosts,
+    /// Nodes tell each other the round trips and commits of their statements.
+    StatementTraffic,
 }
 
 impl NodeRow {

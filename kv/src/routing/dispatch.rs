@@ -12,6 +12,7 @@ use crate::range::{Refusal, Replica, SYSTEM_RANGE, into_error, on_behalf_of};
 use crate::requests::{Leader, RangeRequest, Request, Response};
 use crate::routing::range_cache::RemoteRange;
 use crate::routing::{Deadline, Route, Router};
+use crate::traffic::RoundTrip;
 
 /// Time without a known leader after which a range's bounds and members are looked up again; also the timeout
 /// of that lookup.
@@ -320,6 +321,7 @@ impl Router {
                 from: self.me.node_store.node,
                 request: request.clone(),
             };
+            let trip = RoundTrip::begin();
             let called = peers.call(Recipient::Node(recipient), call);
             let answer = match route {
                 Route::Local(replica) => {
@@ -328,6 +330,7 @@ impl Router {
                 }
                 Route::Remote(_) => self.unless_withdrawn(recipient, time_limit, called).await,
             };
+            trip.end();
             let answer = answer.unwrap_or(Err(PeerError::Lost));
             if let Route::Remote(remote) = route {
                 note_response(remote, recipient, &answer);

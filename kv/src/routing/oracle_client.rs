@@ -19,6 +19,7 @@ use crate::range::Refusal;
 use crate::routing::OracleService;
 use crate::shell::Runtime;
 use crate::timestamp::Timestamp;
+use crate::traffic::RoundTrip;
 
 /// The retry delay when no coordinator is found.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
@@ -176,7 +177,9 @@ impl OracleClient {
             // A separate task, so that cancelling this caller does not affect the other waiters.
             self.runtime.spawn(Arc::clone(self).serve_all());
         }
+        let trip = (!self.local.leads()).then(RoundTrip::begin);
         receiver.map(|answer| {
+            trip.into_iter().for_each(RoundTrip::end);
             answer.unwrap_or_else(|_| Err(no_coordinator("the node is shutting down")))
         })
     }

@@ -12,15 +12,16 @@ use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys;
 use crate::range::{COMMAND_BYTES_MAX, CommitRequest, ReadEntry, Refusal};
-use crate::requests::{CommitInRange, CommitWithReads, LockedRanges};
+use crate::requests::{CommitInRange, CommitWithReads};
 use crate::routing::{Deadline, PushPolicy, Route, partition_reads};
 use crate::timestamp::Timestamp;
+use crate::traffic::{CommitKind, Traffic};
 use crate::txn::TxnContext;
 use crate::txn::api::CommitInfo;
 use crate::txn::catalog_dependencies::CatalogDependencies;
 use crate::txn::large::bytes_in_flight;
 use crate::txn::locking::session_lock::{SessionLock, check_held};
-use crate::txn::multi_range::{self, WriteSet, may_commit_under_latches};
+use crate::txn::multi_range::{self, CommitContents, WriteSet, may_commit_under_latches};
 use crate::txn::state::{HeldLocks, State};
 use crate::txn::transaction::Txn;
 use crate::txn::writing::buffer::{WriteBuffer, WriteView};
@@ -140,13 +141,9 @@ impl Txn {
             let _ = self.spill_to_disk().await;
         }
         let txn_context = &self.inner.txn_context;
-        let config = &txn_context.router.config;
-        let bytes_max = (config.txn_spill_bytes())
-            .min(config.commit_bytes() / 2)
-            .min(SINGLE_COMMAND_BYTES_MAX);
         let taken = {
             let mut state = self.inner.state.lock();
-            if state.writes.is_spilled() || state.writes.bytes() > bytes_max {
+            if self.exceeds_one_command(&state) {
                 None
             } else {
                 *locks = self.finish(&mut state)?;
@@ -194,6 +191,14 @@ impl Txn {
         Ok(CommitInfo { timestamp })
     }
 
+    pub(super) fn exceeds_one_command(&self, state: &State) -> bool {
+        let config = &self.inner.txn_context.router.config;
+        let bytes_max = (config.txn_spill_bytes())
+            .min(config.commit_bytes() / 2)
+            .min(SINGLE_COMMAND_BYTES_MAX);
+        state.writes.is_spilled() || state.writes.bytes() > bytes_max
+    }
+
     /// Commits in the range that holds all writes.
     async fn commit_in_range(
         &self,
@@ -221,9 +226,11 @@ impl Txn {
                 locks: locks.remote_ranges(),
             };
             let receipt = Box::pin(router.send(route, request, deadline)).await?;
+            Traffic::note_commit(CommitKind::SingleRange);
             return Ok(locks.note_commit(&receipt));
         }
         let committed = router.commit(route, request, deadline).await?;
+        Traffic::note_commit(CommitKind::SingleRange);
         if committed.unlocked {
             locks.note_released_in(route.range());
         }
@@ -245,7 +252,7 @@ impl Txn {
     /// Whether to commit in batches although the writes fit into one command: they are large, and would
     /// delay the small transactions that have been committing on this node. Batches that replace versions are
     /// written twice, as intents and as versions, so an otherwise idle node avoids them.
-    fn would_block_others(&self) -> bool {
+    pub(super) fn would_block_others(&self) -> bool {
         let is_large = {
             let writes = &self.inner.state.lock().writes;
             let has_many_keys = || writes.keys_in_memory().nth(BUSY_NODE_KEYS_MAX).is_some();
@@ -297,19 +304,14 @@ impl Txn {
             let (txn_context, start) = (&self.inner.txn_context, self.inner.start);
             let in_flight = bytes_in_flight(&txn_context.router.config);
             let _turn = txn_context.write_memory.commit_turn(in_flight).await;
-            let written = WriteSet::Large(writes);
-            let fence = self.needed_fence(fence)?;
-            let none = LockedRanges::default();
-            let committed = multi_range::commit(
-                txn_context,
+            let contents = CommitContents {
                 start,
-                &written,
-                &reads,
+                written: WriteSet::Large(writes),
+                reads: &reads,
                 dependencies,
-                fence,
-                none,
-            );
-            let timestamp = committed.await?.timestamp;
+                fence: self.needed_fence(fence)?,
+            };
+            let timestamp = multi_range::commit(txn_context, contents, locks).await?;
             Ok(CommitInfo { timestamp })
         })
     }
@@ -319,23 +321,20 @@ impl Txn {
         &self,
         request: CommitRequest,
         dependencies: Option<CatalogDependencies>,
+        locks: &mut HeldLocks<'_>,
     ) -> Result<Timestamp, Error> {
         let (txn_context, writes) = (&self.inner.txn_context, request.writes);
         let scratch = Arc::clone(&txn_context.scratch);
         let spill = move || Run::write(&*scratch, &[writes]);
         let run = txn_context.runtime.try_blocking(spill).await?;
-        let written = WriteSet::Large(WriteView::of_run(run));
-        let (start, none) = (request.start, LockedRanges::default());
-        let committed = multi_range::commit(
-            txn_context,
-            start,
-            &written,
-            &request.reads,
+        let contents = CommitContents {
+            start: request.start,
+            written: WriteSet::Large(WriteView::of_run(run)),
+            reads: &request.reads,
             dependencies,
-            &[],
-            none,
-        );
-        Ok(committed.await?.timestamp)
+            fence: &[],
+        };
+        multi_range::commit(txn_context, contents, locks).await
     }
 
     /// Retries a commit after a blocking intent, a moved range, a possible catalog change or a refusal of its size.
@@ -352,7 +351,7 @@ impl Txn {
             loop {
                 match refused {
                     Refusal::Error(Error::TooLarge { .. }) => {
-                        return self.commit_in_pieces(request, dependencies).await;
+                        return self.commit_in_pieces(request, dependencies, locks).await;
                     }
                     Refusal::Error(error) => return Err(error),
                     Refusal::NeedsTwoPhases => break,
@@ -400,24 +399,14 @@ impl Txn {
         locks: &'a mut HeldLocks<'_>,
     ) -> BoxFuture<'a, Result<Timestamp, Error>> {
         Box::pin(async move {
-            let CommitRequest {
-                start,
-                writes,
-                reads,
-                ..
-            } = request;
-            let written = WriteSet::Small(writes);
-            let (txn_context, remote) = (&self.inner.txn_context, locks.remote_ranges());
-            let committed = multi_range::commit(
-                txn_context,
-                start,
-                &written,
-                &reads,
+            let contents = CommitContents {
+                start: request.start,
+                written: WriteSet::Small(request.writes),
+                reads: &request.reads,
                 dependencies,
                 fence,
-                remote,
-            );
-            Ok(locks.note_commit(&committed.await?))
+            };
+            multi_range::commit(&self.inner.txn_context, contents, locks).await
         })
     }
 

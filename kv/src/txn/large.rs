@@ -42,7 +42,7 @@ const CONCURRENT_GROUPS_MAX: usize = 3;
 /// The memory of a group, as a fraction of that of a transaction.
 const GROUPS_PER_LIMIT: usize = if cfg!(test) { 512 } else { 8 };
 /// A transaction of several ranges with more keys goes in pieces even if it has not spilled.
-const UNDIVIDED_KEYS_MAX: usize = if cfg!(test) { 20 } else { 16_384 };
+pub(super) const UNDIVIDED_KEYS_MAX: usize = if cfg!(test) { 20 } else { 16_384 };
 /// After a small commit on its node, a load writes single pieces for this long. A whole group delays other
 /// writers by a tenth of a second.
 const BUSY_FOR: Duration = Duration::from_millis(if cfg!(test) { 1 } else { 2_000 });

@@ -36,6 +36,7 @@ mod context;
 mod early;
 mod events;
 mod feature;
+mod forecast;
 mod large;
 mod locking;
 mod multi_range;

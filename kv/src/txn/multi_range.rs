@@ -8,6 +8,7 @@
 //!  3 validate   no read span has a newer version up to c, or another transaction's intent
 //!               and the session's advisory locks, its *fence*, are still held at c
 //!  4 decide     write the record at the primary key; that range's intents become versions at c
+//!               meanwhile, release the row locks on other nodes
 //!  5 resolve    the other intents, after the acknowledgement; then remove the record
 //! ```
 //!
@@ -32,7 +33,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::{Either, select, try_join_all};
+use futures::future::{Either, join, select, try_join_all};
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 
@@ -45,17 +46,24 @@ use crate::range::{
     DecidedBy, HEARTBEAT_INTERVAL, PrewriteRequest, Prewritten, Push, ReadEntry, Refusal, Status,
     Writes, commit_reading, into_error,
 };
-use crate::requests::{CommitReceipt, HeartbeatTxn, JointPrewrite, LockedRanges};
-use crate::routing::{Deadline, PushPolicy, RangeWrites, unambiguous};
+use crate::requests::{CommitReceipt, HeartbeatTxn, JointPrewrite};
+use crate::routing::{Deadline, PushPolicy, RangeWrites, Router, unambiguous};
 use crate::timestamp::Timestamp;
+use crate::traffic::{CommitKind, Traffic};
 use crate::txn::TxnContext;
 use crate::txn::catalog_dependencies::CatalogDependencies;
 use crate::txn::large::in_order;
 use crate::txn::locking::session_lock::{SessionLock, check_held_at};
+use crate::txn::state::HeldLocks;
 use crate::txn::writing::buffer::WriteView;
 
 /// Keys that an async commit writes, at most: the intent at its primary key names them all.
 const ASYNC_KEYS_MAX: usize = 256;
+
+/// Whether an async commit can write these keys: they are few, and each is short enough for a record.
+pub(super) fn suit_async_commit<'k>(mut keys: impl ExactSizeIterator<Item = &'k Bytes>) -> bool {
+    keys.len() <= ASYNC_KEYS_MAX && keys.all(|key| keys::is_within_limit(key))
+}
 
 /// The write set of a transaction.
 pub(super) enum WriteSet {
@@ -71,7 +79,10 @@ impl WriteSet {
     ///
     /// # Errors
     /// [`Error::KeyTooLong`] when there is none.
-    fn primary(&self) -> Result<Bytes, Error> {
+    fn primary(&self, router: &Router) -> Result<Bytes, Error> {
+        if let Some(local) = self.first_local_key(router) {
+            return Ok(local.clone());
+        }
         let (first, short_key) = match self {
             Self::Small(writes) => {
                 let short_key = writes.keys().find(|key| keys::is_within_limit(key));
@@ -87,13 +98,24 @@ impl WriteSet {
         Ok(primary)
     }
 
-    /// The writes, if eligible for an async commit: few keys, each short enough for a record.
+    /// A primary key whose record this node writes without a request. Writes of cluster metadata keep theirs in range 1,
+    /// where the coordinator learns the outcome.
+    fn first_local_key(&self, router: &Router) -> Option<&Bytes> {
+        let writes = self.async_writes()?;
+        let has_metadata = keys::system_span().contains(writes.first_key()?);
+        let is_local = |key: &&Bytes| {
+            let replica = router.ranges.at(key);
+            replica.is_some_and(|replica| replica.is_presumed_leader())
+        };
+        (!has_metadata).then(|| writes.keys().find(is_local))?
+    }
+
+    /// The writes, if eligible for an async commit.
     fn async_writes(&self) -> Option<&Arc<Writes>> {
         let Self::Small(writes) = self else {
             return None;
         };
-        let has_few_keys = writes.len() <= ASYNC_KEYS_MAX;
-        (has_few_keys && writes.keys().all(|key| keys::is_within_limit(key))).then_some(writes)
+        suit_async_commit(writes.keys()).then_some(writes)
     }
 
     fn changes_catalog(&self) -> Result<bool, Error> {
@@ -119,25 +141,36 @@ pub(super) struct Commit {
     unrecorded: bool,
 }
 
-/// Commits a transaction whose reads and writes span several ranges, whose writes have spilled, or that has a
-/// `fence`. `start` is its start timestamp. A leader may release `locks` with the commit.
+/// A transaction whose reads and writes span several ranges, whose writes have spilled, or that has a fence.
+pub(super) struct CommitContents<'a> {
+    pub(super) start: Timestamp,
+    pub(super) written: WriteSet,
+    pub(super) reads: &'a [ReadEntry],
+    pub(super) dependencies: Option<CatalogDependencies>,
+    pub(super) fence: &'a [Arc<SessionLock>],
+}
+
+/// Commits a transaction, and releases some of its `locks` on other nodes meanwhile.
 ///
 /// # Errors
 /// [`Error::Conflict`] on a conflict with another transaction; [`Error::Ambiguous`] when the decision was
 /// proposed and its outcome cannot be determined.
 pub(super) async fn commit(
     txn_context: &Arc<TxnContext>,
-    start: Timestamp,
-    written: &WriteSet,
-    reads: &[ReadEntry],
-    dependencies: Option<CatalogDependencies>,
-    fence: &[Arc<SessionLock>],
-    locks: LockedRanges,
-) -> Result<CommitReceipt, Error> {
+    contents: CommitContents<'_>,
+    locks: &mut HeldLocks<'_>,
+) -> Result<Timestamp, Error> {
+    let CommitContents {
+        start,
+        ref written,
+        reads,
+        ref dependencies,
+        fence,
+    } = contents;
     let mut commit = Commit {
         txn_context: Arc::clone(txn_context),
         start,
-        primary: written.primary()?,
+        primary: written.primary(&txn_context.router)?,
         spans: Mutex::default(),
         primary_range_keys: Mutex::new(Arc::from([])),
         known_outcome: None,
@@ -155,16 +188,14 @@ pub(super) async fn commit(
             writes: Arc::clone(writes),
             reads: reads.to_vec(),
             catalog_at: dependencies.as_ref().map(|dependencies| dependencies.at),
-            locks,
+            locks: locks.remote_ranges(),
         };
         if let Some(receipt) = commit.prewrite_jointly(request).boxed().await? {
-            return Ok(receipt);
+            Traffic::note_commit(CommitKind::Async);
+            return Ok(locks.note_commit(&receipt));
         }
     }
-    Ok(commit
-        .run(written, reads, dependencies, fence)
-        .await?
-        .into())
+    commit.run(&contents, locks).await
 }
 
 /// Whether the leader of `writes` may validate reads in other ranges while it holds their latches.
@@ -231,11 +262,16 @@ impl Commit {
 
     async fn run(
         &mut self,
-        written: &WriteSet,
-        reads: &[ReadEntry],
-        dependencies: Option<CatalogDependencies>,
-        fence: &[Arc<SessionLock>],
+        contents: &CommitContents<'_>,
+        locks: &mut HeldLocks<'_>,
     ) -> Result<Timestamp, Error> {
+        let CommitContents {
+            written,
+            reads,
+            dependencies,
+            fence,
+            ..
+        } = contents;
         let changes_catalog = written.changes_catalog()?;
         let is_catalog_unchanged = self.is_catalog_unchanged(dependencies.as_ref());
         let validates = !reads.is_empty() || !fence.is_empty();
@@ -250,28 +286,28 @@ impl Commit {
             let heartbeats = send_txn_heartbeats(&self.txn_context, &self.primary, self.start);
             let working = async {
                 match async_writes {
-                    Some(writes) => self.commit_async(writes, dependencies).await,
-                    None => {
-                        let dependencies = dependencies.as_ref();
-                        let decided = self.prewrite_and_decide(written, reads, dependencies, fence);
-                        decided.await
-                    }
+                    Some(writes) => self.commit_async(writes, dependencies.as_ref()).await,
+                    None => self.prewrite_and_decide(contents, locks).await,
                 }
             };
             while_sending(heartbeats, working.boxed()).await
         };
-        match outcome {
+        let commit = match outcome {
             Ok(decided_outcome) => {
                 self.unrecorded = async_writes.is_some();
                 self.end(decided_outcome)
             }
-            Err(error) => {
-                if async_writes.is_some() || error.is_ambiguous() {
-                    return self.resolve_outcome(error).await;
-                }
-                Err(error)
+            Err(error) if async_writes.is_some() || error.is_ambiguous() => {
+                self.resolve_outcome(error).await
             }
-        }
+            Err(error) => Err(error),
+        }?;
+        Traffic::note_commit(match written {
+            _ if async_writes.is_some() => CommitKind::Async,
+            WriteSet::Small(writes) if !self.goes_in_pieces(writes) => CommitKind::TwoPhase,
+            _ => CommitKind::Large,
+        });
+        Ok(commit)
     }
 
     /// Keeps `outcome` for the cleanup on drop; returns the commit timestamp, or a conflict for a rollback.
@@ -287,7 +323,7 @@ impl Commit {
     async fn commit_async(
         &self,
         writes: &Arc<Writes>,
-        dependencies: Option<CatalogDependencies>,
+        dependencies: Option<&CatalogDependencies>,
     ) -> Result<Outcome, Error> {
         let catalog_at = dependencies.map(|dependencies| dependencies.at);
         let by = DecidedBy::all_intents(writes, &self.primary, catalog_at);
@@ -297,11 +333,16 @@ impl Commit {
     /// Steps 1 to 4 of a commit that its record decides. The `planted` faults are bugs that tests inject.
     async fn prewrite_and_decide(
         &self,
-        written: &WriteSet,
-        reads: &[ReadEntry],
-        dependencies: Option<&CatalogDependencies>,
-        fence: &[Arc<SessionLock>],
+        contents: &CommitContents<'_>,
+        locks: &mut HeldLocks<'_>,
     ) -> Result<Outcome, Error> {
+        let CommitContents {
+            written,
+            reads,
+            dependencies,
+            fence,
+            ..
+        } = contents;
         let router = &self.txn_context.router;
         let early = match router.planted.has(Fault::EarlyTimestamps) {
             true => Some(router.timestamps.now().await?),
@@ -346,10 +387,10 @@ impl Commit {
                 .await;
         }
         let primary_range_keys = Arc::clone(&self.primary_range_keys.lock());
-        let at = (self.start, commit);
-        router
-            .record_commit(&self.primary, at, &primary_range_keys, &self.spans())
-            .await
+        let (at, spans) = ((self.start, commit), self.spans());
+        let decided = router.record_commit(&self.primary, at, &primary_range_keys, &spans);
+        // The next holder of a lock reads above `commit`, and so waits at the intents for the decision.
+        join(decided, locks.release_remote()).await.0
     }
 
     /// Writes all intents. For an async commit, returns the largest of their timestamps.

@@ -20,10 +20,10 @@ use crate::mvcc::Outcome;
 use crate::range::{
     Body, DecidedBy, PrewriteRequest, Prewritten, Push, Status, WriteEntry, Writes, into_error,
 };
-use crate::requests::LockedRanges;
 use crate::timestamp::Timestamp;
-use crate::txn::ScanOptions;
 use crate::txn::multi_range::{self, WriteSet};
+use crate::txn::state::HeldLocks;
+use crate::txn::{ScanOptions, TxnOptions};
 
 /// A store whose ranges begin at these names, on the runtime of the test.
 async fn split_at(names: &[&str]) -> Db {
@@ -486,17 +486,17 @@ async fn retrying_a_complete_async_commit_returns_its_commit_timestamp() {
         }
         let writes = ["a", "x"].map(|name| (key(name), intent_based_on(start)));
         let written = WriteSet::Small(Arc::new(Writes::from_unsorted(writes.into())));
-        let again = multi_range::commit(
-            &db.node().txn_context,
+        let contents = multi_range::CommitContents {
             start,
-            &written,
-            &[],
-            None,
-            &[],
-            LockedRanges::default(),
-        )
-        .await;
-        assert_eq!(again.unwrap().timestamp, last);
+            written,
+            reads: &[],
+            dependencies: None,
+            fence: &[],
+        };
+        let other = db.begin(TxnOptions::default()).await.unwrap();
+        let mut locks = HeldLocks::none(&other.inner);
+        let again = multi_range::commit(&db.node().txn_context, contents, &mut locks).await;
+        assert_eq!(again.unwrap(), last);
         await_cleanup(&db).await;
     }
 }

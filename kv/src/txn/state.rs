@@ -263,6 +263,11 @@ impl<'a> HeldLocks<'a> {
         let has_compressed = std::mem::take(&mut self.has_compressed);
         let keys = std::mem::take(&mut self.keys);
         self.inner.release_all(&keys, has_compressed, &[]);
+        self.release_remote().await;
+    }
+
+    /// Releases the locks at the leaders on other nodes, and waits for them.
+    pub(super) async fn release_remote(&mut self) {
         let unlocks = self.remote.iter().map(|route| (route.clone(), Unlock::All));
         Box::pin(self.inner.unlock_remote_now(unlocks.collect())).await;
         self.remote.clear();

@@ -119,7 +119,11 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Serves the client to the end of the session.
-    pub(crate) async fn serve(mut self) {
+    pub(crate) fn serve(self) -> impl Future<Output = ()> {
+        pontoon_kv::Traffic::counted(self.serve_messages())
+    }
+
+    async fn serve_messages(mut self) {
         self.session.report_idle();
         out::ready(&mut self.io.out, self.session.status());
         self.io.flush().await;

@@ -18,16 +18,19 @@ use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_exec::peers::{
     BackendsRequest, DatabaseSessionsRequest, ForgetSequenceRequest, JobRequest, LocalSessions,
     ReturnSequenceRequest, SchemaNotice, StatisticsRequest, ask_conflicts, ask_progress,
+    ask_traffic,
 };
 use pontoon_kv::Feature;
 use pontoon_kv::NodeId;
 use pontoon_kv::cluster::NodeState;
 use pontoon_types::Oid;
 use pontoon_types::context::backend::{Backend, Endpoints, Signal};
-use pontoon_types::context::statistics::{StatementConflicts, StatementStatistics};
+use pontoon_types::context::statistics::{
+    StatementConflicts, StatementStatistics, StatementTraffic,
+};
 use tokio::time::{sleep, timeout};
 
-use super::statistics::{summed, summed_conflicts};
+use super::statistics::{summed, summed_conflicts, summed_traffic};
 use super::termination::Cause;
 use crate::context::SharedSession;
 use crate::node::Engine;
@@ -109,6 +112,10 @@ impl LocalSessions for Engine {
             Some(backend)
         };
         wanted.filter_map(backend).collect()
+    }
+
+    fn traffic(&self) -> Vec<StatementTraffic> {
+        self.statement_stats.traffic()
     }
 
     fn conflicts(&self) -> Vec<StatementConflicts> {
@@ -305,6 +312,19 @@ impl SharedSession {
             found.extend(answers.into_iter().flatten());
         }
         summed_conflicts(found.into_iter())
+    }
+
+    /// The round trips and commits of statements, summed over all nodes that answer.
+    pub(crate) async fn traffic(&self) -> Vec<StatementTraffic> {
+        let mut found = self.engine.traffic();
+        if let Some(sql_peers) = self.engine.node_resources.sql_peers()
+            && self.engine.db.supports(Feature::StatementTraffic)
+        {
+            let ask = |node| ask_traffic(&sql_peers, node);
+            let answers = self.ask_others("its round trips are left out", ask).await;
+            found.extend(answers.into_iter().flatten());
+        }
+        summed_traffic(found.into_iter())
     }
 
     /// Makes the other nodes continue a sequence from its stored position.

@@ -29,7 +29,7 @@ use pontoon_types::context::services::{
     WriteSupport,
 };
 use pontoon_types::context::statistics::{
-    StatementConflicts, StatementFilter, StatementStatistics,
+    StatementConflicts, StatementFilter, StatementStatistics, StatementTraffic,
 };
 use pontoon_types::context::stored::{DroppedTable, StoredObject};
 use pontoon_types::defined::user_function::{TriggerCall, UserCallee};
@@ -331,6 +331,11 @@ impl ClusterAccess for StatementContext {
     fn statement_statistics(&self) -> Result<Vec<StatementStatistics>, SqlError> {
         let all = self.shared.statistics(StatisticsRequest::default());
         wait_blocking(self.interrupts.run(all.map(Ok)))
+    }
+
+    fn statement_traffic(&self) -> Result<Vec<StatementTraffic>, SqlError> {
+        self.shared.prevent_replay();
+        wait_blocking(self.interrupts.run(self.shared.traffic().map(Ok)))
     }
 
     fn statement_conflicts(&self) -> Result<Vec<StatementConflicts>, SqlError> {

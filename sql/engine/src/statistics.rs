@@ -1,15 +1,16 @@
-//! [`StatementStatsTable`]: the statements that a node has run, for `pg_stat_statements`, and their
-//! conflicts. They are in memory only.
+//! [`StatementStatsTable`]: the statements that a node has run, for `pg_stat_statements`, with their
+//! conflicts and round trips. They are in memory only.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hashbrown::HashMap;
 use parking_lot::Mutex;
+use pontoon_kv::{CommitKind, Traffic};
 use pontoon_parse::normal;
 use pontoon_types::Oid;
 use pontoon_types::context::statistics::{
-    Durations, StatementConflicts, StatementFilter, StatementStatistics,
+    Durations, StatementConflicts, StatementFilter, StatementStatistics, StatementTraffic,
 };
 
 /// Number of independently locked shards.
@@ -34,6 +35,9 @@ struct Entry {
     statistics: StatementStatistics,
     /// Call count, decayed at each eviction.
     usage: f64,
+    round_trips: u64,
+    /// As in [`StatementTraffic::commits`].
+    commits: [u64; 4],
 }
 
 /// A statement, by its role, its database and its fingerprint (`queryid`).
@@ -76,11 +80,13 @@ impl StatementStatsTable {
         if entries.len() >= SHARD_ENTRIES_MAX {
             evict(&mut entries);
         }
-        let usage = 1.0;
-        entries
-            .entry(key)
-            .and_modify(add_to)
-            .or_insert(Entry { statistics, usage });
+        let entry = Entry {
+            statistics,
+            usage: 1.0,
+            round_trips: 0,
+            commits: [0; 4],
+        };
+        entries.entry(key).and_modify(add_to).or_insert(entry);
     }
 
     /// Adds the time and rows of a resumed portal to its statement, without counting another call.
@@ -90,6 +96,37 @@ impl StatementStatsTable {
             statistics.times.total_ms += duration.as_secs_f64() * 1e3;
             statistics.rows += rows;
         }
+    }
+
+    /// Adds round trips and a commit to a statement whose call is recorded.
+    pub fn record_traffic(&self, key: Key, traffic: Traffic) {
+        let Some(shard) = self.shard(key) else { return };
+        if let Some(entry) = shard.lock().get_mut(&key) {
+            entry.round_trips += u64::from(traffic.round_trips);
+            let [single_range, asynchronous, two_phase, large] = &mut entry.commits;
+            match traffic.commit {
+                Some(CommitKind::SingleRange) => *single_range += 1,
+                Some(CommitKind::Async) => *asynchronous += 1,
+                Some(CommitKind::TwoPhase) => *two_phase += 1,
+                Some(CommitKind::Large) => *large += 1,
+                None => {}
+            }
+        }
+    }
+
+    pub(crate) fn traffic(&self) -> Vec<StatementTraffic> {
+        let row = |entry: &Entry| StatementTraffic {
+            role: entry.statistics.role,
+            database: entry.statistics.database,
+            id: entry.statistics.id,
+            query: entry.statistics.query.clone(),
+            calls: entry.statistics.times.calls,
+            round_trips: entry.round_trips,
+            commits: entry.commits,
+        };
+        let of_shard =
+            |shard: &Mutex<HashMap<Key, Entry>>| Vec::from_iter(shard.lock().values().map(row));
+        self.shards.iter().flat_map(of_shard).collect()
     }
 
     /// Counts a conflict. `text` is `None` for a statement that has already ended, and so has a recorded text.
@@ -169,6 +206,25 @@ pub(crate) fn summed(all: impl Iterator<Item = StatementStatistics>) -> Vec<Stat
             });
         entry.or_insert(one);
     }
+    sums.into_values().collect()
+}
+
+/// The traffic of several nodes as one list, without the statements that have none.
+pub(crate) fn summed_traffic(all: impl Iterator<Item = StatementTraffic>) -> Vec<StatementTraffic> {
+    let mut sums: BTreeMap<Key, StatementTraffic> = BTreeMap::new();
+    for one in all {
+        let entry = sums
+            .entry((one.role, one.database, one.id))
+            .and_modify(|sum| {
+                sum.calls += one.calls;
+                sum.round_trips += one.round_trips;
+                for (sum, count) in sum.commits.iter_mut().zip(one.commits) {
+                    *sum += count;
+                }
+            });
+        entry.or_insert(one);
+    }
+    sums.retain(|_, sum| sum.round_trips > 0 || sum.commits != [0; 4]);
     sums.into_values().collect()
 }
 

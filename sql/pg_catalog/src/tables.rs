@@ -34,6 +34,7 @@ pub static TABLES: LazyLock<Vec<VirtualTable>> = LazyLock::new(|| {
         statements::COLUMNS,
         jobs::COLUMNS,
         statements::CONFLICT_COLUMNS,
+        statements::ROUND_TRIP_COLUMNS,
         dropped::COLUMNS,
         events::COLUMNS,
     ];
@@ -94,6 +95,9 @@ fn parse(line: &'static str) -> Option<VirtualTable> {
             "pontoon_internal" if name == "events" => VirtualRowSource::Events(events::events),
             "pontoon_internal" if name == "conflicts" => {
                 VirtualRowSource::Catalog(statements::conflicts)
+            }
+            "pontoon_internal" if name == "round_trips" => {
+                VirtualRowSource::Catalog(statements::round_trips)
             }
             "pontoon_internal" if name == "dropped_tables" => {
                 VirtualRowSource::Catalog(dropped::dropped_tables)

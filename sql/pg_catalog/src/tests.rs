@@ -11,7 +11,7 @@ use pontoon_types::context::catalog::CatalogFunction;
 use pontoon_types::context::job::{JobProgress, JobRecord};
 use pontoon_types::context::services::{ClusterAccess, SequenceAccess, Services};
 use pontoon_types::context::statistics::{
-    StatementConflicts, StatementFilter, StatementStatistics,
+    StatementConflicts, StatementFilter, StatementStatistics, StatementTraffic,
 };
 use pontoon_types::context::stored::{DroppedTable, StoredObject};
 use pontoon_types::defined::domain::CheckDesc;
@@ -66,6 +66,9 @@ impl ClusterAccess for IdleCluster {
         Ok(Vec::new())
     }
     fn statement_statistics(&self) -> Result<Vec<StatementStatistics>, SqlError> {
+        Ok(Vec::new())
+    }
+    fn statement_traffic(&self) -> Result<Vec<StatementTraffic>, SqlError> {
         Ok(Vec::new())
     }
     fn statement_conflicts(&self) -> Result<Vec<StatementConflicts>, SqlError> {

@@ -8,6 +8,7 @@ use pontoon_catalog::settings::values::LoggedStatements;
 use pontoon_engine::STATEMENT_LOG;
 use pontoon_engine::context::now_micros;
 use pontoon_engine::statistics::ConflictOutcome;
+use pontoon_kv::Traffic;
 use pontoon_parse::statement::SchemaChange;
 use pontoon_parse::{Parsed, Statement};
 use pontoon_plan::result::TransactionStatus;
@@ -43,6 +44,7 @@ impl Session {
 
     /// Marks the session as idle. The server calls it with each ReadyForQuery.
     pub fn report_idle(&self) {
+        self.count_traffic_of_commit();
         // An idle session must not keep a large query string.
         let mut query = self.shared.query.lock();
         if query.len() > SHOWN_BYTES_MAX {
@@ -127,6 +129,7 @@ impl Session {
 impl Session {
     /// Sets the key for `pg_stat_statements`. As in PostgreSQL, EXECUTE counts as the statement that it runs.
     pub(super) fn start_counting(&mut self, parsed: &Parsed) {
+        self.count_traffic_of_commit();
         let key = |parsed: &Parsed| (parsed.fingerprint, Arc::clone(&parsed.text));
         self.statistics_key = match &parsed.statement {
             Statement::Empty | Statement::Prepare(_) | Statement::Deallocate(_) => None,
@@ -152,6 +155,29 @@ impl Session {
                 .engine
                 .statement_stats
                 .record_call(key, &text, duration, rows);
+        }
+        let traffic = Traffic::take();
+        if rows.is_some() {
+            self.count_traffic(traffic);
+        }
+    }
+
+    /// Counts a commit that has followed the end of its last statement.
+    fn count_traffic_of_commit(&self) {
+        if Traffic::current().commit.is_some() {
+            self.count_traffic(Traffic::take());
+        }
+    }
+
+    /// The traffic of a commit counts for the last statement of the transaction.
+    fn count_traffic(&self, traffic: Traffic) {
+        let engine = &self.shared.engine;
+        if traffic != Traffic::default()
+            && engine.db.has_peers()
+            && let Some(id) = self.conflicts_id
+        {
+            let key = (self.last_rights.0, self.shared.catalog.database, id);
+            engine.statement_stats.record_traffic(key, traffic);
         }
     }
 

@@ -30,6 +30,17 @@ pub(in crate::txn) fn start_key(entry: &ReadEntry) -> &Bytes {
     }
 }
 
+/// Whether the write conflict check does not cover a read. `base` returns the timestamp from which a written key is checked.
+pub(in crate::txn) fn needs_validation(
+    entry: &ReadEntry,
+    base: impl Fn(&Bytes) -> Option<Timestamp>,
+) -> bool {
+    match &entry.span {
+        ReadSpan::Point(key) => base(key).is_none_or(|base| base > entry.at),
+        ReadSpan::Range(_) => true,
+    }
+}
+
 /// The first key after an entry.
 fn end(entry: &ReadEntry) -> Bytes {
     match &entry.span {
@@ -175,10 +186,7 @@ impl ReadSet {
     ) -> Vec<ReadEntry> {
         self.end_statement();
         let mut entries = std::mem::take(&mut self.earlier);
-        entries.retain(|entry| match &entry.span {
-            ReadSpan::Point(key) => base(key).is_none_or(|base| base > entry.at),
-            ReadSpan::Range(_) => true,
-        });
+        entries.retain(|entry| needs_validation(entry, &base));
         entries
     }
 }

@@ -23,6 +23,7 @@ export const FURTHER_VIEWS = {
   slow: "statements?tab=slow",
   frequent: "statements?tab=frequent",
   conflicting: "statements?tab=conflicting",
+  trips: "statements?tab=trips",
   dropped: "data?tab=dropped",
   databases: "data?tab=databases",
 };

@@ -26,7 +26,7 @@ export async function empty({ stage, tab }: Scene): Promise<void> {
   });
 
   await stage.test("the pages of an empty cluster are accessible", async () => {
-    const { waiting, conflicting, dropped } = FURTHER_VIEWS;
-    await inspectAll(tab, "empty", { ...PAGES, waiting, conflicting, dropped });
+    const { waiting, conflicting, trips, dropped } = FURTHER_VIEWS;
+    await inspectAll(tab, "empty", { ...PAGES, waiting, conflicting, trips, dropped });
   });
 }

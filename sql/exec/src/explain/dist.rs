@@ -1,14 +1,15 @@
 //! EXPLAIN (DIST): shows the stages of a statement, and the node of each task.
 //!
 //! ANALYZE adds measurements and the ranges to which the gateway (the node of the session) sent KV requests
-//! directly.
+//! directly, the round trips of those, and the kind of commit.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pontoon_kv::{NodeId, RequestStats};
+use pontoon_kv::{CommitKind, NodeId, RequestStats};
 
+use super::statement::ExplainOptions;
 use crate::context::ExecContext;
 use crate::measure::Measurements;
 use crate::stages::{StageReport, TaskReport};
@@ -26,6 +27,9 @@ pub(crate) struct DistReport {
     analyzed: bool,
     stages: Vec<Arc<StageReport>>,
     request_stats: Vec<RequestStats>,
+    round_trips: u32,
+    /// How the transaction would commit after this statement.
+    commit: Option<CommitKind>,
     /// Why the statement is not distributed.
     local_reason: Option<&'static str>,
 }
@@ -35,12 +39,14 @@ impl DistReport {
     pub(crate) fn of(
         cx: &ExecContext,
         measurements: &Measurements,
-        analyzed: bool,
+        (options, round_trips): (ExplainOptions, u32),
         local_reason: Option<&'static str>,
     ) -> Self {
         Self {
             me: cx.node_resources.sql_peers().map(|sql_peers| sql_peers.me),
-            analyzed,
+            analyzed: options.analyze,
+            round_trips,
+            commit: cx.txn.forecast_commit(options.is_fenced),
             stages: measurements.stages.stages.lock().clone(),
             request_stats: cx.txn.take_request_stats(),
             local_reason,
@@ -69,6 +75,8 @@ pub(crate) fn lines(report: &DistReport) -> Vec<String> {
     }
     if report.analyzed {
         lines.extend(request_lines(report));
+        lines.push(format!("  Round trips: {}", report.round_trips));
+        lines.extend(report.commit.map(|kind| format!("  Commit: {kind}")));
     }
     lines
 }
@@ -241,6 +249,8 @@ mod tests {
             analyzed,
             stages: vec![Arc::new(stage)],
             request_stats: vec![request_stats(2, 1, 0), request_stats(3, 2, 3)],
+            round_trips: 2,
+            commit: None,
             local_reason: None,
         }
     }
@@ -260,6 +270,7 @@ mod tests {
             "  Direct requests from this node",
             "    range 2 on this node: 1 request",
             "    range 3 on n2: 4 requests; 3 rows and 120 bytes received",
+            "  Round trips: 2",
         ];
         assert_eq!(lines(&report(true)), expected);
     }
@@ -289,13 +300,13 @@ mod tests {
             "  No plan fragments, as there is no other node",
             "  Direct requests from this node",
             "    range 2 on this node: 1 request",
+            "  Round trips: 2",
+            "  Commit: two-phase, 2 rounds of consensus",
         ];
+        report.commit = Some(CommitKind::TwoPhase);
         assert_eq!(lines(&report), expected);
         report.stages.clear();
         report.request_stats = vec![RequestStats::default(); LINES_MAX + 2];
-        assert_eq!(
-            lines(&report).last().map(String::as_str),
-            Some("    and 2 more ranges")
-        );
+        assert!(lines(&report).contains(&"    and 2 more ranges".to_owned()));
     }
 }

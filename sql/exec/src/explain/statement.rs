@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 use pontoon_base::error::SqlError;
 use pontoon_base::stack::with_ample_stack;
 use pontoon_bind::tree::BoundStatement;
+use pontoon_kv::Traffic;
 use pontoon_plan::node::Plan;
 use pontoon_plan::result::Outcome;
 
@@ -45,6 +46,8 @@ pub struct ExplainOptions {
     pub is_generic: bool,
     /// FORMAT JSON.
     pub is_json: bool,
+    /// The session holds advisory locks, which its commit has to check.
+    pub is_fenced: bool,
 }
 
 /// The rows of EXPLAIN. `settings` is the text that the SETTINGS option adds.
@@ -77,6 +80,7 @@ pub fn explain(
             Arc::<Measurements>::default(),
             None,
         );
+        let mut round_trips = 0;
         if options.analyze {
             // A point statement has no operators to measure. Its plan reads the same keys.
             let measuring = ExecContext {
@@ -84,8 +88,10 @@ pub fn explain(
                 fast_path: false,
                 ..cx.clone()
             };
-            let (started, outcome) = (Instant::now(), crate::execute(executable, measuring).await?);
+            let (started, before) = (Instant::now(), Traffic::current().round_trips);
+            let outcome = crate::execute(executable, measuring).await?;
             let (rows, total) = (count_rows(outcome).await?, started.elapsed());
+            round_trips = Traffic::current().round_trips.saturating_sub(before);
             whole = Some(Measured {
                 loops: 1,
                 rows,
@@ -118,7 +124,7 @@ pub fn explain(
             lines.extend(dist::lines(&DistReport::of(
                 &cx,
                 &measurements,
-                options.analyze,
+                (options, round_trips),
                 local_reason,
             )));
         }

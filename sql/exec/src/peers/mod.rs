@@ -25,7 +25,7 @@ pub use serve::answer;
 pub use sessions::{
     BackendsRequest, ContendedTablesRequest, DatabaseSessionsRequest, ForgetSequenceRequest,
     JobRequest, LocalSessions, ReturnSequenceRequest, SchemaNotice, StatisticsRequest,
-    ask_conflicts, ask_progress,
+    ask_conflicts, ask_progress, ask_traffic,
 };
 pub(crate) use wire::{decode, encode};
 

@@ -28,6 +28,7 @@ pub async fn answer(
         PeerRequest::Sessions(request) => Reply::Sessions(sessions.count(request)),
         PeerRequest::Backends(request) => Reply::Backends(sessions.backends(request)),
         PeerRequest::Statistics(request) => Reply::Statistics(sessions.statistics(request)),
+        PeerRequest::Traffic => Reply::Traffic(sessions.traffic()),
         PeerRequest::Conflicts => Reply::Conflicts(sessions.conflicts()),
         PeerRequest::ForgetSequence(request) => {
             sessions.forget_sequence(request);

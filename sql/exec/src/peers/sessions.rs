@@ -8,7 +8,7 @@ use pontoon_types::Oid;
 use pontoon_types::acl::POSTGRES_ROLE;
 use pontoon_types::context::backend::{Backend, Progress, Signal};
 use pontoon_types::context::statistics::{
-    StatementConflicts, StatementFilter, StatementStatistics,
+    StatementConflicts, StatementFilter, StatementStatistics, StatementTraffic,
 };
 use serde::{Deserialize, Serialize};
 
@@ -25,6 +25,8 @@ pub trait LocalSessions: Sync {
     fn statistics(&self, request: StatisticsRequest) -> Vec<StatementStatistics>;
     /// Returns the conflicts of the node's statements.
     fn conflicts(&self) -> Vec<StatementConflicts>;
+    /// The round trips and commits of its statements.
+    fn traffic(&self) -> Vec<StatementTraffic>;
     /// Drops the node's reserved values of a sequence.
     fn forget_sequence(&self, request: ForgetSequenceRequest);
     /// Gives the node's unused values back to a sequence.
@@ -59,6 +61,14 @@ impl StatisticsRequest {
 pub async fn ask_conflicts(sql_peers: &SqlPeers, node: NodeId) -> Option<Vec<StatementConflicts>> {
     match send(sql_peers, node, PeerRequest::Conflicts).await? {
         Reply::Conflicts(conflicts) => Some(conflicts),
+        _ => None,
+    }
+}
+
+/// The round trips and commits of a node's statements; `None` without a valid response.
+pub async fn ask_traffic(sql_peers: &SqlPeers, node: NodeId) -> Option<Vec<StatementTraffic>> {
+    match send(sql_peers, node, PeerRequest::Traffic).await? {
+        Reply::Traffic(traffic) => Some(traffic),
         _ => None,
     }
 }

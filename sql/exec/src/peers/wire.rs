@@ -8,7 +8,9 @@ use pontoon_base::error::{Fields, Recovery, Severity, SqlError, SqlState};
 use pontoon_kv::NodeId;
 use pontoon_types::Oid;
 use pontoon_types::context::backend::{Backend, Encryption, Progress};
-use pontoon_types::context::statistics::{StatementConflicts, StatementStatistics};
+use pontoon_types::context::statistics::{
+    StatementConflicts, StatementStatistics, StatementTraffic,
+};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -55,6 +57,8 @@ pub(super) enum PeerRequest {
     Conflicts,
     /// From [`pontoon_kv::Feature::ReturnedSequenceValues`] on.
     ReturnSequence(ReturnSequenceRequest),
+    /// From [`pontoon_kv::Feature::StatementTraffic`] on.
+    Traffic,
 }
 
 /// Cluster version 2 reads these bytes as an empty page of rows, which is its acknowledgement.
@@ -88,6 +92,8 @@ pub(super) enum Reply {
     Job(Vec<u8>),
     /// For [`PeerRequest::Conflicts`].
     Conflicts(Vec<StatementConflicts>),
+    /// For [`PeerRequest::Traffic`].
+    Traffic(Vec<StatementTraffic>),
 }
 
 impl SqlPeers {

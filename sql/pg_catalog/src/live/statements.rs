@@ -1,10 +1,12 @@
 //! pg_stat_statements, with the columns of that extension's version 1.10. Planning counters are 0, other
-//! untracked ones NULL. `pontoon_internal.conflicts` has the same keys.
+//! untracked ones NULL. `pontoon_internal.conflicts` and `round_trips` have the same keys.
 
 use pontoon_base::error::SqlError;
 use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_types::Datum;
-use pontoon_types::context::statistics::{StatementConflicts, StatementStatistics};
+use pontoon_types::context::statistics::{
+    StatementConflicts, StatementStatistics, StatementTraffic,
+};
 use pontoon_types::registry::EvalContext;
 
 use crate::row::*;
@@ -84,6 +86,33 @@ pub(crate) fn conflicts(
         ]
     };
     let all = cx.cluster()?.statement_conflicts()?.into_iter();
+    let shown = all.filter(|statement| rights.may_watch(statement.role));
+    Ok(shown.map(row).collect())
+}
+
+/// The view `round_trips` of pontoon_internal, in the form of [`COLUMNS`].
+pub(crate) const ROUND_TRIP_COLUMNS: &str = "c round_trips 15011 v\t\
+userid:oid dbid:oid queryid:int8 query:text calls:int8 round_trips:int8 \
+single_range_commits:int8 async_commits:int8 two_phase_commits:int8 large_commits:int8";
+
+pub(crate) fn round_trips(
+    catalog: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+) -> Result<Vec<Row>, SqlError> {
+    let rights = catalog.rights(cx.current_role());
+    let row = |statement: StatementTraffic| {
+        let mut row = vec![
+            Datum::Oid(statement.role),
+            Datum::Oid(statement.database),
+            Datum::Int8(statement.id),
+            Datum::text(statement.query),
+            number(statement.calls),
+            number(statement.round_trips),
+        ];
+        row.extend(statement.commits.map(number));
+        row
+    };
+    let all = cx.cluster()?.statement_traffic()?.into_iter();
     let shown = all.filter(|statement| rights.may_watch(statement.role));
     Ok(shown.map(row).collect())
 }

@@ -40,7 +40,8 @@ impl Session {
         work: &StatementToRun<'_>,
         mut params: Arc<[Datum]>,
     ) -> Result<Outcome, SqlError> {
-        let options = explain_options(explain)?;
+        let mut options = explain_options(explain)?;
+        options.is_fenced = (self.shared.advisory.fence()).is_ok_and(|fence| !fence.is_empty());
         let (inner, prepared);
         match &explain.statement {
             Statement::Execute(execute) => {

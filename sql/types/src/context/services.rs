@@ -13,7 +13,9 @@ use crate::context::backend::{
 };
 use crate::context::eval::EvalContext;
 use crate::context::job::{JobProgress, JobRecord};
-use crate::context::statistics::{StatementConflicts, StatementFilter, StatementStatistics};
+use crate::context::statistics::{
+    StatementConflicts, StatementFilter, StatementStatistics, StatementTraffic,
+};
 use crate::context::stored::{DroppedTable, StoredObject};
 use crate::datum::Datum;
 use crate::defined::user_function::{TriggerCall, UserCallee};
@@ -181,6 +183,8 @@ pub trait ClusterAccess: Send + Sync {
     fn backends_with_progress(&self) -> Result<Vec<Backend>, SqlError>;
     /// The statistics of statements, summed over all nodes.
     fn statement_statistics(&self) -> Result<Vec<StatementStatistics>, SqlError>;
+    /// The round trips and commits of statements, summed over all nodes.
+    fn statement_traffic(&self) -> Result<Vec<StatementTraffic>, SqlError>;
     /// The conflicts of statements, summed over all nodes.
     fn statement_conflicts(&self) -> Result<Vec<StatementConflicts>, SqlError>;
     /// The dropped tables of the session's database whose drop is still recorded.

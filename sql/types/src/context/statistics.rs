@@ -38,6 +38,25 @@ pub struct StatementConflicts {
     pub failures: u64,
 }
 
+/// The waits of one statement for other nodes: a row of `pontoon_internal.round_trips`.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct StatementTraffic {
+    /// The role that has run it.
+    pub role: Oid,
+    /// Its database.
+    pub database: Oid,
+    /// Its fingerprint: the column `queryid`.
+    pub id: i64,
+    /// Its text without constants.
+    pub query: String,
+    /// Its successful runs.
+    pub calls: u64,
+    /// The round trips of all runs.
+    pub round_trips: u64,
+    /// The commits that have followed it: single-range, async, two-phase and large ones.
+    pub commits: [u64; 4],
+}
+
 /// A summary of one or more durations.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Durations {

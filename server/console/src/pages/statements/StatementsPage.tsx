@@ -6,6 +6,7 @@ import { PageHeading, Tabs, useTab } from "../../parts/layout";
 import { Notice } from "../../parts/states";
 import { useSession } from "../../state/context";
 import { Conflicts } from "./Conflicts";
+import { RoundTrips } from "./RoundTrips";
 import { Running } from "./Running";
 import { Totals } from "./Totals";
 import { Waits } from "./Waits";
@@ -16,6 +17,7 @@ const TABS = {
   slow: "Slow",
   frequent: "Frequent",
   conflicting: "Conflicting",
+  trips: "Round trips",
 };
 
 export function StatementsPage() {
@@ -33,6 +35,7 @@ export function StatementsPage() {
       {tab === "waiting" && <Waits />}
       {(tab === "slow" || tab === "frequent") && <Totals key={tab} ranking={tab} showsOwn={showsOwn} />}
       {tab === "conflicting" && <Conflicts showsOwn={showsOwn} />}
+      {tab === "trips" && <RoundTrips showsOwn={showsOwn} />}
     </>
   );
 }

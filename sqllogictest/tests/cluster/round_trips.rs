@@ -1,0 +1,130 @@
+//! The round trips and the kinds of commit of everyday statements, with their tables led by three nodes.
+
+use pontoon_sqllogictest::wire::Client;
+
+use super::{Cluster, PontoonNode, wait_for};
+
+const SCHEMA: &str = "
+    CREATE TABLE products (id int PRIMARY KEY, stock int) WITH (leaders = 'zone=a');
+    CREATE TABLE users (id int PRIMARY KEY, email text UNIQUE, visits int) WITH (leaders = 'zone=b');
+    CREATE TABLE orders (id int PRIMARY KEY, user_id int REFERENCES users) WITH (leaders = 'zone=c');
+    CREATE INDEX ON orders (user_id);
+    INSERT INTO products SELECT n, 100 FROM generate_series(1, 2000) n;
+    INSERT INTO users SELECT n, 'u' || n, 0 FROM generate_series(1, 2000) n;
+    INSERT INTO orders SELECT n, n FROM generate_series(1, 2000) n; ANALYZE";
+
+fn text(client: &mut Client, sql: &str) -> String {
+    let rows = client.query(sql).unwrap().rows.into_iter();
+    Vec::from_iter(rows.flatten().flatten()).join(" ")
+}
+
+/// The first node is the coordinator.
+fn cluster_apart() -> Cluster {
+    let folder = tempfile::tempdir().unwrap();
+    let first = PontoonNode::start_with(&folder.path().join("n1"), &["--locality", "zone=a"]);
+    let nodes = vec![first.unwrap()];
+    let mut cluster = Cluster { nodes, folder };
+    cluster.join_with_flags(2, &["--locality", "zone=b"]);
+    cluster.join_with_flags(3, &["--locality", "zone=c"]);
+    let mut client = cluster.client(0);
+    client.query_all(SCHEMA).unwrap();
+    cluster.wait_for_replicas();
+    let leaders = "SELECT string_agg(table_name || leader_node, ' ' ORDER BY table_name) FROM pontoon_internal.ranges";
+    wait_for("orders3 products1 users2", || text(&mut client, leaders));
+    cluster
+}
+
+#[test]
+fn statements_report_their_round_trips_and_commits() {
+    let cluster = cluster_apart();
+    let mut id = 0;
+    // The round trips through the first and the last node, the commit that `EXPLAIN` foretells, and those that follow.
+    for (sql, trips, forecast, commits) in [
+        (
+            "SELECT * FROM users WHERE email = 'u#'",
+            [1, 1],
+            None,
+            "0 0 0",
+        ),
+        (
+            "UPDATE users SET visits = 1 WHERE id = #",
+            [2, 2],
+            Some("single-range"),
+            "1 0 0",
+        ),
+        (
+            "INSERT INTO users VALUES (-#, 'new#')",
+            [2, 2],
+            Some("single-range"),
+            "1 0 0",
+        ),
+        (
+            "INSERT INTO orders VALUES (-#, #)",
+            [3, 4],
+            Some("single-range"),
+            "1 0 0",
+        ),
+        (
+            "WITH sold AS (UPDATE products SET stock = 0 WHERE id = #) UPDATE users SET visits = 2 WHERE id = #",
+            [4, 7],
+            Some("async"),
+            "0 1 0",
+        ),
+        (
+            "WITH sold AS (UPDATE products SET stock = 0 WHERE id = #) INSERT INTO orders VALUES (-#, #)",
+            [5, 8],
+            Some("two-phase"),
+            "0 0 1",
+        ),
+    ] {
+        for (node, trips_max) in [0, 2].into_iter().zip(trips) {
+            let mut client = cluster.client(node);
+            let mut run = |client: &mut Client, prefix: &str| {
+                id += 1;
+                text(
+                    client,
+                    &format!("{prefix}{}", sql.replace('#', &id.to_string())),
+                )
+            };
+            let plan = run(&mut client, "EXPLAIN (ANALYZE, DIST) ");
+            assert!(plan.contains("Round trips: "), "{plan}");
+            let kind = plan
+                .split_once("Commit: ")
+                .and_then(|(_, kind)| kind.split(',').next());
+            assert_eq!(kind, forecast, "{plan}");
+            // The least of several runs, since a lease can end or a snapshot be too early.
+            let runs = (0..5).map(|_| {
+                text(&mut client, "SELECT pg_stat_statements_reset()");
+                run(&mut client, "");
+                let seen = "SELECT round_trips, single_range_commits, async_commits, two_phase_commits
+                            FROM pontoon_internal.round_trips WHERE query !~ 'pg_stat|pontoon_internal'";
+                let seen = text(&mut cluster.client(1), seen);
+                let (trips, commits) = seen.split_once(' ').unwrap();
+                (trips.parse::<u64>().unwrap(), commits.to_owned())
+            });
+            let (trips, seen) = runs.min().unwrap();
+            println!("node {node}: {trips}, {seen}: {sql}");
+            assert!(
+                trips <= trips_max && seen == commits,
+                "node {node}: {trips}, {seen}: {sql}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_lock_that_a_two_phase_commit_releases_still_protects_its_writes() {
+    let cluster = cluster_apart();
+    // Only the lock on the user, whose row is never written, keeps the stock and the orders in step.
+    let sale = "BEGIN ISOLATION LEVEL READ COMMITTED; SELECT FROM users WHERE id = 1 FOR UPDATE;
+                INSERT INTO orders SELECT max(id) + 1, 2 FROM orders;
+                UPDATE products SET stock = (SELECT count(*) FROM orders WHERE id > 2000) WHERE id = 1; COMMIT";
+    std::thread::scope(|scope| {
+        for node in [0, 2, 0, 2] {
+            let mut client = cluster.client(node);
+            scope.spawn(move || (0..10).for_each(|_| drop(client.query_all(sale).unwrap())));
+        }
+    });
+    let totals = "SELECT stock, (SELECT max(id) FROM orders) FROM products WHERE id = 1";
+    assert_eq!(text(&mut cluster.client(1), totals), "40 2040");
+}
