@@ -484,6 +484,28 @@ impl Latches {
     /// Returns `None` if every commit at or below `at` that writes to the span is applied; otherwise a signal
     /// after which the reader checks again.
     pub fn blocks_read(&self, read: &ReadSpan, at: Timestamp) -> Option<oneshot::Receiver<()>> {
+        self.blocks_read_among(Id::MAX, read, at)
+    }
+
+    /// Waits until none of the present requests [blocks](Self::blocks_read) a read.
+    ///
+    /// Invariant: the wait ends although a busy span is never free of requests. A later one could as well arrive after
+    /// it, and prolongs it only for a transaction that is known to lie at or below `at`.
+    pub async fn wait_for_present_writers(&self, read: &ReadSpan, at: Timestamp) {
+        let last = self.table.lock().last_id;
+        while let Some(signal) = self.blocks_read_among(last, read, at) {
+            // A dropped sender means that the request has completed.
+            let _ = signal.await;
+        }
+    }
+
+    /// [`Self::blocks_read`] for a reader that has arrived after the request `last`.
+    fn blocks_read_among(
+        &self,
+        last: Id,
+        read: &ReadSpan,
+        at: Timestamp,
+    ) -> Option<oneshot::Receiver<()>> {
         if self.count.load(Ordering::SeqCst) == 0 {
             return None;
         }
@@ -493,7 +515,8 @@ impl Latches {
         let mut table = self.table.lock();
         let mut blocker = None;
         table.writers_in(read, |id, request| {
-            if request.may_commit_by(at) {
+            let is_known_below = at < Timestamp::MAX && request.commit.is_some();
+            if (id <= last || is_known_below) && request.may_commit_by(at) {
                 blocker = Some(id);
             }
         });

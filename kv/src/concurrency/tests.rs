@@ -149,6 +149,28 @@ fn readers_wait_for_commits_that_may_be_at_or_below_their_timestamp() {
 }
 
 #[test]
+fn later_writers_do_not_starve_the_reader_of_a_span() {
+    let latches = Arc::new(Latches::default());
+    let hold = |key| ready(&mut Box::pin(latches.acquire(request(&[key], vec![])))).unwrap();
+    let span = range("a", "z");
+    for (at, later_commit, is_ready) in [
+        (Timestamp::MAX, Some(9), true),
+        (Timestamp(5), None, true),
+        (Timestamp(5), Some(4), false),
+    ] {
+        let earlier = hold("b");
+        let mut wait = Box::pin(latches.wait_for_present_writers(&span, at));
+        assert!(ready(&mut wait).is_none());
+        let later = hold("c");
+        if let Some(commit) = later_commit {
+            later.set_commit(Timestamp(commit));
+        }
+        drop(earlier);
+        assert_eq!(ready(&mut wait).is_some(), is_ready);
+    }
+}
+
+#[test]
 fn a_later_term_releases_the_latches_of_earlier_proposals() {
     let latches = Arc::new(Latches::default());
     for term in [3, 4] {

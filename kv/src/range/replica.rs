@@ -415,17 +415,10 @@ impl Replica {
         span: &ReadSpan,
         at: Timestamp,
     ) -> Result<(), Refusal> {
-        let Some(signal) = self.state.latches.blocks_read(span, at) else {
+        if self.state.latches.blocks_read(span, at).is_none() {
             return Ok(());
-        };
-        let applied = async move {
-            let mut next = Some(signal);
-            while let Some(signal) = next {
-                // A dropped sender means that the request has completed.
-                let _ = signal.await;
-                next = self.state.latches.blocks_read(span, at);
-            }
-        };
+        }
+        let applied = self.state.latches.wait_for_present_writers(span, at);
         let waited = self.while_leading(applied).boxed().await;
         waited.ok_or_else(|| Refusal::NotLeader(self.group.leader_hint()))
     }
