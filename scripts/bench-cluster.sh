@@ -2,8 +2,8 @@
 # this machine. Sourced by scripts/bench, never run.
 #
 # All servers and the clients share the cores, and three nodes do three times the work of one, so a
-# ratio describes this machine, not a cluster of three machines. All clients of Pontoon connect to
-# node 1, whichever nodes lead the ranges.
+# ratio describes this machine, not a cluster of three machines. The clients of Pontoon are spread
+# over all nodes, whichever lead the ranges.
 
 nodes=3
 standby_port=$(free_port)
@@ -46,6 +46,7 @@ start_nodes() {
     pn_node "$1$node" "${sql_ports[$node]}" "$(free_port)" "${admin_ports[$node]}" --join "127.0.0.1:$first_rpc"
     pids+=" $!"
   done
+  printf -v "$1_ports" %s "${sql_ports[*]}"
   until_replicated
 }
 

@@ -149,19 +149,34 @@ load_of() {
   esac
 }
 
+# run_clients SERVER CLIENTS: runs `load` through all nodes of the server, with one pgbench for each. They write to
+# $work/out.*; the first client moves to the next node in each round.
+run_clients() {
+  local listed=$1_ports ports node share pid pids=() status=0
+  read -ra ports <<<"${!listed:-$PGPORT}"
+  rm -f "$work"/out.* "$work/err"
+  for node in "${!ports[@]}"; do
+    share=$((($2 + ${#ports[@]} - 1 - node) / ${#ports[@]}))
+    ((share > 0)) || continue
+    PGPORT=${ports[(node + ${round:-0}) % ${#ports[@]}]} PGOPTIONS=$isolation pgbench -n -M prepared -c "$share" \
+      -j $((share > 1 && ${#ports[@]} == 1 ? 2 : 1)) -T "$seconds" "${load[@]}" >"$work/out.$node" 2>>"$work/err" &
+    pids+=($!)
+  done
+  for pid in "${pids[@]}"; do wait "$pid" || status=1; done
+  return $status
+}
+
 # measure SERVER NAME CLIENTS SCRIPT: appends "tps cpu_us transactions failures" to the results of that
 # workload. A failed transaction is not retried.
 measure() {
-  local who=$1 name=$2 clients=$3 script=$4 threads=2 before after tps done failed load isolation
-  [ "$clients" -gt 1 ] || threads=1
+  local who=$1 name=$2 clients=$3 script=$4 before after tps done failed load isolation
   on "$who"
   load_of "$script"
   before=$(ticks $(pids_of "$who"))
-  if PGOPTIONS=$isolation pgbench -n -M prepared -c "$clients" -j "$threads" -T "$seconds" \
-    "${load[@]}" >"$work/out" 2>"$work/err"; then
-    tps=$(awk '/^tps = /{print $3}' "$work/out")
-    done=$(awk '/^number of transactions actually processed/{print $6 + 0}' "$work/out")
-    failed=$(awk '/^number of failed transactions/{print $5; exit}' "$work/out")
+  if run_clients "$who" "$clients"; then
+    tps=$(awk '/^tps = /{sum += $3} END{print sum}' "$work"/out.*)
+    done=$(awk '/^number of transactions actually processed/{sum += $6} END{print sum}' "$work"/out.*)
+    failed=$(awk '/^number of failed transactions/{sum += $5} END{print sum + 0}' "$work"/out.*)
   else
     echo "  $who $name: $(tail -n 1 "$work/err")" >&2
     tps=0 done=0 failed=1
