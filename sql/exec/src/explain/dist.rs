@@ -307,6 +307,7 @@ mod tests {
         assert_eq!(lines(&report), expected);
         report.stages.clear();
         report.request_stats = vec![RequestStats::default(); LINES_MAX + 2];
-        assert!(lines(&report).contains(&"    and 2 more ranges".to_owned()));
+        let lines = lines(&report);
+        assert_eq!(lines[lines.len() - 3], "    and 2 more ranges");
     }
 }
