@@ -460,6 +460,26 @@ async fn ranges_are_described_in_the_system_range() {
     assert_eq!(location.members.len(), 1);
 }
 
+/// Collects the users' range until its safe point moves, and returns the number of removed entries. A new node
+/// keeps all versions until it has learned the rules of retention and the time.
+async fn collect(db: &Db, oldest_remote_read: Timestamp) -> usize {
+    let user = &db.node().router.replicas()[1];
+    let before = user.state().safe_point();
+    for _ in 0..3_000 {
+        let removed = db
+            .node()
+            .store
+            .collect(user, oldest_remote_read)
+            .await
+            .unwrap();
+        if user.state().safe_point() > before {
+            return removed;
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    panic!("the safe point stays at {before:?}");
+}
+
 #[tokio::test]
 async fn garbage_collection_keeps_the_versions_of_open_readers() {
     let config = DbConfig {
@@ -482,7 +502,7 @@ async fn garbage_collection_keeps_the_versions_of_open_readers() {
     let node = db.node();
     let user = &node.router.replicas()[1];
     assert_eq!(
-        node.store.collect(user, Timestamp::MAX).await.unwrap(),
+        collect(&db, Timestamp::MAX).await,
         1,
         "only the version below the reader's"
     );
@@ -490,7 +510,7 @@ async fn garbage_collection_keeps_the_versions_of_open_readers() {
     reader.rollback();
     drop(reader);
     assert_eq!(
-        node.store.collect(user, Timestamp::MAX).await.unwrap(),
+        collect(&db, Timestamp::MAX).await,
         4,
         "two versions, the tombstone, and the entry by which GC finds it"
     );
@@ -528,7 +548,7 @@ async fn an_old_reader_holds_the_safe_point_for_seven_days_beyond_the_retention(
     let user = &node.router.replicas()[1];
     for (age_days, kept_days) in [(30, 8), (5, 5)] {
         let reader = Timestamp::from_millis(now.millis() - age_days * day_ms);
-        node.store.collect(user, reader).await.unwrap();
+        collect(&db, reader).await;
         let kept_ms = now.millis() - user.state().safe_point().millis();
         assert!(kept_ms.abs_diff(kept_days * day_ms) < 60_000, "{kept_ms}");
     }
