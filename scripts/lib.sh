@@ -39,8 +39,20 @@ need_postgres() {
   need_packages postgresql-15 postgresql-client-15
 }
 
-# The commands java, node, npm or a python with venv need not come from Debian packages.
-need_node() { { command -v node && command -v npm; } >/dev/null || need_packages nodejs npm; }
+# need_node: installs Node.js from conda-forge unless the one in PATH is new enough. Debian's is too old.
+need_node() {
+  local major=26 found
+  local home=$cache/node-$major
+  found=$(node --print 'parseInt(process.versions.node)' 2>/dev/null) && ((found >= major)) && return 0
+  if [ ! -x "$home/bin/node" ]; then
+    command -v micromamba >/dev/null || { echo "install Node.js $major (https://nodejs.org), or micromamba" >&2; return 1; }
+    say "installing Node.js $major"
+    micromamba create -q -y -p "$home" -c conda-forge "nodejs=$major" >/dev/null || return
+  fi
+  export PATH=$home/bin:$PATH
+}
+
+# The commands java or a python with venv need not come from Debian packages.
 need_python() { python3 -c 'import ensurepip, venv' 2>/dev/null || need_packages python3 python3-venv; }
 
 need_drivers() {

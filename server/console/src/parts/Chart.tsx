@@ -133,7 +133,7 @@ export function Chart(props: ChartProps) {
   const shown = (values: Samples) => (cursor === null ? (values.at(-1) ?? values.at(-2)) : values[cursor]);
   return (
     <div class="chart">
-      <div ref={frame} class="plot" role="img" aria-label={label} style={{ height }} />
+      <div ref={frame} class="plot" role="img" aria-label={label} style={{ height: `${height}px` }} />
       <ul class="legend">
         {series.map(({ name, values, color }) => (
           <li>

@@ -1,6 +1,6 @@
 // Labelled controls of forms and toolbars.
 
-import type { JSX } from "preact";
+import type { InputHTMLAttributes } from "preact";
 import { useId } from "preact/hooks";
 import type { Polled } from "../state/poll";
 import { Icon } from "./Icon";
@@ -11,15 +11,16 @@ interface ControlProps<T> {
   onChange: (value: T) => void;
 }
 
-type InputProps = Pick<JSX.InputHTMLAttributes, "type" | "required" | "placeholder" | "autocomplete" | "autofocus">;
+type InputProps = Pick<InputHTMLAttributes, "required" | "placeholder" | "autocomplete" | "autofocus">;
 
 export function Field({
   label,
   value,
   onChange,
   hint,
+  type,
   ...input
-}: ControlProps<string> & InputProps & { hint?: string }) {
+}: ControlProps<string> & InputProps & { hint?: string; type?: "password" }) {
   const id = useId();
   return (
     <div class="field">
@@ -31,7 +32,7 @@ export function Field({
         autocapitalize="off"
         aria-describedby={hint && `${id}-hint`}
         onInput={(event) => onChange(event.currentTarget.value)}
-        {...input}
+        {...(type ? { type, ...input } : input)}
       />
       {hint && (
         <p id={`${id}-hint`} class="note">
