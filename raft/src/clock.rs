@@ -45,7 +45,7 @@ impl SimClock {
     pub fn jump_wall(&self, delta_ms: i64) {
         let _ = self
             .wall_origin_ms
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |origin| {
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, |origin| {
                 Some(origin.saturating_add_signed(delta_ms))
             });
     }

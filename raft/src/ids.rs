@@ -21,22 +21,26 @@ macro_rules! id {
 
 id!(
     /// A process of the cluster.
-    NodeId, "n"
+    NodeId,
+    "n"
 );
 id!(
     /// A data directory: one Raft log and one database for the applied data, both shared by its replicas.
-    StoreId, "s"
+    StoreId,
+    "s"
 );
 id!(
     /// A Raft group. The layer above calls it a range.
-    GroupId, "g"
+    GroupId,
+    "g"
 );
 id!(
     /// A member of one group.
     ///
     /// Invariant: a replica id is never used twice, not even for the same store in the same
     /// group: a member that comes back with an empty log under its old id could vote twice.
-    ReplicaId, "r"
+    ReplicaId,
+    "r"
 );
 
 /// A position in the log of one group.

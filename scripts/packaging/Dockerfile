@@ -2,7 +2,7 @@
 #
 #   docker build --file scripts/packaging/Dockerfile --tag pontoon .
 
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /source
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/target \

@@ -82,8 +82,9 @@ impl History {
         let bytes = fs::read(path).unwrap_or_default();
         let records = (0..)
             .step_by(RECORD_BYTES)
-            .zip(bytes.chunks_exact(RECORD_BYTES));
-        let samples = records.filter_map(|(offset, mut record)| {
+            .zip(bytes.as_chunks::<RECORD_BYTES>().0);
+        let samples = records.filter_map(|(offset, record)| {
+            let mut record = record.as_slice();
             let at_ms = record.get_u64_le();
             let values = [(); 8].map(|()| record.get_f32_le());
             (at_ms > 0 && offset_of(at_ms) == offset).then_some(Sample { at_ms, values })

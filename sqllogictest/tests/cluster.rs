@@ -549,8 +549,8 @@ fn range_merges_under_writes_lose_no_acknowledged_row() {
     };
     let (stop, acknowledged) = (AtomicBool::new(false), Mutex::new(BTreeSet::new()));
     thread::scope(|all| {
-        for node in 0..2_usize {
-            let address = cluster.nodes[node].address();
+        for (node, process) in cluster.nodes.iter().enumerate().take(2) {
+            let address = process.address();
             let (stop, acknowledged) = (&stop, &acknowledged);
             all.spawn(move || {
                 let mut client = Client::connect(&address).unwrap();

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use pontoon_sqllogictest::server::PontoonNode;
 use pontoon_sqllogictest::wire::{Address, Client, WireError};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// The environment variable that sets the duration and enables the latency checks.
 const SECONDS: &str = "PONTOON_EXTREME_SECONDS";

@@ -93,7 +93,8 @@ const FORMAT: u8 = 1;
 
 /// Encodes a row of the system range, or the cached cluster view: a format byte, then the value.
 pub(crate) fn encode_row(value: &impl Serialize) -> Result<Bytes, Error> {
-    let encoded = postcard::to_extend(value, vec![FORMAT]).map_err(|_| Malformed)?;
+    let mut encoded = vec![FORMAT];
+    postcard::to_extend(value, &mut encoded).map_err(|_| Malformed)?;
     Ok(encoded.into())
 }
 

@@ -86,7 +86,7 @@ const INDEXED_KEYS_MAX: usize = 64;
 
 /// The id of a request; ids increase in order of arrival.
 type Id = u64;
-type Ids = SmallVec<[Id; 2]>;
+type Ids = SmallVec<Id, 2>;
 
 /// The keys that a request latches.
 #[derive(Clone, Debug)]

@@ -164,7 +164,7 @@ struct Waiter {
 
 #[derive(Default)]
 struct Row {
-    holders: SmallVec<[(Owner, LockStrength); 1]>,
+    holders: SmallVec<(Owner, LockStrength), 1>,
     queue: VecDeque<Waiter>,
 }
 

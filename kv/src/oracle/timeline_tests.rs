@@ -203,12 +203,7 @@ fn many_stops_keep_the_timeline_small_and_never_age_history() {
         node.restart_after(DAY);
         node.run(HOUR);
     }
-    assert!(
-        postcard::to_extend(&node.timeline, Vec::new())
-            .unwrap()
-            .len()
-            < 1_000
-    );
+    assert!(postcard::to_vec(&node.timeline).unwrap().len() < 1_000);
     assert_eq!(node.aged(2 * HOUR), node.real_ms - DAY - 2 * HOUR);
     assert!(node.aged(200 * HOUR) <= stopped + DAY);
     assert!(node.aged(199 * HOUR) <= stopped + 2 * DAY + HOUR);

@@ -80,7 +80,7 @@ impl Window {
         let end = |last: u64| Some((last + 1).max(wall) + more).filter(|end| *end < limit);
         let last = self
             .last
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, end)
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, end)
             .ok()?;
         let taken = end(last)? - more;
         debug_assert!(

@@ -213,7 +213,7 @@ mod tests {
             }
             let mut merged = Writes::from_unsorted(earlier);
             merged.merge(Writes::from_unsorted(later));
-            prop_assert_eq!(postcard::to_stdvec(&merged).unwrap(), postcard::to_stdvec(&model).unwrap());
+            prop_assert_eq!(postcard::to_vec(&merged).unwrap(), postcard::to_vec(&model).unwrap());
             for n in 0..13 {
                 prop_assert_eq!(merged.get(&key(n)), model.get(&key(n)));
             }

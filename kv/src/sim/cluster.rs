@@ -15,7 +15,7 @@ use pontoon_raft::{
     ReplicaId, SimClock, StorageError, StoreId, Timing,
 };
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::cluster::{
     Call, CallAnswer, ChangeKind, NodeRow, NodeStatus, PeerError, Peers, RangeChange, RangeReport,

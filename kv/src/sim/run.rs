@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
 use crate::db::Db;
@@ -51,7 +51,7 @@ const SAMPLES_PER_SCAN: u64 = 8;
 
 /// Checks invariants and counts quiescent replicas for as long as it is polled.
 async fn sample(cluster: &Cluster, quiescent_samples: &mut usize) {
-    for number in 1_u64.. {
+    for number in 1..u64::MAX {
         if let Err(violation) = check_cluster(cluster, number.is_multiple_of(SAMPLES_PER_SCAN)) {
             cluster.fail(violation);
         }

@@ -185,7 +185,7 @@ impl Allowance {
             (after <= self.limit.load(Ordering::Relaxed)).then_some(after)
         };
         let order = Ordering::Relaxed;
-        self.drawn.fetch_update(order, order, draw).is_ok()
+        self.drawn.try_update(order, order, draw).is_ok()
     }
 
     /// Runs once per sample: sets the limit, and lets the drawn amount decay.
@@ -233,7 +233,7 @@ impl DiskBudget {
         // Check and add atomically, so that concurrent commits cannot exceed the limit together.
         let outcome = self
             .admitted
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, admit);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, admit);
         if outcome.is_ok() && !self.closed.load(Ordering::Relaxed) {
             return Ok(());
         }

@@ -376,7 +376,7 @@ mod tests {
 
     use fjall::config::BlockSizePolicy;
     use rand::rngs::SmallRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     use super::*;
 

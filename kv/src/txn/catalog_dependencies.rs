@@ -19,7 +19,7 @@ pub(super) struct CatalogDependencies {
     /// The earliest timestamp at which the transaction used the catalog.
     pub(super) at: Timestamp,
     /// Each row with the earliest timestamp of its uses, in key order.
-    rows: SmallVec<[(Key, Timestamp); 2]>,
+    rows: SmallVec<(Key, Timestamp), 2>,
 }
 
 impl CatalogDependencies {

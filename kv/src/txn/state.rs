@@ -73,7 +73,7 @@ pub(super) struct State {
     /// The reads that the current statement has yet to keep or drop.
     pub(super) provisional_reads: Option<Box<ReadSet>>,
     /// The rows that it has changed, by table.
-    pub(super) row_changes: SmallVec<[(u32, RowChanges); 2]>,
+    pub(super) row_changes: SmallVec<(u32, RowChanges), 2>,
     /// The events that it has recorded.
     pub(super) events: Vec<UncommittedEvent>,
     pub(super) locked_table_reads: LockedTableReads,

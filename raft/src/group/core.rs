@@ -136,6 +136,11 @@ impl Core {
             RaftError::APIError(InitializeError::NotInMembers(_)) => MembershipError::Refused {
                 reason: "this replica is not an initial member".to_owned(),
             },
+            RaftError::APIError(InitializeError::InvalidMembership(error)) => {
+                MembershipError::Refused {
+                    reason: error.to_string(),
+                }
+            }
             RaftError::Fatal(_) => MembershipError::Stopped,
         })
     }

@@ -18,8 +18,8 @@ use openraft::errors::{
 };
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, VoteRequest as RaftVoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    VoteRequest as RaftVoteRequest, VoteResponse,
 };
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{Semaphore, mpsc};
@@ -42,7 +42,7 @@ use crate::transport::{
 };
 
 /// The stream of a peer's append responses.
-type AppendResponses<'s> = BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>;
+type AppendResponses<'s> = BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>;
 type AppendResponsesFuture<'s> = BoxFuture<'s, Result<AppendResponses<'s>, RPCError<Types>>>;
 type Snapshot = openraft::type_config::alias::SnapshotOf<Types, SnapshotData>;
 
@@ -101,6 +101,14 @@ impl RaftNetworkFactory<Types> for Network {
             unanswered: Arc::clone(&self.unanswered),
             append_timeout: self.append_timeout,
             withdrawal: Arc::clone(&self.withdrawal),
+            sends_heartbeats: false,
+        }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, node_store: &NodeAndStore) -> Connection {
+        Connection {
+            sends_heartbeats: true,
+            ..self.new_client(target, node_store).await
         }
     }
 }
@@ -119,6 +127,7 @@ pub(crate) struct Connection {
     unanswered: Arc<Unanswered>,
     append_timeout: Duration,
     withdrawal: Arc<Withdrawal>,
+    sends_heartbeats: bool,
 }
 
 impl Connection {
@@ -186,6 +195,51 @@ impl Connection {
         }
     }
 
+    async fn append(
+        &self,
+        request: AppendEntriesRequest<Types>,
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        let request = AppendRequest {
+            vote: convert::vote(&request.vote),
+            previous: request.prev_log_id.as_ref().map(convert::position),
+            entries: request.entries.into_iter().map(convert::entry).collect(),
+            committed: request.leader_commit.as_ref().map(convert::position),
+        };
+        let (term, previous) = (request.vote.term, request.previous);
+        if let Some(acknowledged) = self.acknowledged.lost_by(term, self.to.replica) {
+            return Err(self.report_log_loss(term, acknowledged).await);
+        }
+        if self.unanswered.note_append(self.to.replica, runtime_now()) {
+            let probe = self.call(Request::Wake, RPCTypes::AppendEntries, self.append_timeout);
+            probe.await?;
+        }
+        // openraft's timeout is one heartbeat interval, regardless of latency and request size, so it is
+        // ignored here.
+        let bytes = request.entries.iter().map(|entry| entry.payload.bytes());
+        let ttl = self.append_timeout + transfer_time(bytes.sum());
+        let last = request.entries.last().map(|entry| entry.position);
+        let body = Request::Append(request);
+        match self.call(body, RPCTypes::AppendEntries, ttl).await? {
+            Reply::Append(AppendReply::Stored) => {
+                if let Some(last) = last {
+                    self.pacer.note_stored(self.to.replica, last.index);
+                    self.acknowledged.note(term, self.to.replica, last);
+                }
+                Ok(Ok(last.or(previous).map(convert::log_id)))
+            }
+            Reply::Append(AppendReply::StoredUpTo(upto)) => Ok(Ok(upto.map(convert::log_id))),
+            Reply::Append(AppendReply::Conflict) => {
+                self.note_missing(term, previous);
+                let log_id = convert::log_id(previous.ok_or_else(unexpected_reply)?);
+                Ok(Err(AppendError::Conflict { log_id, hint: None }))
+            }
+            Reply::Append(AppendReply::HigherVote(vote)) => {
+                Ok(Err(AppendError::HigherVote(convert::raft_vote(&vote))))
+            }
+            _ => Err(unexpected_reply()),
+        }
+    }
+
     async fn ask_vote(
         &self,
         request: RaftVoteRequest<Types>,
@@ -195,7 +249,7 @@ impl Connection {
         let request = VoteRequest {
             vote: convert::vote(&request.vote),
             last: request.last_log_id.as_ref().map(convert::position),
-            transfer: request.leadership_transfer,
+            transfer: request.leadership_transfer_from.is_some(),
         };
         let body = if is_pre_vote {
             Request::PreVote(request)
@@ -355,48 +409,15 @@ impl RaftNetworkV2<Types> for Connection {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
-        _: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        let request = AppendRequest {
-            vote: convert::vote(&request.vote),
-            previous: request.prev_log_id.as_ref().map(convert::position),
-            entries: request.entries.into_iter().map(convert::entry).collect(),
-            committed: request.leader_commit.as_ref().map(convert::position),
-        };
-        let (term, previous) = (request.vote.term, request.previous);
-        if let Some(acknowledged) = self.acknowledged.lost_by(term, self.to.replica) {
-            return Err(self.report_log_loss(term, acknowledged).await);
+        option: RPCOption,
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        if !self.sends_heartbeats {
+            return self.append(request).await;
         }
-        if self.unanswered.note_append(self.to.replica, runtime_now()) {
-            let probe = self.call(Request::Wake, RPCTypes::AppendEntries, self.append_timeout);
-            probe.await?;
-        }
-        // openraft's timeout is one heartbeat interval, regardless of latency and request size, so it is
-        // ignored. openraft times out heartbeats itself.
-        let bytes = request.entries.iter().map(|entry| entry.payload.bytes());
-        let ttl = self.append_timeout + transfer_time(bytes.sum());
-        let last = request.entries.last().map(|entry| entry.position);
-        let body = Request::Append(request);
-        match self.call(body, RPCTypes::AppendEntries, ttl).await? {
-            Reply::Append(AppendReply::Stored) => {
-                if let Some(last) = last {
-                    self.pacer.note_stored(self.to.replica, last.index);
-                    self.acknowledged.note(term, self.to.replica, last);
-                }
-                Ok(AppendEntriesResponse::Success)
-            }
-            Reply::Append(AppendReply::StoredUpTo(upto)) => Ok(
-                AppendEntriesResponse::PartialSuccess(upto.map(convert::log_id)),
-            ),
-            Reply::Append(AppendReply::Conflict) => {
-                self.note_missing(term, previous);
-                Ok(AppendEntriesResponse::Conflict)
-            }
-            Reply::Append(AppendReply::HigherVote(vote)) => {
-                Ok(AppendEntriesResponse::HigherVote(convert::raft_vote(&vote)))
-            }
-            _ => Err(unexpected_reply()),
-        }
+        // openraft sends no heartbeat while the last one is in flight, so a lost one must end in time.
+        let ttl = option.hard_ttl();
+        let answer = tokio::time::timeout(ttl, self.append(request)).await;
+        answer.map_err(|_| self.failure(TransportError::Timeout, RPCTypes::AppendEntries, ttl))?
     }
 
     fn stream_append<'s, S>(&'s mut self, input: S, option: RPCOption) -> AppendResponsesFuture<'s>

@@ -1,4 +1,4 @@
-//! Quiescence: an idle group stops its ticks and heartbeats until it is used again.
+//! Quiescence: an idle group stops its timers and heartbeats until it is used again.
 //!
 //! An idle leader whose log is fully replicated and applied stops its timers and asks the members to do the
 //! same. A member agrees if its state matches. If any does not, the leader resumes, and its heartbeats wake
@@ -78,12 +78,9 @@ impl Core {
     /// are off.
     fn stop_timers(&self) -> bool {
         let quiescence = &self.quiescence;
-        {
-            let _switch = quiescence.switch.lock();
-            quiescence.rounds.store(0, Ordering::Relaxed);
-            quiescence.quiescent.store(true, Ordering::SeqCst);
-            self.raft.runtime_config().tick(false);
-        }
+        quiescence.rounds.store(0, Ordering::Relaxed);
+        quiescence.quiescent.store(true, Ordering::SeqCst);
+        self.switch_timers();
         // `note_use_and_wake` sets `used` and then checks `quiescent`, so at least one side sees the other's write.
         if quiescence.used.load(Ordering::SeqCst) {
             self.resume_timers();
@@ -97,10 +94,25 @@ impl Core {
         if !self.is_quiescent() {
             return;
         }
-        let _switch = quiescence.switch.lock();
         quiescence.rounds.store(0, Ordering::Relaxed);
         quiescence.quiescent.store(false, Ordering::SeqCst);
-        self.raft.runtime_config().tick(true);
+        self.switch_timers();
+    }
+
+    /// Runs the timers of heartbeats and elections unless the replica is quiescent. Elections also wait for the
+    /// end of the vote guard.
+    pub(crate) fn switch_timers(&self) {
+        let _switch = self.quiescence.switch.lock();
+        let timers = self.raft.runtime_config();
+        let is_awake = !self.is_quiescent();
+        let campaigns = is_awake && !self.vote_guard_holds();
+        // Each call of `tick` or `elect` wakes openraft's core.
+        if timers.is_tick_enabled() != is_awake {
+            timers.tick(is_awake);
+        }
+        if timers.is_elect_enabled() != campaigns {
+            timers.elect(campaigns);
+        }
     }
 
     /// The end of the log, if all of it is committed and applied here.

@@ -19,8 +19,7 @@ use crate::group::task_set::{self, TaskError, TaskHandle};
 /// microsecond between two I/O completion notifications.
 const SHORTEST_WAIT: Duration = Duration::from_micros(100);
 /// Maximum sleeps skipped at one instant. A paused clock advances only when all tasks are idle, so a task
-/// that loops on a skipped sleep would freeze it. That happens when ticks are re-enabled just before one is
-/// due.
+/// that loops on a skipped sleep would freeze it.
 const SKIPPED_SLEEPS_MAX: u32 = 64;
 
 thread_local! {

@@ -10,10 +10,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{Fatal, RaftError};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest,
-    VoteRequest as RaftVoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest as RaftVoteRequest,
+    VoteResponse,
 };
 
 use super::convert;
@@ -133,6 +134,8 @@ impl GroupInner {
         if request.previous.is_none() && !request.entries.is_empty() && self.awaits_snapshot() {
             return Err(Refusal::AwaitsSnapshot);
         }
+        let last = request.entries.last().map(|entry| entry.position);
+        let last = last.or(request.previous).map(convert::log_id);
         let entries: Result<Vec<_>, _> = request
             .entries
             .into_iter()
@@ -145,18 +148,14 @@ impl GroupInner {
             leader_commit: request.committed.map(convert::log_id),
         };
         let reply = core.raft.append_entries(request).await.map_err(no_reply)?;
-        if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
+        if !matches!(reply, Err(AppendError::HigherVote(_))) {
             core.note_leader();
         }
         Ok(Reply::Append(match reply {
-            AppendEntriesResponse::Success => AppendReply::Stored,
-            AppendEntriesResponse::PartialSuccess(upto) => {
-                AppendReply::StoredUpTo(upto.as_ref().map(convert::position))
-            }
-            AppendEntriesResponse::Conflict => AppendReply::Conflict,
-            AppendEntriesResponse::HigherVote(vote) => {
-                AppendReply::HigherVote(convert::vote(&vote))
-            }
+            Ok(upto) if upto == last => AppendReply::Stored,
+            Ok(upto) => AppendReply::StoredUpTo(upto.as_ref().map(convert::position)),
+            Err(AppendError::Conflict { .. }) => AppendReply::Conflict,
+            Err(AppendError::HigherVote(vote)) => AppendReply::HigherVote(convert::vote(&vote)),
         }))
     }
 
@@ -270,10 +269,14 @@ async fn serve_vote(
     if !request.transfer && core.vote_guard_holds() {
         return Ok(refuse_vote(core));
     }
+    // openraft wants the vote of the leader that chose the successor, which the message lacks. That leader's
+    // term is the one before the successor's, and a term has one leader.
+    let followed = core.metrics.borrow_watched().vote;
+    let is_successor = request.transfer && convert::vote(&followed).term + 1 == request.vote.term;
     let request = RaftVoteRequest {
         vote: convert::raft_vote(&request.vote),
         last_log_id: request.last.map(convert::log_id),
-        leadership_transfer: request.transfer,
+        leadership_transfer_from: is_successor.then_some(followed),
     };
     let reply = if is_pre_vote {
         core.raft.pre_vote(request).await

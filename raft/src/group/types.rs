@@ -35,7 +35,7 @@ impl fmt::Display for Command {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CommandReply(pub(crate) Bytes);
 
-/// Tokio, with random numbers (election timeouts, tick phases) from a seed that each task inherits:
+/// Tokio, with random numbers (election timeouts) from a seed that each task inherits:
 /// two runs from one seed on a paused single-threaded runtime are equal. `OrderedTokio` wakes the
 /// receivers of a watch channel in FIFO order.
 ///
@@ -47,7 +47,7 @@ pub(crate) type Runtime = DeterministicRng<OrderedTokio>;
 pub(crate) struct Types;
 
 type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>;
-type Payload = openraft::EntryPayload<Command, u64, NodeAndStore>;
+type Payload = openraft::EntryPayload<Command, RaftMembership>;
 
 impl RaftTypeConfig for Types {
     type D = Command;
@@ -57,6 +57,8 @@ impl RaftTypeConfig for Types {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = openraft::impls::Vote<LeaderId>;
+    type Membership = RaftMembership;
+    type MembershipEdit = openraft::ChangeMembers<u64, NodeAndStore>;
     type Payload = Payload;
     type Entry = openraft::Entry<<LeaderId as RaftLeaderId>::Committed, Payload>;
     type AsyncRuntime = Runtime;

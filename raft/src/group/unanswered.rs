@@ -4,8 +4,8 @@
 //! arrive while the replies are lost commits nothing and would still prevent an election. So it sends an
 //! unresponsive peer only probes (`Request::Wake`), which do not extend that period, until one is answered.
 //!
-//! openraft's `quorum_loss_probe_interval` is not enough: it suppresses heartbeats but not entries, and it
-//! mistakes a leader that wakes from quiescence for one that has lost its quorum.
+//! openraft's `quorum_loss_probe_interval` does not fit: it mistakes a leader that wakes from quiescence for
+//! one that has lost its quorum.
 //!
 //! Safety does not depend on this module: a suppressed append is equivalent to a lost message.
 

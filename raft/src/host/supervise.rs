@@ -140,9 +140,8 @@ impl HostInner {
             None => match compact_log(&core, &group.host_context).await {
                 Err(failure) => failure,
                 Ok(()) => {
-                    if core.vote_guard.is_some() && !core.vote_guard_holds() {
-                        core.raft.runtime_config().elect(true);
-                    }
+                    // The vote guard may have ended.
+                    core.switch_timers();
                     return group.supervise_quiescence(&core);
                 }
             },

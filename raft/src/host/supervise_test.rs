@@ -71,6 +71,8 @@ where
     );
     cluster.power_off(other).await;
     propose(&cluster, "after").await;
+    // A follower learns of the commit later than the proposer.
+    tokio::time::sleep(Duration::from_millis(100)).await;
     let data = cluster.nodes[&victim].data[&GROUP].visible();
     assert_eq!(data.commands.len(), 2);
     cluster.shutdown().await;

@@ -10,7 +10,7 @@ use pontoon_raft::{
     BarrierError, GroupId, Link, MemberChange, MembershipError, ProposeError, ReplicaId,
 };
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::support::{Cluster, peer, simulate};
 

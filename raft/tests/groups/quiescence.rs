@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use pontoon_raft::{BarrierError, GroupId, Link, ProposeError};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::support::{Cluster, peer, simulate};
 

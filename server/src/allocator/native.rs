@@ -8,33 +8,30 @@
 
 #![expect(unsafe_code, reason = "mimalloc offers these calls only in C")]
 
-use std::ops::Range;
 use std::time::Duration;
 
 use libmimalloc_sys::{
-    mi_collect, mi_option_get, mi_option_set_default, mi_option_t, mi_thread_init, mi_version,
+    mi_collect, mi_option_arena_purge_mult, mi_option_get, mi_option_page_max_reclaim,
+    mi_option_purge_delay, mi_option_set_default, mi_option_t, mi_thread_init,
 };
 
-/// The versions with the option numbers below, which the bindings do not name: 3.3.2 and later ones of 3.
-const VERSIONS: Range<i32> = 30_302..40_000;
 /// Milliseconds for which freed memory is kept for reuse; 1,000 by default. Negative: for ever.
-const PURGE_DELAY: mi_option_t = 15;
-/// The factor on [`PURGE_DELAY`] in arenas; 1 by default.
-const ARENA_PURGE_MULT: mi_option_t = 24;
+const PURGE_DELAY: mi_option_t = mi_option_purge_delay;
+/// The factor on [`PURGE_DELAY`] in arenas; 4 by default.
+const ARENA_PURGE_MULT: mi_option_t = mi_option_arena_purge_mult;
 /// A thread that frees a block in a page it has abandoned becomes the page's owner again, up to this many pages
 /// per size class; unlimited by default. An idle owner keeps its pages even after other threads have emptied
 /// them.
-const PAGE_MAX_RECLAIM: mi_option_t = 41;
+const PAGE_MAX_RECLAIM: mi_option_t = mi_option_page_max_reclaim;
 
 /// Sets the options that no `MIMALLOC_*` variable has set. Must run before the process starts a thread.
 pub(super) fn set_options() {
     // SAFETY: options are unsynchronized variables, and no other thread exists to read them.
     unsafe {
-        if VERSIONS.contains(&mi_version()) {
-            mi_option_set_default(PURGE_DELAY, 200);
-            // mimalloc's own limit for the threads of a thread pool.
-            mi_option_set_default(PAGE_MAX_RECLAIM, 32);
-        }
+        mi_option_set_default(PURGE_DELAY, 200);
+        mi_option_set_default(ARENA_PURGE_MULT, 1);
+        // mimalloc's own limit for the threads of a thread pool.
+        mi_option_set_default(PAGE_MAX_RECLAIM, 32);
     }
 }
 

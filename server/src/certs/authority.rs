@@ -60,7 +60,7 @@ impl Authority {
     /// A message, only if the system's random source fails.
     pub(crate) fn generate(cluster: u64) -> Result<Self, String> {
         let failed = |e| format!("cannot create a certificate authority: {e}");
-        let key = KeyPair::generate().map_err(failed)?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(failed)?;
         let mut params = ca_params(cluster);
         (params.not_before, params.not_after) = validity_period(from_now(AUTHORITY_LIFETIME));
         let certificate = params.self_signed(&key).map_err(failed)?;
@@ -78,8 +78,9 @@ impl Authority {
             certificate: self.certificate.to_vec(),
             key: self.key.serialized_der().to_vec(),
         };
-        let encoded = postcard::to_extend(&encoded, vec![FORMAT]);
-        encoded.map(Bytes::from).map_err(|e| e.to_string())
+        let mut bytes = vec![FORMAT];
+        postcard::to_extend(&encoded, &mut bytes).map_err(|e| e.to_string())?;
+        Ok(bytes.into())
     }
 
     /// Decodes a stored CA.

@@ -100,7 +100,8 @@ impl CertDir {
             let key = KeyPair::from_pkcs8_der_and_sign_algo(&key, &PKCS_ECDSA_P256_SHA256);
             return key.map_err(|e| unreadable(&path, &e));
         }
-        let key = KeyPair::generate().map_err(|e| format!("cannot generate a key: {e}"))?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
+            .map_err(|e| format!("cannot generate a key: {e}"))?;
         self.write(name, "PRIVATE KEY", &[key.serialized_der()], SECRET_MODE)?;
         Ok(key)
     }

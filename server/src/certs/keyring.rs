@@ -169,7 +169,12 @@ impl LoadedCertificate {
     }
 }
 
-pub(super) fn provider() -> Arc<CryptoProvider> {
+/// The ciphers of every TLS connection.
+#[expect(
+    deprecated,
+    reason = "ring lacks post-quantum key exchange, but needs no second library of ciphers"
+)]
+pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 

@@ -37,6 +37,7 @@ pub(crate) mod tests;
 pub(crate) use authority::Authority;
 pub(crate) use directory::CertDir;
 pub(crate) use explain::explain;
+pub(crate) use keyring::provider;
 pub(crate) use keyring::{Credentials, Keyring, LoadedCertificate};
 pub(crate) use name::NodeName;
 pub(crate) use pin::Pin;

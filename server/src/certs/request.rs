@@ -60,7 +60,7 @@ mod tests {
 
     #[test]
     fn a_certificate_requires_proof_of_the_key() {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let request = SigningRequest::write(&key, b"secret").unwrap();
         let read = SigningRequest::check(&request, b"secret").unwrap();
         assert_eq!(read.0, key.public_key_raw());
@@ -72,7 +72,7 @@ mod tests {
             assert!(SigningRequest::check(&request[..at], b"secret").is_none());
         }
         // A substituted public key does not match the signature.
-        let other = KeyPair::generate().unwrap();
+        let other = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut stolen = request.to_vec();
         stolen[1..=KEY_BYTES].copy_from_slice(other.public_key_raw());
         assert!(SigningRequest::check(&stolen, b"secret").is_none());

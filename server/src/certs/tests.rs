@@ -29,7 +29,7 @@ pub(crate) fn valid_until(
     node: NodeId,
     until: SystemTime,
 ) -> LoadedCertificate {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let certificate = authority
         .issue_certificate_until(node, &public(&key), until)
         .unwrap();
@@ -72,7 +72,10 @@ fn mismatched_credentials_are_rejected() {
         Authority::generate(7).unwrap(),
         Authority::generate(7).unwrap(),
     );
-    let (key, other) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
+    let (key, other) = (
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+    );
     let certificate = one.issue_certificate(NodeId(3), &public(&key)).unwrap();
     let load_with = |authority: &Authority, key: &KeyPair| {
         let key = KeyPair::try_from(key.serialized_der()).unwrap();
@@ -97,7 +100,7 @@ fn a_decoded_authority_signs_certificates() {
     let stored = authority.encode().unwrap();
     let decoded = Authority::decode(&stored).unwrap();
     assert_eq!(decoded.certificate(), authority.certificate());
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let certificate = decoded.issue_certificate(NodeId(2), &public(&key)).unwrap();
     assert!(
         LoadedCertificate::new(certificate, authority.certificate().clone(), key.into()).is_ok()

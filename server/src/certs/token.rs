@@ -113,7 +113,7 @@ fn bytes<const N: usize>(hex: &str) -> Option<[u8; N]> {
     let digits: Option<Vec<u8>> = hex.chars().map(digit).collect();
     let digits = digits.filter(|digits| digits.len() == 2 * N)?;
     let mut read = [0; N];
-    for (to, pair) in read.iter_mut().zip(digits.chunks_exact(2)) {
+    for (to, pair) in read.iter_mut().zip(digits.as_chunks::<2>().0) {
         *to = pair.iter().fold(0, |byte, digit| (byte << 4) | digit);
     }
     Some(read)

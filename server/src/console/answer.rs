@@ -12,7 +12,7 @@ use pontoon_verify::wire::{Column, ServerError, message, row_description};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::error::error_json;
+use super::error::{ApiError, error_json};
 use crate::pgwire::local::LocalClient;
 
 /// The longest value; the rest of one is cut off.
@@ -62,9 +62,11 @@ fn ended() -> ServerError {
 }
 
 /// Waits for the start of the session.
-pub(super) async fn await_ready(session: &mut LocalClient) -> Result<(), ServerError> {
+pub(super) async fn await_ready(session: &mut LocalClient) -> Result<(), ApiError> {
     let answer = exchange(session, &[], 0).await;
-    answer.error.map_or(Ok(()), Err)
+    answer
+        .error
+        .map_or(Ok(()), |error| Err(ApiError::of_session(error)))
 }
 
 /// Sends `messages`, and reads up to ReadyForQuery. A result keeps at most `rows_max`.

@@ -55,9 +55,7 @@ impl DemoLoad {
             .console
             .sql_listener()?
             .connect_locally(login, start, usize::MAX);
-        await_ready(&mut session)
-            .await
-            .map_err(ApiError::of_session)?;
+        await_ready(&mut session).await?;
         Ok(session)
     }
 

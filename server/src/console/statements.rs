@@ -171,9 +171,7 @@ pub(super) async fn run(
         encryption: client.encryption,
     };
     let mut session = listener.connect_locally(login, start, rows_sent as usize);
-    answer::await_ready(&mut session)
-        .await
-        .map_err(ApiError::of_session)?;
+    answer::await_ready(&mut session).await?;
     let answer = answer::exchange(&mut session, &messages, rows_max as usize).await;
     answer::close(session).await;
     Ok(JsonBody::of_text(answer.into_json()))

@@ -36,7 +36,7 @@ pub(crate) struct Frame {
     /// The bytes after the length field.
     pub(crate) body: BytesMut,
     /// The start of a Bind's body, which pgwire consumes even if it fails.
-    bind_copy: SmallVec<[u8; 64]>,
+    bind_copy: SmallVec<u8, 64>,
     /// Why the body was dropped.
     refusal: Option<SqlError>,
 }
@@ -230,7 +230,7 @@ impl Frame {
     fn decode_bind(&mut self) -> Result<Bind, SqlError> {
         let length = self.body.len();
         let start = self.body.get(..BIND_COPY_BYTES_MAX);
-        self.bind_copy = SmallVec::from_slice(start.unwrap_or(&self.body));
+        self.bind_copy = SmallVec::from(start.unwrap_or(&self.body));
         let (bind, end) = match decode_start::<Bind>(&mut self.body) {
             Ok(bind) => (bind, check_end(&self.body)),
             Err(error) => {

@@ -21,7 +21,7 @@ use pontoon_sql::error::Severity;
 use pontoon_sql::session::{Session, SessionSource};
 use pontoon_sql::types::context::backend::Endpoints;
 use pontoon_sql::{SqlError, SqlState, scheduling};
-use rand::RngCore;
+use rand::Rng;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::TlsAcceptor;
 

@@ -117,9 +117,7 @@ fn the_pgwire_crate_decodes_backend_messages() {
             .map(|f| f.1.as_str())
     };
     assert_eq!(
-        [b'S', b'C', b'M', b'H', b'P']
-            .map(field)
-            .map(Option::unwrap),
+        b"SCMHP".map(field).map(Option::unwrap),
         ["ERROR", "42601", "no", "try", "3"]
     );
 

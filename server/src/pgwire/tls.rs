@@ -7,7 +7,7 @@ use parking_lot::RwLock;
 use pontoon_sql::types::context::backend::{ClientCertificate, Encryption};
 use ring::digest;
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::rustls::crypto::{CryptoProvider, ring::default_provider};
+use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
@@ -165,7 +165,7 @@ pub(crate) fn encryption(
 impl Tls {
     /// Reads the certificate chain, its key and the authorities of clients. The error says which file is wrong.
     fn read((cert, key): &(PathBuf, PathBuf), client_ca: Option<&Path>) -> Result<Self, String> {
-        let (chain, provider) = (certificates(cert)?, Arc::new(default_provider()));
+        let (chain, provider) = (certificates(cert)?, crate::certs::provider());
         let private = PrivateKeyDer::from_pem_file(key)
             .map_err(|e| format!("cannot read the TLS key {}: {e}", key.display()))?;
         let verifier = match client_ca {

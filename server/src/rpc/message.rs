@@ -168,10 +168,9 @@ impl Answer {
 }
 
 fn encode(id: u64, body: &impl Serialize, bytes_hint: usize) -> Result<Bytes, EncodeError> {
-    let mut buffer = Vec::with_capacity(LENGTH_BYTES + bytes_hint);
-    buffer.extend([0; LENGTH_BYTES]);
-    let mut message =
-        postcard::to_extend(&(id, body), buffer).map_err(|_| EncodeError::Unencodable)?;
+    let mut message = Vec::with_capacity(LENGTH_BYTES + bytes_hint);
+    message.extend([0; LENGTH_BYTES]);
+    postcard::to_extend(&(id, body), &mut message).map_err(|_| EncodeError::Unencodable)?;
     let bytes = message.len().saturating_sub(LENGTH_BYTES);
     if message.len() > FRAME_BYTES_MAX {
         return Err(EncodeError::TooLong { bytes });

@@ -13,7 +13,6 @@ use pontoon_raft::{NodeAndStore, NodeId, StoreId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 use tonic::Code;
@@ -194,7 +193,7 @@ async fn a_node_of_another_cluster_is_refused() {
         let certificate = other.issue_certificate(ME, &public).unwrap();
         let mut roots = RootCertStore::empty();
         roots.add(ours.certificate().clone()).unwrap();
-        let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let config = ClientConfig::builder_with_provider(crate::certs::provider())
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_root_certificates(roots)

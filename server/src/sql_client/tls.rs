@@ -12,7 +12,6 @@ use tokio_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
 };
 use tokio_rustls::rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::crypto::{
     WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
 };
@@ -106,7 +105,7 @@ fn explain_handshake(error: &io::Error) -> String {
 }
 
 fn configuration(mode: &str, parameters: &ConnectionParameters) -> Result<ClientConfig, String> {
-    let provider = Arc::new(default_provider());
+    let provider = crate::certs::provider();
     let verifier = ServerVerifier {
         roots: roots(mode, parameters)?,
         checks_name: mode == "verify-full",
@@ -238,7 +237,7 @@ mod tests {
                 let verifier = ServerVerifier {
                     roots: Some(vec![root.clone()]),
                     checks_name,
-                    algorithms: default_provider().signature_verification_algorithms,
+                    algorithms: crate::certs::provider().signature_verification_algorithms,
                 };
                 let name = ServerName::try_from(host).unwrap();
                 verifier

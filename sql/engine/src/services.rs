@@ -34,7 +34,7 @@ use pontoon_types::context::statistics::{
 use pontoon_types::context::stored::{DroppedTable, StoredObject};
 use pontoon_types::defined::user_function::{TriggerCall, UserCallee};
 use pontoon_types::{Datum, Oid, PgType};
-use rand::RngCore;
+use rand::Rng;
 
 use super::cancel::wait_blocking;
 use super::context::{StatementContext, snapshot_name};
@@ -156,7 +156,7 @@ impl SessionAccess for StatementContext {
 
     fn random_u64(&self) -> u64 {
         let seeded = &mut self.shared.state().seeded_random;
-        seeded.as_mut().map_or_else(rand::random, RngCore::next_u64)
+        seeded.as_mut().map_or_else(rand::random, Rng::next_u64)
     }
 
     fn sleep(&self, micros: i64) -> Result<(), SqlError> {

@@ -137,7 +137,7 @@ impl Shared {
         let add = |used: u64| Some(used.saturating_add(bytes)).filter(|sum| *sum <= self.bytes_max);
         let taken = self
             .used
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, add);
         taken.map(drop).map_err(|_| {
             SqlError::new(
                 SqlState::CONFIGURATION_LIMIT_EXCEEDED,

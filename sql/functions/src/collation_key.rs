@@ -17,6 +17,7 @@ use pontoon_types::collation::locale::{collator, is_turkic};
 use pontoon_types::extension::citext::{CITEXT, citext};
 use pontoon_types::order::sort_key;
 use pontoon_types::registry::EvalContext;
+use pontoon_types::unicode::{lowercase_text, uppercase_text};
 use pontoon_types::{ArrayValue, Datum, Oid, io, json};
 
 /// Bytes of a key per byte of its text, as assumed to reserve memory.
@@ -130,12 +131,13 @@ fn text_of_key(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 fn lower(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let text = a.text(0)?;
     Ok(Datum::text(match is_turkic(a.text(1)?) {
-        true => text
-            .replace("I\u{307}", "i")
-            .replace('İ', "i")
-            .replace('I', "ı")
-            .to_lowercase(),
-        false => text.to_lowercase(),
+        true => lowercase_text(
+            &text
+                .replace("I\u{307}", "i")
+                .replace('İ', "i")
+                .replace('I', "ı"),
+        ),
+        false => lowercase_text(text),
     }))
 }
 
@@ -143,8 +145,8 @@ fn lower(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 fn upper(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let text = a.text(0)?;
     Ok(Datum::text(match is_turkic(a.text(1)?) {
-        true => text.replace('i', "İ").to_uppercase(),
-        false => text.to_uppercase(),
+        true => uppercase_text(&text.replace('i', "İ")),
+        false => uppercase_text(text),
     }))
 }
 

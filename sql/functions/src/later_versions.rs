@@ -41,7 +41,7 @@ fn version_7(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
         None => ticks(now).map(|now| {
             let next = |latest: u64| now.max(latest + 1);
             LATEST
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |latest| {
+                .try_update(Ordering::Relaxed, Ordering::Relaxed, |latest| {
                     Some(next(latest))
                 })
                 .map_or(now, next)

@@ -153,7 +153,9 @@ fn namespaces(array: &Datum) -> Result<Vec<(&str, &str)>, SqlError> {
     }
     let pairs = array
         .elements()
-        .chunks_exact(2)
+        .as_chunks::<2>()
+        .0
+        .iter()
         .map(|pair| pair.datum(0).as_str().zip(pair.datum(1).as_str()));
     let message = "neither namespace name nor URI may be null";
     pairs

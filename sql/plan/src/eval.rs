@@ -269,7 +269,7 @@ impl Interpreter<'_> {
                     compare_by(function, Some(*c), &left, &right, self.cx)
                 }
                 _ => {
-                    let mut values = SmallVec::<[Datum; 4]>::with_capacity(args.len());
+                    let mut values = SmallVec::<Datum, 4>::with_capacity(args.len());
                     for arg in args {
                         values.push(self.eval(arg)?);
                     }
@@ -278,10 +278,7 @@ impl Interpreter<'_> {
             },
             Expr::UserCall { callee, args, .. } => {
                 let values = args.iter().map(|arg| self.eval(arg));
-                callee.value(
-                    &values.collect::<Result<SmallVec<[Datum; 4]>, _>>()?,
-                    self.cx,
-                )
+                callee.value(&values.collect::<Result<SmallVec<Datum, 4>, _>>()?, self.cx)
             }
             Expr::Cast {
                 arg,

@@ -5,9 +5,11 @@
 
 use pontoon_base::interrupt::interruptible_chars;
 
+use crate::unicode;
+
 /// The lower case of a character.
 pub fn lower_char(c: char) -> char {
-    let mut mapped = c.to_lowercase();
+    let mut mapped = unicode::lowercase(c);
     // only U+0130, I with a dot above, maps to two characters: an i and the dot
     mapped.next().unwrap_or(c)
 }
@@ -15,7 +17,7 @@ pub fn lower_char(c: char) -> char {
 /// The upper case of a character. One without a single-character mapping is unchanged, except Greek letters
 /// with iota subscript, which map to iota adscript.
 pub fn upper_char(c: char) -> char {
-    let mut mapped = c.to_uppercase();
+    let mut mapped = unicode::uppercase(c);
     if let (Some(one), None) = (mapped.next(), mapped.next()) {
         return one;
     }
@@ -39,7 +41,7 @@ fn is_non_digit_number(c: char) -> bool {
 
 /// Whether the character is part of a word.
 pub fn is_of_word(c: char) -> bool {
-    c.is_alphabetic() || (c.is_numeric() && !is_non_digit_number(c))
+    unicode::is_alphabetic(c) || (unicode::is_alphanumeric(c) && !is_non_digit_number(c))
 }
 
 /// The text in lower case.

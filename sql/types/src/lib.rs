@@ -69,6 +69,7 @@ pub mod search;
 pub mod terms;
 pub mod testing;
 pub mod typmod;
+pub mod unicode;
 pub mod xml;
 
 pub use array::{ArrayValue, check_dimensions};

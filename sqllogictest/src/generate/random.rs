@@ -1,7 +1,7 @@
 //! Seeded randomness: the same seed writes the same statements.
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// A source of choices that a seed determines.
 #[derive(Debug)]

@@ -9,7 +9,7 @@ use std::process::Command;
 
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// The size of a zeroed block.
 const BLOCK_BYTES: usize = 4 << 10;

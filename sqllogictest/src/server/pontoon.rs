@@ -21,10 +21,10 @@ pub fn pontoon_binary() -> PathBuf {
         return PathBuf::from(path);
     }
     let beside = std::env::current_exe().ok().and_then(|exe| {
-        // target/debug/slt or target/debug/deps/some_test
+        // target/debug/slt or target/debug/build/PACKAGE/HASH/out/some_test
         exe.ancestors()
             .skip(1)
-            .take(2)
+            .take(5)
             .map(|folder| folder.join("pontoon"))
             .find(|path| path.is_file())
     });

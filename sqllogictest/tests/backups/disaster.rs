@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use pontoon_sqllogictest::server::PontoonNode;
 use pontoon_sqllogictest::wire::{Address, Client};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::s3::S3Server;
 use crate::{WAIT_MAX, answer, connect, text, wait_until};

@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 
-use pontoon_sqllogictest::server::report_skip;
+use pontoon_sqllogictest::server::{pontoon_binary, report_skip};
 
 use crate::{pontoon, wait_until};
 
@@ -93,4 +93,17 @@ impl Drop for S3Server {
     fn drop(&mut self) {
         self.stop();
     }
+}
+
+#[test]
+fn plain_http_needs_no_certificates_on_the_machine() {
+    let Some(s3) = S3Server::start() else { return };
+    let empty = tempfile::tempdir().unwrap();
+    let mut command = Command::new(pontoon_binary());
+    command.args(["backup", "list", &s3.url("none")]);
+    command
+        .env_remove("SSL_CERT_FILE")
+        .env("SSL_CERT_DIR", empty.path());
+    let printed = String::from_utf8(command.output().unwrap().stderr).unwrap();
+    assert!(printed.contains("there are no backups"), "{printed}");
 }

@@ -1,6 +1,6 @@
 //! Statements at and beyond a server's limits, generated from a seed.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 

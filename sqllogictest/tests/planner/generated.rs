@@ -4,7 +4,7 @@
 use pontoon_sqllogictest::server::{Engine, PontoonNode, Server, skips_without_postgres};
 use pontoon_sqllogictest::wire::Client;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::statements::{Generator, TABLES};
 use crate::{LITTLE_MEMORY, Nodes, TwoNodes, connect, spread, text};

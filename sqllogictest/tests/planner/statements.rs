@@ -1,7 +1,7 @@
 //! Makes indexes and statements over the tables of [`super::generated`], from a seed. A statement with a limit sorts
 //! by all that it returns, so each has one right answer.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 

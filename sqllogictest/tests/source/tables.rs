@@ -20,11 +20,6 @@ const PACKAGES: [(&str, &str, &str); 8] = [
 ];
 
 #[test]
-fn the_unicode_tables_of_the_compiler_are_pinned() {
-    assert_eq!(char::UNICODE_VERSION, (17, 0, 0), "{ADVICE}");
-}
-
-#[test]
 fn the_packages_with_tables_are_pinned() {
     let lock = fs::read_to_string(root().join("Cargo.lock")).unwrap();
     for (name, version, table) in PACKAGES {

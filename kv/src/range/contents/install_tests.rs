@@ -23,7 +23,7 @@ impl FailingEngine {
         let decrement = |left: usize| left.checked_sub(1);
         let left = self
             .operations_left
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, decrement);
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, decrement);
         left.map(|_| ()).map_err(|_| Error::Storage {
             message: "the disk has failed".into(),
         })

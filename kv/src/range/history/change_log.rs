@@ -35,7 +35,9 @@ struct Reservation(usize);
 impl Reservation {
     fn take(bytes: usize) -> Option<Self> {
         let used = USED_BYTES.fetch_add(bytes, Ordering::Relaxed);
-        Some(Self(bytes)).filter(|_| used + bytes <= BYTES_MAX.load(Ordering::Relaxed))
+        // Dropping a refused reservation returns its bytes.
+        let reservation = Self(bytes);
+        (used + bytes <= BYTES_MAX.load(Ordering::Relaxed)).then_some(reservation)
     }
 }
 

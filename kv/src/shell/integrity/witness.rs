@@ -245,7 +245,7 @@ impl Witness {
 
     /// Overwrites the file in place, which needs no free space.
     fn write(&self, state: &SyncedState) -> io::Result<()> {
-        let mut encoded = postcard::to_stdvec(state).map_err(io::Error::other)?;
+        let mut encoded = postcard::to_vec(state).map_err(io::Error::other)?;
         encoded.extend(crc32c::crc32c(&encoded).to_le_bytes());
         self.file.write_all_at(&encoded, 0)
     }

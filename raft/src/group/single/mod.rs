@@ -559,7 +559,7 @@ impl Shared {
     /// Responds to a batch's proposers and wakes the apply task if more entries have become durable.
     fn applied(
         &self,
-        positions: SmallVec<[LogPosition; 4]>,
+        positions: SmallVec<LogPosition, 4>,
         proposers: Vec<Option<ProposalResponder<Proposed>>>,
         replies: Vec<Bytes>,
     ) {
@@ -607,7 +607,7 @@ impl Shared {
 }
 
 impl Batch {
-    fn positions(&self) -> SmallVec<[LogPosition; 4]> {
+    fn positions(&self) -> SmallVec<LogPosition, 4> {
         self.entries.iter().map(|entry| entry.position).collect()
     }
 }

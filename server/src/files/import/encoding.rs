@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::io::BufRead;
 
-use chardetng::EncodingDetector;
+use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1250, WINDOWS_1252, WINDOWS_1254};
 use indicatif::ProgressBar;
 
@@ -52,13 +52,13 @@ pub(super) fn detect(
         return Ok(UTF_8);
     };
     let words = foreign_words(input).map_err(FileError::unreadable)?;
-    let mut detector = EncodingDetector::new();
+    let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
     for word in &words {
         detector.feed(word, false);
         detector.feed(b" ", false);
     }
     detector.feed(b"", true);
-    let guess = detector.guess(None, false);
+    let guess = detector.guess(None, Utf8Detection::Deny);
     let example = words.iter().find(|word| str::from_utf8(word).is_err());
     let example = example.map_or(&[][..], Vec::as_slice);
     let read_as =

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::{Options, SCHEMA, Tally, TxnOutcome, locked};
 use crate::wire::{Client, Outcome, WireError};

@@ -140,6 +140,9 @@ impl Location {
 
     /// A store whose root is this location. A folder must exist.
     pub(super) fn store(&self) -> Result<Arc<dyn ObjectStore>, SqlError> {
+        // The HTTP client takes the ciphers of the process. Only the first call installs them.
+        #[expect(deprecated, reason = "the same ciphers as those of the server")]
+        let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
         self.store_over(Arc::new(ReqwestConnector::default()), &variable_of_process)
     }
 
@@ -173,7 +176,14 @@ impl Location {
                 "the endpoint of S3 must be a URL that begins with https:// or http://",
             ));
         }
+        // The client does not open on a machine without certificates, although plain HTTP needs none.
+        let is_plain = endpoint
+            .as_ref()
+            .is_some_and(|own| own.starts_with("http:"));
         let options = ClientOptions::new()
+            .with_no_system_certificates(
+                is_plain && rustls_native_certs::load_native_certs().certs.is_empty(),
+            )
             .with_allow_http(endpoint.is_some())
             .with_timeout(REQUEST_TIME_MAX);
         let mut builder = AmazonS3Builder::new()

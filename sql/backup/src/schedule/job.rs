@@ -118,14 +118,14 @@ impl RunningSchedule<'_> {
             expiry_is_due: Notify::new(),
         };
         running.check_scope().await?;
-        let (never, ..) = try_join4(
+        let Err(error) = try_join4(
             Box::pin(running.keep_recording()),
             Box::pin(running.keep_taking_fulls()),
             Box::pin(running.keep_checking()),
             Box::pin(running.keep_expiring()),
         )
-        .await?;
-        Ok(never)
+        .await;
+        Err(error)
     }
 }
 

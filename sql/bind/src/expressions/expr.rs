@@ -6,7 +6,7 @@ use pontoon_parse::forms::{NamedOperator, as_stored, is_default};
 use pontoon_parse::lexer::char_position;
 use pontoon_types::{Datum, NoUserTypes, Oid, PgType, format_type};
 use sqlparser::ast::{
-    self, AccessExpr, BinaryOperator, Expr as Ast, UnaryOperator, Value, ValueWithSpan,
+    self, AccessExpr, BinaryOperator, Expr as Ast, InTarget, UnaryOperator, Value, ValueWithSpan,
 };
 
 use super::coerce::{Context, array_of, category};
@@ -97,14 +97,16 @@ impl Binder<'_> {
             Ast::IsNotUnknown(x) => self.boolean_test(x, None, true, "IS NOT UNKNOWN", level),
             Ast::IsDistinctFrom(a, b) => self.distinct(a, b, false, level),
             Ast::IsNotDistinctFrom(a, b) => self.distinct(a, b, true, level),
-            Ast::InList {
+            Ast::In {
                 expr,
-                list,
+                target: InTarget::List(list),
+                global: false,
                 negated,
             } => self.in_list(expr, list, *negated, level),
-            Ast::InSubquery {
+            Ast::In {
                 expr,
-                subquery,
+                target: InTarget::Subquery(subquery),
+                global: false,
                 negated,
             } => self.in_subquery(expr, subquery, *negated, level),
             Ast::Between {
@@ -128,7 +130,6 @@ impl Binder<'_> {
                 kind: _,
                 expr,
                 data_type,
-                array: false,
                 format: None,
             } => self.written_cast(expr, data_type, level),
             Ast::TypedString(t) => self.typed_string(&t.data_type, &t.value),

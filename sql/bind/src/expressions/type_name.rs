@@ -7,7 +7,7 @@ use pontoon_types::defined::composite::has_domain;
 use pontoon_types::defined::domain::base_of;
 use pontoon_types::registry::registry;
 use pontoon_types::{Oid, PgType, UserTypes};
-use sqlparser::ast::{ArrayElemTypeDef, DataType, ObjectName};
+use sqlparser::ast::{ArrayElemTypeDef, DataType, ObjectName, TypeModifier};
 
 use super::coerce::array_of;
 
@@ -113,7 +113,7 @@ pub fn type_named(name: &ObjectName, scope: &dyn UserTypes) -> Result<Oid, SqlEr
 /// Resolves a type name together with its modifiers, as in `numeric(10, 2)`.
 fn named(
     name: &ObjectName,
-    modifiers: &[String],
+    modifiers: &[TypeModifier],
     scope: &dyn UserTypes,
 ) -> Result<PgType, SqlError> {
     let resolved = type_named(name, scope)
@@ -121,7 +121,7 @@ fn named(
     resolved.map_err(|error| error.at(names::position(name)))
 }
 
-fn modifier(oid: Oid, modifiers: &[String], scope: &dyn UserTypes) -> Result<i32, SqlError> {
+fn modifier(oid: Oid, modifiers: &[TypeModifier], scope: &dyn UserTypes) -> Result<i32, SqlError> {
     if modifiers.is_empty() {
         return Ok(-1);
     }
@@ -129,7 +129,7 @@ fn modifier(oid: Oid, modifiers: &[String], scope: &dyn UserTypes) -> Result<i32
         modifiers
             .iter()
             .map(|m| {
-                m.parse().map_err(|_| {
+                m.to_string().parse().map_err(|_| {
                     SqlError::new(
                         SqlState::INVALID_TEXT_REPRESENTATION,
                         format!("invalid input syntax for type integer: \"{m}\""),
@@ -209,10 +209,10 @@ fn numeric_modifier(numbers: &[i64]) -> Result<i32, SqlError> {
 
 /// The typmod of `interval(p)`, or of fields such as `day to second(p)`: the precision in the low 16 bits
 /// (0xFFFF for none), a mask of the fields above them.
-fn interval_modifier(modifiers: &[String]) -> Result<i32, SqlError> {
+fn interval_modifier(modifiers: &[TypeModifier]) -> Result<i32, SqlError> {
     const FULL_RANGE: i32 = 0x7FFF;
     const FULL_PRECISION: i32 = 0xFFFF;
-    let Some(text) = modifiers.first() else {
+    let Some(text) = modifiers.first().map(ToString::to_string) else {
         return Ok(-1);
     };
     if let Ok(precision) = text.parse::<i32>() {

@@ -68,7 +68,7 @@ impl Binder<'_> {
         position: usize,
     ) -> Result<SortKey, SqlError> {
         self.require_ordering(expr.ty(), position)?;
-        let descending = options.asc == Some(false);
+        let descending = options.sort == Some(sqlparser::ast::OrderBySort::Desc);
         Ok(SortKey {
             expr,
             descending,

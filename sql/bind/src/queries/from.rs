@@ -209,13 +209,14 @@ impl Binder<'_> {
                 Ok((Some(on), level.ns))
             }
             JoinConstraint::Natural => self.using(&common_names(left, &right), kind, left, right),
-            JoinConstraint::Using(names) => {
+            JoinConstraint::Using(names) | JoinConstraint::UsingAlias(names, _) => {
                 let last = |name: &ObjectName| name.0.last()?.as_ident().cloned();
                 let columns = Vec::from_iter(names.iter().filter_map(last));
                 let (on, mut ns) = self.using(&columns, kind, left, right)?;
-                if let Some(alias) = self.clauses.using_alias(names).cloned() {
+                if let JoinConstraint::UsingAlias(_, alias) = constraint {
                     let merged = ns.columns.iter().take(columns.len()).cloned().collect();
-                    let tables = aliased_namespace(alias.value, None, merged, None, false)?.tables;
+                    let tables =
+                        aliased_namespace(alias.value.clone(), None, merged, None, false)?.tables;
                     ns.add(Namespace {
                         tables,
                         columns: Vec::new(),
@@ -336,8 +337,9 @@ impl Binder<'_> {
                 partitions,
                 json_path: None,
                 sample: None,
-                index_hints,
-            } if with_hints.is_empty() && partitions.is_empty() && index_hints.is_empty() => {
+                index_directives,
+                inheritance: None,
+            } if with_hints.is_empty() && partitions.is_empty() && index_directives.is_empty() => {
                 let item = self.named_relation(name, alias.as_ref())?;
                 match &self.clauses.sample(name) {
                     Some(sample) => self.sampled(item, sample, outer),

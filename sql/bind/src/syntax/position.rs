@@ -28,9 +28,7 @@ pub(crate) fn of(e: &Expr) -> usize {
         Expr::Nested(e) | Expr::Cast { expr: e, .. } | Expr::Collate { expr: e, .. } => of(e),
         Expr::UnaryOp { expr, .. } => of(expr),
         Expr::IsNull(e) | Expr::IsNotNull(e) => of(e),
-        Expr::Between { expr, .. } | Expr::InList { expr, .. } | Expr::InSubquery { expr, .. } => {
-            of(expr)
-        }
+        Expr::Between { expr, .. } | Expr::In { expr, .. } => of(expr),
         Expr::CompoundFieldAccess { root, access_chain } => match of(root) {
             0 => access_chain
                 .iter()

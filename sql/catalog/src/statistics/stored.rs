@@ -63,7 +63,8 @@ pub fn write<'a>(
         let encoded = Value::copy_from_slice(&revision.to_be_bytes());
         txn.put(LAST_REVISION.into(), encoded.clone())?;
         if let Some(statistics) = statistics {
-            let value = postcard::to_extend(statistics, vec![FORM]).map_err(SqlError::internal)?;
+            let mut value = vec![FORM];
+            postcard::to_extend(statistics, &mut value).map_err(SqlError::internal)?;
             txn.put(key(LISTED, storage), encoded)?;
             txn.put(key(VALUES, storage), value.into())?;
         } else {

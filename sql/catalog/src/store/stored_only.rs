@@ -34,7 +34,7 @@ mod tests {
     #[test]
     fn the_field_is_serialized_in_json_and_skipped_in_postcard() {
         assert_eq!(serde_json::to_string(&Sample(1, 2)).unwrap(), "[1,2]");
-        assert_eq!(postcard::to_stdvec(&Sample(1, 2)).unwrap(), [1]);
+        assert_eq!(postcard::to_vec(&Sample(1, 2)).unwrap(), [1]);
         assert_eq!(postcard::from_bytes(&[1]), Ok(Sample(1, 0)));
     }
 }

@@ -122,7 +122,7 @@ fn encodings_are_as_pinned() {
         samples.add(&format!("{name} descending"), descending);
         samples.add(
             &format!("{name} message"),
-            postcard::to_stdvec(&row[0]).unwrap(),
+            postcard::to_vec(&row[0]).unwrap(),
         );
     }
     for (kind, name, text) in INDEXED {

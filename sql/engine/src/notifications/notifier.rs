@@ -142,7 +142,7 @@ impl Notifier {
         interrupts: &Interrupts,
         fence: &[Arc<SessionLock>],
     ) -> Result<Timestamp, SqlError> {
-        let value = postcard::to_extend(batch, Vec::new()).map_err(SqlError::internal)?;
+        let value = postcard::to_vec(batch).map_err(SqlError::internal)?;
         let (written, slot) = self.take_slot(txn.read_timestamp());
         txn.put(
             keys::notification_key(self.db.node().id().0, slot).into(),

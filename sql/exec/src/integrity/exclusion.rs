@@ -180,10 +180,7 @@ impl<'a> Exclusion<'a> {
     fn announcement(&self, values: &[Datum]) -> Result<(Key, Vec<u8>), SqlError> {
         let group =
             IndexedRow::of_values(self.index, values.to_vec()).conflict_group(self.table)?;
-        Ok((
-            group,
-            postcard::to_allocvec(values).map_err(SqlError::internal)?,
-        ))
+        Ok((group, postcard::to_vec(values).map_err(SqlError::internal)?))
     }
 
     /// Waits for the open transactions that have written a conflicting row. Returns the row's group, if the row is

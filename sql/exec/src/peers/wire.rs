@@ -173,9 +173,9 @@ impl From<Failure> for SqlError {
 /// Encodes a message.
 pub(crate) fn encode(message: &impl Serialize) -> Result<Bytes, SqlError> {
     // A growing buffer would copy a page of rows again for the fields after it.
-    let size = postcard::serialize_with_flavor(message, postcard::ser_flavors::Size::default())
-        .map_err(SqlError::internal)?;
-    let bytes = postcard::to_io(message, Vec::with_capacity(size)).map_err(SqlError::internal)?;
+    let size = postcard::serialized_size(message).map_err(SqlError::internal)?;
+    let mut bytes = Vec::with_capacity(size);
+    postcard::to_extend(message, &mut bytes).map_err(SqlError::internal)?;
     Ok(bytes.into())
 }
 

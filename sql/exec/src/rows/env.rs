@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 
 /// Position of each column in a row, indexed by [`ColId`].
 #[derive(Clone, Debug, Default)]
-pub struct Slots(SmallVec<[u16; 64]>);
+pub struct Slots(SmallVec<u16, 64>);
 
 /// The entry of a column that is not in the row.
 const NONE: u16 = u16::MAX;
@@ -18,7 +18,7 @@ impl Slots {
     /// The positions of these columns in this order.
     pub fn new(columns: &[Column]) -> Self {
         let ids = columns.iter().map(|column| column.id.0 as usize + 1).max();
-        let mut slots = SmallVec::from_elem(NONE, ids.unwrap_or(0));
+        let mut slots = smallvec::from_elem(NONE, ids.unwrap_or(0));
         for (i, column) in columns.iter().enumerate() {
             if let Some(slot) = slots.get_mut(column.id.0 as usize) {
                 *slot = u16::try_from(i).unwrap_or(NONE);

@@ -17,7 +17,7 @@ use pontoon_plan::node::{Access, TableScan};
 use pontoon_types::Datum;
 use pontoon_types::testing::FixedContext;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::setup::*;
 use crate::context::{ExecContext, NodeResources};

@@ -1,7 +1,8 @@
 //! pgcrypto's raw encryption: AES in the modes CBC and ECB. A short key or IV is padded with zeros.
 
 use aes::cipher::{
-    BlockCipher, BlockDecrypt, BlockDecryptMut, BlockEncrypt, BlockEncryptMut, InnerIvInit, KeyInit,
+    BlockCipherDecrypt, BlockCipherEncrypt, BlockModeDecrypt, BlockModeEncrypt, InnerIvInit,
+    KeyInit,
 };
 use aes::{Aes128, Aes192, Aes256, Block};
 use pontoon_base::error::{SqlError, SqlState};
@@ -88,7 +89,7 @@ impl<'a> Parameters<'a> {
         data: &mut [u8],
     ) -> Result<(), SqlError>
     where
-        C: BlockEncrypt<BlockSize = aes::cipher::consts::U16> + BlockDecrypt + BlockCipher,
+        C: BlockCipherEncrypt<BlockSize = aes::cipher::consts::U16> + BlockCipherDecrypt,
     {
         let (blocks, []) = data.as_chunks_mut::<BLOCK_BYTES>() else {
             return Err(failed(direction));
@@ -105,11 +106,11 @@ impl<'a> Parameters<'a> {
             (Direction::Decrypt, None) => each_block(&mut |block| cipher.decrypt_block(block)),
             (Direction::Encrypt, Some(iv)) => {
                 let mut chain = cbc::Encryptor::inner_iv_init(cipher, &iv.into());
-                each_block(&mut |block| chain.encrypt_block_mut(block))
+                each_block(&mut |block| chain.encrypt_block(block))
             }
             (Direction::Decrypt, Some(iv)) => {
                 let mut chain = cbc::Decryptor::inner_iv_init(cipher, &iv.into());
-                each_block(&mut |block| chain.decrypt_block_mut(block))
+                each_block(&mut |block| chain.decrypt_block(block))
             }
         }
     }

@@ -1,8 +1,8 @@
 //! The extension pgcrypto: digests, HMAC and random bytes, and the list of all its implemented functions.
 //! Random bytes come from the thread's ChaCha generator, which the operating system seeds.
 
-use hmac::digest::core_api::BlockSizeUser;
-use hmac::{Mac, SimpleHmac};
+use hmac::digest::block_api::BlockSizeUser;
+use hmac::{KeyInit, Mac, SimpleHmac};
 use md5::{Digest, Md5};
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_types::Datum;

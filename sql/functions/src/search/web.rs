@@ -17,7 +17,7 @@ fn after_or(text: &str) -> Option<&str> {
     let mut chars = rest.chars();
     let ends_word = chars
         .next()
-        .is_some_and(|c| !c.is_alphanumeric() && c != '-' && c != '_');
+        .is_some_and(|c| !pontoon_types::unicode::is_alphanumeric(c) && c != '-' && c != '_');
     (word.eq_ignore_ascii_case("or") && ends_word && !chars.all(char::is_whitespace))
         .then_some(rest)
 }

@@ -21,7 +21,7 @@ fn split_part(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let parts = || text.split(sep);
     let count = |n: i64| if n > 0 { 0 } else { parts().count() as i64 };
     let part = if sep.is_empty() {
-        Some(text).filter(|_| n.abs() == 1)
+        (n.abs() == 1).then_some(text)
     } else {
         let at = if n > 0 { n - 1 } else { count(n) + n };
         usize::try_from(at).ok().and_then(|at| parts().nth(at))

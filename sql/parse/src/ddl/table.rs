@@ -569,8 +569,11 @@ pub(crate) fn select_into(mut q: Tree<sqlparser::ast::Query>) -> Parse<Statement
     let Some(into) = take_leftmost_into(&mut q.body) else {
         return Ok(Statement::Query(q));
     };
+    let [sqlparser::ast::Expr::CompoundIdentifier(name)] = into.targets.as_slice() else {
+        return Err(SqlError::internal("INTO has no table name").into());
+    };
     let create = Statement::Ddl(SchemaChange::CreateTableAs(Box::new(CreateTableAs {
-        name: into.name,
+        name: name.clone().into(),
         is_unlogged: into.unlogged,
         if_not_exists: false,
         columns: Vec::new(),

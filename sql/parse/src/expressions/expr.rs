@@ -14,7 +14,8 @@ use pontoon_base::error::SqlError;
 use pontoon_base::stack::with_stack;
 use sqlparser::ast::{
     BinaryOperator, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList,
-    FunctionArguments, Ident, ObjectName, ObjectNamePart, UnaryOperator, Value, ValueWithSpan,
+    FunctionArguments, Ident, InTarget, ObjectName, ObjectNamePart, UnaryOperator, Value,
+    ValueWithSpan,
 };
 use sqlparser::tokenizer::{Span, Token};
 
@@ -485,20 +486,17 @@ fn check_copies(
 }
 
 fn in_list(p: &mut Parser<'_>, left: Expr, negated: bool) -> Parse<Expr> {
-    let expr_box = Box::new(left);
-    p.parens(|p| {
+    let target = p.parens(|p| {
         if starts_query(p) {
-            return Ok(Expr::InSubquery {
-                expr: expr_box,
-                subquery: query(p)?,
-                negated,
-            });
+            return Ok(InTarget::Subquery(query(p)?));
         }
-        Ok(Expr::InList {
-            expr: expr_box,
-            list: p.commas(expr)?,
-            negated,
-        })
+        Ok(InTarget::List(p.commas(expr)?))
+    })?;
+    Ok(Expr::In {
+        expr: Box::new(left),
+        target,
+        negated,
+        global: false,
     })
 }
 

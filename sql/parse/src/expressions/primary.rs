@@ -32,7 +32,6 @@ pub(crate) fn postfix(p: &mut Parser<'_>, mut root: Expr) -> Parse<Expr> {
                     kind: CastKind::DoubleColon,
                     expr: Box::new(root),
                     data_type,
-                    array: false,
                     format: None,
                 };
             }
@@ -218,7 +217,7 @@ fn typed_literal(p: &mut Parser<'_>, word: &str) -> Parse<Option<Expr>> {
         && modifiers.is_empty()
         && let Some(fields) = interval_fields(p)?
     {
-        modifiers.push(fields);
+        modifiers.push(super::type_name::text_modifier(fields));
     }
     Ok(Some(Expr::TypedString(TypedString {
         data_type: ty,

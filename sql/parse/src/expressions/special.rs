@@ -73,7 +73,6 @@ pub(crate) fn keyword_expr(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<
                     kind: CastKind::Cast,
                     expr: Box::new(e),
                     data_type,
-                    array: false,
                     format: None,
                 })
             })?)

@@ -2,7 +2,7 @@
 //! (possibly qualified) pg_type name with the modifiers as texts, or an array of one.
 
 use pontoon_base::keywords;
-use sqlparser::ast::{ArrayElemTypeDef, DataType, Ident, ObjectName, ObjectNamePart};
+use sqlparser::ast::{ArrayElemTypeDef, DataType, Ident, ObjectName, ObjectNamePart, TypeModifier};
 use sqlparser::tokenizer::Token;
 
 use crate::cursor::{Parse, Parser};
@@ -24,8 +24,13 @@ pub(crate) fn named(name: &str, source: &Ident, modifiers: Vec<String>) -> DataT
             ObjectNamePart::Identifier(schema),
             ObjectNamePart::Identifier(ident),
         ]),
-        modifiers,
+        modifiers.into_iter().map(text_modifier).collect(),
     )
+}
+
+/// A modifier that prints as `text`.
+pub(super) fn text_modifier(text: String) -> TypeModifier {
+    TypeModifier::Identifier(Ident::new(text))
 }
 
 /// `(n, m)` after a type; empty if there is none.
@@ -200,7 +205,7 @@ pub(crate) fn simple_type(p: &mut Parser<'_>) -> Parse<DataType> {
     while p.eat_token(&Token::Period) {
         parts.push(ObjectNamePart::Identifier(p.label()?));
     }
-    let m = modifiers(p)?;
+    let m = modifiers(p)?.into_iter().map(text_modifier).collect();
     Ok(DataType::Custom(ObjectName(parts), m))
 }
 

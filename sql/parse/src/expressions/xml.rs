@@ -169,7 +169,6 @@ fn serialize(p: &mut Parser<'_>, span: Span) -> Parse<Expr> {
         kind: CastKind::Cast,
         expr: Box::new(value),
         data_type: type_name(p)?,
-        array: false,
         format: None,
     })
 }

@@ -46,7 +46,8 @@ fn table(
         partitions: Vec::new(),
         json_path: None,
         sample: None,
-        index_hints: Vec::new(),
+        index_directives: Vec::new(),
+        inheritance: None,
     }
 }
 
@@ -136,13 +137,11 @@ pub(crate) fn join(p: &mut Parser<'_>) -> Parse<Option<Join>> {
                 .into_iter()
                 .map(|c| ObjectName::from(vec![c])),
         );
-        if let Some(first) = names.first()
-            && p.eat(&["as"])
-        {
-            let alias = p.column_id()?;
-            p.clauses().using_aliases.insert(first.id(), alias);
+        if p.eat(&["as"]) {
+            JoinConstraint::UsingAlias(names, p.column_id()?)
+        } else {
+            JoinConstraint::Using(names)
         }
-        JoinConstraint::Using(names)
     };
     Ok(Some(plain(relation, make(constraint))))
 }

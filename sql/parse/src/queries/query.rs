@@ -8,10 +8,10 @@ use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
     AccessExpr, Distinct, Expr, Fetch, GroupByExpr, Ident, LimitClause, LockClause, LockType,
     NamedWindowDefinition, NamedWindowExpr, NonBlock, ObjectName, ObjectNamePart, Offset,
-    OffsetRows, OrderBy, OrderByExpr, OrderByKind, OrderByOptions, Parens, Query, Select,
-    SelectFlavor, SelectInto, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, SetOperator,
-    SetQuantifier, TableAlias, TableAliasColumnDef, Values, WildcardAdditionalOptions, WindowFrame,
-    WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType, With,
+    OffsetRows, OrderBy, OrderByExpr, OrderByKind, OrderByOptions, OrderBySort, Parens, Query,
+    Select, SelectFlavor, SelectInto, SelectItem, SelectItemQualifiedWildcardKind, SetExpr,
+    SetOperator, SetQuantifier, TableAlias, TableAliasColumnDef, Values, WildcardAdditionalOptions,
+    WindowFrame, WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType, With,
 };
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -372,7 +372,13 @@ fn select(p: &mut Parser<'_>) -> Parse<Select> {
             temporary,
             unlogged,
             table,
-            name: p.qualified()?,
+            targets: vec![Expr::CompoundIdentifier(
+                p.qualified()?
+                    .0
+                    .iter()
+                    .filter_map(|part| part.as_ident().cloned())
+                    .collect(),
+            )],
         });
     }
     if p.eat(&["from"]) {
@@ -501,15 +507,15 @@ fn group_item(p: &mut Parser<'_>) -> Parse<Expr> {
 pub(crate) fn order_by_list(p: &mut Parser<'_>) -> Parse<Vec<OrderByExpr>> {
     p.commas(|p| {
         let e = expr(p)?;
-        let asc = if p.eat(&["asc"]) {
-            Some(true)
+        let sort = if p.eat(&["asc"]) {
+            Some(OrderBySort::Asc)
         } else if p.eat(&["desc"]) {
-            Some(false)
+            Some(OrderBySort::Desc)
         } else if p.eat(&["using"]) {
             let token = p.next_token();
             match token.token {
-                Token::Lt => Some(true),
-                Token::Gt => Some(false),
+                Token::Lt => Some(OrderBySort::Asc),
+                Token::Gt => Some(OrderBySort::Desc),
                 _ => {
                     p.back();
                     return Err(
@@ -525,7 +531,7 @@ pub(crate) fn order_by_list(p: &mut Parser<'_>) -> Parse<Vec<OrderByExpr>> {
         let nulls_first = nulls_first(p);
         Ok(OrderByExpr {
             expr: e,
-            options: OrderByOptions { asc, nulls_first },
+            options: OrderByOptions { sort, nulls_first },
             with_fill: None,
         })
     })

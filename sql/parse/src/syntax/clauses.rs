@@ -72,7 +72,6 @@ pub struct LockClauseId {
 pub struct Clauses {
     pub(crate) only: BTreeSet<NodeId>,
     pub(crate) samples: BTreeMap<NodeId, Arc<Sample>>,
-    pub(crate) using_aliases: BTreeMap<NodeId, Ident>,
     pub(crate) column_lists: BTreeMap<NodeId, TableAlias>,
     pub(crate) distinct_groupings: BTreeSet<NodeId>,
     pub(crate) exclusions: BTreeMap<NodeId, Exclusion>,
@@ -99,7 +98,6 @@ impl Clauses {
         let Self {
             only,
             samples,
-            using_aliases,
             column_lists,
             distinct_groupings,
             exclusions,
@@ -108,7 +106,6 @@ impl Clauses {
         } = other;
         self.only.extend(only);
         self.samples.extend(samples.clone());
-        self.using_aliases.extend(using_aliases.clone());
         self.column_lists.extend(column_lists.clone());
         self.distinct_groupings.extend(distinct_groupings);
         self.exclusions.extend(exclusions);
@@ -124,11 +121,6 @@ impl Clauses {
     /// The TABLESAMPLE after this name in FROM.
     pub fn sample(&self, table: &ObjectName) -> Option<Arc<Sample>> {
         self.samples.get(&table.id()).cloned()
-    }
-
-    /// The alias in `USING (columns) AS alias`.
-    pub fn using_alias(&self, columns: &[ObjectName]) -> Option<&Ident> {
-        self.using_aliases.get(&columns.first()?.id())
     }
 
     /// The column definition list after the call of this function in ROWS FROM.

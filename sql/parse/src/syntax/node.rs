@@ -7,8 +7,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use pontoon_base::stack::with_stack;
 use sqlparser::ast::{
-    ArrayElemTypeDef, DataType, Expr, Ident, ObjectName, Query, Select, SelectItem, SetExpr,
-    TableFactor,
+    ArrayElemTypeDef, DataType, Expr, Ident, InTarget, ObjectName, Query, Select, SelectItem,
+    SetExpr, TableFactor,
 };
 use sqlparser::tokenizer::{Location, Span};
 
@@ -153,7 +153,11 @@ impl SyntaxNode for Expr {
             | Self::Wildcard(token)
             | Self::QualifiedWildcard(_, token) => Anchor::at(token.0.span),
             Self::Subquery(subquery) | Self::Exists { subquery, .. } => subquery.anchor(),
-            Self::InSubquery { expr, subquery, .. } => expr.anchor().or_else(|| subquery.anchor()),
+            Self::In {
+                expr,
+                target: InTarget::Subquery(subquery),
+                ..
+            } => expr.anchor().or_else(|| subquery.anchor()),
             Self::Nested(expr)
             | Self::Prior(expr)
             | Self::UnaryOp { expr, .. }
@@ -175,7 +179,11 @@ impl SyntaxNode for Expr {
             Self::Between {
                 expr, low, high, ..
             } => first([&**expr, low, high]),
-            Self::InList { expr, list, .. } => expr.anchor().or_else(|| first(list)),
+            Self::In {
+                expr,
+                target: InTarget::List(list),
+                ..
+            } => expr.anchor().or_else(|| first(list)),
             Self::Tuple(values) | Self::Struct { values, .. } => first(values),
             Self::Array(array) => first(&array.elem),
             Self::GroupingSets(sets) | Self::Rollup(sets) | Self::Cube(sets) => {

@@ -23,7 +23,7 @@ const COMBINATIONS_MAX: usize = 4_096;
 const UNKNOWN_ITEMS: usize = 256;
 
 /// The numbers of the restrictions on an index's leading keys, in the order of the keys.
-pub(super) type Matched = SmallVec<[usize; 4]>;
+pub(super) type Matched = SmallVec<usize, 4>;
 
 pub(crate) struct OrderedIndex {
     /// `None` is the primary storage.

@@ -8,7 +8,7 @@ use pontoon_bind::analysis::walk::{is_volatile, is_volatile_rel};
 use pontoon_bind::tree::{CastKind, ColId, Expr, Subquery, SubqueryKind};
 use pontoon_types::registry::{Comparison, Meaning, Volatility, registry};
 use pontoon_types::{Datum, Oid, PgType};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::enclose::{can_enclose, comparison_of_moments};
 use crate::free;
@@ -94,7 +94,7 @@ pub(crate) struct Restriction<'e> {
     pub(crate) key: &'e Expr,
     pub(crate) constraint: Constraint,
     /// The number of each condition, and whether it is *exact*: true for each row for which the constraint holds.
-    pub(crate) conditions: SmallVec<[(usize, bool); 2]>,
+    pub(crate) conditions: SmallVec<(usize, bool), 2>,
 }
 
 impl<'e> Restriction<'e> {
@@ -129,7 +129,7 @@ impl<'e> Restriction<'e> {
                 all.push(Self {
                     key,
                     constraint,
-                    conditions: smallvec![(at, is_exact)],
+                    conditions: SmallVec::from([(at, is_exact)]),
                 });
             }
         }

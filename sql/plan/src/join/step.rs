@@ -18,7 +18,7 @@ const LOOKUP_ROWS_MAX: f64 = 200_000.0;
 const UNMATCHED_SHARE_MIN: f64 = 0.1;
 
 /// Numbers of edges.
-pub(super) type Edges = SmallVec<[usize; 4]>;
+pub(super) type Edges = SmallVec<usize, 4>;
 
 /// What an edge does to the number of rows.
 struct EdgeEstimate {
@@ -27,7 +27,7 @@ struct EdgeEstimate {
     /// The rows of the larger table of an equality; 0 for another condition.
     table_rows: f64,
     /// For each side of an equality that is part of a composite key: its leaf, and the columns and rows of that key.
-    key_parts: SmallVec<[(Leaves, usize, f64); 2]>,
+    key_parts: SmallVec<(Leaves, usize, f64), 2>,
     /// The leaves for which it is a hash key.
     hashes: Leaves,
     cost: f64,
@@ -47,7 +47,7 @@ pub(super) struct Step {
 #[derive(Clone)]
 pub(super) struct JoinOrder {
     pub(super) leaves: Leaves,
-    pub(super) steps: SmallVec<[Step; 6]>,
+    pub(super) steps: SmallVec<Step, 6>,
     pub(super) rows: f64,
     pub(super) cost: f64,
 }
@@ -56,7 +56,7 @@ impl JoinOrder {
     pub(super) fn new(leaf: usize, rows: f64, cost: f64) -> Self {
         Self {
             leaves: 1 << leaf,
-            steps: SmallVec::from_slice(&[Step {
+            steps: SmallVec::from([Step {
                 leaf,
                 lookup: None,
                 rows,

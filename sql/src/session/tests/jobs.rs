@@ -7,7 +7,7 @@ use pontoon_catalog::store::rows::version_key;
 use pontoon_catalog::table::key;
 use pontoon_kv::{Key, LockMode, LockWait, ScanOptions, Span, TxnOptions};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 

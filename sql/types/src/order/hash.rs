@@ -111,8 +111,8 @@ fn hash_of_bytes(bytes: &[u8], seed: u64) -> u64 {
         state.add(&seed.rotate_left(32).to_le_bytes());
         state.mix();
     }
-    let blocks = bytes.chunks_exact(12);
-    let mut rest = blocks.remainder().to_vec();
+    let (blocks, rest) = bytes.as_chunks::<12>();
+    let mut rest = rest.to_vec();
     for block in blocks {
         state.add(block);
         state.mix();

@@ -62,7 +62,7 @@ impl Dictionary {
                 });
             }
         };
-        let lower = String::from_iter(token.chars().filter_map(|c| c.to_lowercase().next()));
+        let lower = String::from_iter(token.chars().map(crate::case::lower_char));
         Ok(match stems {
             _ if lower.is_empty() || stop_words.is_some_and(|own| own.is_stop_word(&lower)) => {
                 Lookup::StopWord

@@ -145,7 +145,7 @@ static PATTERNS: LazyLock<Vec<(Regex, Shape)>> = LazyLock::new(|| {
 });
 
 fn is_alphanumeric(c: char) -> bool {
-    c.is_alphabetic() || c.is_ascii_digit()
+    crate::unicode::is_alphabetic(c) || c.is_ascii_digit()
 }
 
 /// Calls `emit` with each token and its type. Without the compounds, the tokens add up to the text.

@@ -394,10 +394,10 @@ impl QueryPrinter<'_> {
                 JoinConstraint::On(condition) => {
                     out.extend([" ON ", &self.enclosed(self.expr(condition)?)])
                 }
-                JoinConstraint::Using(names) => {
+                JoinConstraint::Using(names) | JoinConstraint::UsingAlias(names, _) => {
                     let columns = joined(names, ", ", |name| Some(qualified(name)))?;
                     out.extend([" USING (", &columns, ")"]);
-                    if let Some(alias) = self.clauses.using_alias(names) {
+                    if let JoinConstraint::UsingAlias(_, alias) = constraint {
                         out.extend([" AS ", &identifier(&alias.value)]);
                     }
                 }

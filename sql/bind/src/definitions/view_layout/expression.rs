@@ -11,8 +11,8 @@ use pontoon_types::defined::catalog_text;
 use pontoon_types::defined::user_function::CalleeKind;
 use pontoon_types::{Datum, PgType};
 use sqlparser::ast::{
-    Expr as Ast, Function, FunctionArguments, Ident, OrderByExpr, Query, WindowFrameBound,
-    WindowSpec, WindowType,
+    Expr as Ast, Function, FunctionArguments, Ident, InTarget, OrderByExpr, OrderBySort, Query,
+    WindowFrameBound, WindowSpec, WindowType,
 };
 
 use super::clauses::qualified;
@@ -198,7 +198,11 @@ impl QueryPrinter<'_> {
                 subquery,
                 negated: false,
             } => format!("(EXISTS {})", self.subquery(subquery)?),
-            Ast::InSubquery { expr, subquery, .. } => self.comparison(expr, "IN", subquery)?,
+            Ast::In {
+                expr,
+                target: InTarget::Subquery(subquery),
+                ..
+            } => self.comparison(expr, "IN", subquery)?,
             Ast::AnyOp {
                 left,
                 compare_op,
@@ -439,7 +443,7 @@ impl QueryPrinter<'_> {
         print: impl Fn(&Ast) -> Option<String>,
     ) -> Option<String> {
         joined(keys, ", ", |OrderByExpr { expr, options, .. }| {
-            let order = match (options.asc == Some(false), options.nulls_first) {
+            let order = match (options.sort == Some(OrderBySort::Desc), options.nulls_first) {
                 (true, Some(false)) => " DESC NULLS LAST",
                 (true, _) => " DESC",
                 (false, Some(true)) => " NULLS FIRST",

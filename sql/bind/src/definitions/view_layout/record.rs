@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pontoon_catalog::stored_sql::defined_names::StoredQuery;
 use pontoon_parse::{LockClauseId, NodeId, SyntaxNode, parse_query};
 use pontoon_types::{Datum, PgType};
-use sqlparser::ast::{Expr as Ast, LockClause, Query, SetExpr, TableFactor};
+use sqlparser::ast::{Expr as Ast, InTarget, LockClause, Query, SetExpr, TableFactor};
 
 use super::clauses::{lock_text, outputs, unwrapped};
 use super::expression::{BREAK, QueryPrinter, indented};
@@ -106,7 +106,13 @@ impl Binder<'_> {
                 _ => {}
             }
             let bound = match (written, bound) {
-                (Ast::InSubquery { .. }, Expr::Not(test)) => &**test,
+                (
+                    Ast::In {
+                        target: InTarget::Subquery(_),
+                        ..
+                    },
+                    Expr::Not(test),
+                ) => &**test,
                 _ => bound,
             };
             let printer = QueryPrinter {
