@@ -50,8 +50,8 @@ pub(super) fn sample(used_bytes: usize, processor_time: Duration) {
     update(|policy| policy.sample(used_bytes, processor_time));
 }
 
-/// Pauses huge pages before a replica opens. openraft allocates 1.5 MB of queues for a replica and touches
-/// little of them; huge pages would make all of it resident.
+/// Pauses huge pages before a replica opens. A replica touches little of its queues; huge pages would make
+/// all of them resident.
 pub(crate) fn pause_huge_pages() {
     update(Policy::note_replica);
 }

@@ -4,15 +4,17 @@
 //! a live block, and mimalloc checks the range of an option's number.
 //!
 //! mimalloc reserves its first arena before `main`. It reads the options below at each use, so they apply to
-//! that arena too. Options that it reads when it reserves an arena, such as `allow_thp`, cannot be set here.
+//! that arena too. What it decides when it reserves an arena, such as whether to allow huge pages,
+//! cannot be set here.
 
 #![expect(unsafe_code, reason = "mimalloc offers these calls only in C")]
 
 use std::time::Duration;
 
 use libmimalloc_sys::{
-    mi_collect, mi_option_arena_purge_mult, mi_option_get, mi_option_page_max_reclaim,
-    mi_option_purge_delay, mi_option_set_default, mi_option_t, mi_thread_init,
+    mi_collect, mi_option_allow_thp, mi_option_arena_purge_immediate_size,
+    mi_option_arena_purge_mult, mi_option_get, mi_option_page_max_reclaim, mi_option_purge_delay,
+    mi_option_remap_threshold, mi_option_set_default, mi_option_t, mi_thread_init,
 };
 
 /// Milliseconds for which freed memory is kept for reuse; 1,000 by default. Negative: for ever.
@@ -30,6 +32,11 @@ pub(super) fn set_options() {
     unsafe {
         mi_option_set_default(PURGE_DELAY, 200);
         mi_option_set_default(ARENA_PURGE_MULT, 1);
+        // By default a purge returns only whole huge pages, and the rest counts against the memory limit.
+        mi_option_set_default(mi_option_allow_thp, 1);
+        // Large blocks stay in the arenas, and wait for the purge like small ones.
+        mi_option_set_default(mi_option_remap_threshold, 0);
+        mi_option_set_default(mi_option_arena_purge_immediate_size, i32::MAX.into());
         // mimalloc's own limit for the threads of a thread pool.
         mi_option_set_default(PAGE_MAX_RECLAIM, 32);
     }
