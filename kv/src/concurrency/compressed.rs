@@ -157,3 +157,12 @@ impl CompressedLocks {
         found
     }
 }
+
+#[cfg(test)]
+mod tests {
+    /// Locks move between nodes of different releases, and the standard library may change its hash.
+    #[test]
+    fn a_key_has_the_hash_of_earlier_releases() {
+        assert_eq!(super::hash(b"some key of a row"), 3_120_633_684);
+    }
+}
