@@ -7,8 +7,8 @@
 use std::collections::VecDeque;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
@@ -40,6 +40,7 @@ pub(crate) struct Applier {
     /// Receives the applied position and membership, for the lock-free leadership check.
     cell: Arc<LeaderCell>,
     panicked: Arc<AtomicBool>,
+    failure: Arc<OnceLock<String>>,
 }
 
 /// A state machine.
@@ -83,6 +84,7 @@ impl Applier {
             progress: Arc::new(Mutex::new(progress)),
             cell,
             panicked: Arc::new(AtomicBool::new(false)),
+            failure: Arc::default(),
         };
         applier.publish_applied();
         Ok(applier)
@@ -148,6 +150,16 @@ impl Applier {
     /// Whether the state machine has panicked, so that its group must be reopened.
     pub(crate) fn has_panicked(&self) -> bool {
         self.panicked.load(Ordering::Acquire)
+    }
+
+    /// The first error of the state machine under openraft.
+    pub(crate) fn failure(&self) -> Option<&String> {
+        self.failure.get()
+    }
+
+    /// Notes an error of the state machine. openraft may end without it, if it first finds its worker gone.
+    pub(super) fn note_failure(&self, error: &io::Error) {
+        self.failure.get_or_init(|| error.to_string());
     }
 
     /// Notes a panic while applying.

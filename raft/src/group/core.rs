@@ -416,7 +416,7 @@ fn membership_error(error: RaftError<Types, ClientWriteError<Types>>) -> Members
         }
         RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) => MembershipError::Ambiguous,
         RaftError::APIError(ClientWriteError::ChangeMembershipError(
-            ChangeMembershipError::InProgress(_),
+            ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_),
         )) => MembershipError::InProgress,
         RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => {
             MembershipError::Refused {

@@ -9,22 +9,26 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
+use bytes::Bytes;
+use futures::Stream;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use tokio::sync::oneshot;
 
 use super::convert;
 use super::leadership::LeaderCell;
-use super::types::{LogId, RaftEntry, RaftVote, Types};
+use super::types::{Command, LogId, RaftEntry, RaftVote, Types};
 use super::unsynced::Unsynced;
 use crate::codec::Malformed;
 use crate::counts::Counters;
 use crate::group::pacer::AppendPacer;
 use crate::log_store::GroupLog;
 use crate::membership::Membership;
-use crate::state_machine::{EntryPayload, StorageError};
+use crate::state_machine::{Entry, EntryPayload, StorageError};
 
-/// Most bytes of entries read at once for replication; openraft asks again for the rest.
-const REPLICATION_BYTES_MAX: usize = 2 << 20;
+/// Most bytes of entries read at once.
+const READ_BYTES_MAX: usize = 2 << 20;
+/// The largest command that stays in memory behind a backlog of entries to apply.
+const WAITING_COMMAND_BYTES_MAX: usize = 4 << 10;
 
 /// The log of one replica as openraft sees it. Clones share the log.
 #[derive(Clone)]
@@ -53,6 +57,36 @@ impl LogAdapter {
     }
 }
 
+/// The start and the exclusive end of a range of openraft's indexes.
+fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
+    let from = match range.start_bound() {
+        Bound::Included(index) => *index,
+        Bound::Excluded(index) => index + 1,
+        Bound::Unbounded => 0,
+    };
+    let to = match range.end_bound() {
+        Bound::Included(index) => index.saturating_add(1),
+        Bound::Excluded(index) => *index,
+        Bound::Unbounded => u64::MAX - 1,
+    };
+    (from, to)
+}
+
+/// The entry with its command, if `entries_stream` has left that out.
+pub(super) fn with_command(log: &dyn GroupLog, entry: Entry) -> Result<Entry, io::Error> {
+    if !matches!(&entry.payload, EntryPayload::Command(command) if command.is_empty()) {
+        return Ok(entry);
+    }
+    let position = entry.position;
+    let read = log
+        .entries(position.index, position.index + 1, usize::MAX)?
+        .pop();
+    read.filter(|read| read.position == position)
+        .ok_or_else(|| {
+            io::Error::other(format!("the raft log lacks the committed entry {position}"))
+        })
+}
+
 fn malformed(error: Malformed) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }
@@ -62,17 +96,40 @@ impl RaftLogReader<Types> for LogAdapter {
         &mut self,
         range: R,
     ) -> Result<Vec<RaftEntry>, io::Error> {
-        let from = match range.start_bound() {
-            Bound::Included(index) => *index,
-            Bound::Excluded(index) => index + 1,
-            Bound::Unbounded => 0,
-        };
-        let to = match range.end_bound() {
-            Bound::Included(index) => index.saturating_add(1),
-            Bound::Excluded(index) => *index,
-            Bound::Unbounded => u64::MAX - 1,
-        };
+        let (from, to) = bounds(&range);
         self.read(from, to, usize::MAX)
+    }
+
+    /// Reads entries to apply. openraft holds up to 1,024 of any size while it applies earlier ones, so large
+    /// commands that have to wait are left empty, and [`with_command`] reads them again.
+    async fn entries_stream<R: RangeBounds<u64> + Clone + Debug + Send>(
+        &mut self,
+        range: R,
+    ) -> impl Stream<Item = Result<RaftEntry, io::Error>> + Send {
+        let (mut from, to) = bounds(&range);
+        let is_next = from <= self.cell.applied_index();
+        let mut bytes_left = if is_next { READ_BYTES_MAX } else { 0 };
+        let mut entries = Vec::new();
+        while from < to {
+            let read = match self.read(from, to, READ_BYTES_MAX) {
+                Ok(read) => read,
+                Err(error) => {
+                    entries.push(Err(error));
+                    break;
+                }
+            };
+            from = read.last().map_or(to, |last| last.log_id.index + 1);
+            entries.extend(read.into_iter().map(|mut entry| {
+                if let openraft::EntryPayload::Normal(Command(command)) = &mut entry.payload {
+                    if command.len() > bytes_left.max(WAITING_COMMAND_BYTES_MAX) {
+                        *command = Bytes::new();
+                    }
+                    bytes_left = bytes_left.saturating_sub(command.len());
+                }
+                Ok(entry)
+            }));
+        }
+        futures::stream::iter(entries)
     }
 
     async fn read_vote(&mut self) -> Result<Option<RaftVote>, io::Error> {
@@ -84,7 +141,7 @@ impl RaftLogReader<Types> for LogAdapter {
         start: u64,
         end: u64,
     ) -> Result<Vec<RaftEntry>, io::Error> {
-        self.read(start, end, REPLICATION_BYTES_MAX)
+        self.read(start, end, READ_BYTES_MAX)
     }
 }
 

@@ -16,6 +16,7 @@ use tokio::sync::oneshot;
 
 use super::applier::{Applier, BATCH_BYTES_MAX, BATCH_ENTRIES_MAX};
 use super::convert;
+use super::log::with_command;
 use super::types::{CommandReply, LogId, StoredMembership, Types};
 use super::unsynced::Unsynced;
 use crate::ids::{GroupId, LogPosition};
@@ -88,27 +89,8 @@ impl Machine {
         }
         Ok(())
     }
-}
 
-fn meta(position: Option<LogPosition>, membership: &Membership) -> Meta {
-    let last_membership = convert::raft_stored(&membership.encode()).unwrap_or_default();
-    Meta {
-        last_log_id: position.map(convert::log_id),
-        last_membership,
-    }
-}
-
-impl RaftStateMachine<Types> for Machine {
-    type SnapshotData = SnapshotData;
-    type SnapshotBuilder = Builder;
-
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
-        let membership = self.applier.membership().encode();
-        let stored = convert::raft_stored(&membership).map_err(io::Error::other)?;
-        Ok((self.applier.applied().map(convert::log_id), stored))
-    }
-
-    async fn apply<S>(&mut self, mut stream: S) -> Result<(), io::Error>
+    async fn apply_all<S>(&self, mut stream: S) -> Result<(), io::Error>
     where
         S: Stream<Item = Result<EntryResponder<Types>, io::Error>> + Unpin + Send,
     {
@@ -117,7 +99,7 @@ impl RaftStateMachine<Types> for Machine {
         let mut bytes = 0;
         while let Some(item) = stream.next().await {
             let (raft_entry, responder) = item?;
-            let entry = convert::entry(raft_entry);
+            let entry = with_command(&*self.log, convert::entry(raft_entry))?;
             if let EntryPayload::Command(command) = &entry.payload {
                 bytes += command.len();
             }
@@ -133,19 +115,7 @@ impl RaftStateMachine<Types> for Machine {
         self.apply_batch(&mut entries, responders, bytes).await
     }
 
-    async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<Builder> {
-        Some(Builder {
-            applier: self.applier.clone(),
-        })
-    }
-
-    async fn get_snapshot_builder(&mut self) -> Builder {
-        Builder {
-            applier: self.applier.clone(),
-        }
-    }
-
-    async fn install_snapshot(&mut self, meta: &Meta, data: SnapshotData) -> Result<(), io::Error> {
+    async fn install(&self, meta: &Meta, data: SnapshotData) -> Result<(), io::Error> {
         let chunks = match data {
             SnapshotData::Staged(chunks) => chunks,
             // Only openraft's storage test suite installs a local snapshot.
@@ -168,7 +138,7 @@ impl RaftStateMachine<Types> for Machine {
         self.applier.install(position, membership, chunks).await
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
+    fn current_snapshot(&self) -> Result<Option<Snapshot>, io::Error> {
         if !self.has_started.load(Ordering::Acquire) {
             return Ok(None);
         }
@@ -186,6 +156,55 @@ impl RaftStateMachine<Types> for Machine {
             meta,
             snapshot: SnapshotData::Live(source),
         }))
+    }
+}
+
+fn meta(position: Option<LogPosition>, membership: &Membership) -> Meta {
+    let last_membership = convert::raft_stored(&membership.encode()).unwrap_or_default();
+    Meta {
+        last_log_id: position.map(convert::log_id),
+        last_membership,
+    }
+}
+
+impl RaftStateMachine<Types> for Machine {
+    type SnapshotData = SnapshotData;
+    type SnapshotBuilder = Builder;
+
+    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
+        let membership = self.applier.membership().encode();
+        let stored = convert::raft_stored(&membership).map_err(io::Error::other)?;
+        Ok((self.applier.applied().map(convert::log_id), stored))
+    }
+
+    async fn apply<S>(&mut self, stream: S) -> Result<(), io::Error>
+    where
+        S: Stream<Item = Result<EntryResponder<Types>, io::Error>> + Unpin + Send,
+    {
+        let result = self.apply_all(stream).await;
+        result.inspect_err(|error| self.applier.note_failure(error))
+    }
+
+    async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<Builder> {
+        Some(Builder {
+            applier: self.applier.clone(),
+        })
+    }
+
+    async fn get_snapshot_builder(&mut self) -> Builder {
+        Builder {
+            applier: self.applier.clone(),
+        }
+    }
+
+    async fn install_snapshot(&mut self, meta: &Meta, data: SnapshotData) -> Result<(), io::Error> {
+        let result = self.install(meta, data).await;
+        result.inspect_err(|error| self.applier.note_failure(error))
+    }
+
+    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
+        let result = self.current_snapshot();
+        result.inspect_err(|error| self.applier.note_failure(error))
     }
 }
 

@@ -150,6 +150,9 @@ impl HostInner {
         let (reason, panicked, reopens) = match failure {
             CoreFailure::Panic(reason) => (reason, true, true),
             CoreFailure::Storage(reason) => (reason, machine_panicked, machine_panicked),
+            CoreFailure::Ended(_) if let Some(cause) = core.applier.failure() => {
+                (cause.clone(), machine_panicked, machine_panicked)
+            }
             CoreFailure::Ended(reason) => (reason, machine_panicked, true),
         };
         // The core holds the state machine, which must be dropped before another is opened.
