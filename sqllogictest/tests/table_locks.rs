@@ -431,6 +431,57 @@ fn a_transaction_sees_later_objects() {
 }
 
 #[test]
+fn a_validation_waits_for_no_writer_after_a_change_of_another_table() {
+    compare(|[mut validator, mut writer, mut other]| {
+        let mut lines = Vec::new();
+        for (level, name) in LEVELS
+            .into_iter()
+            .flat_map(|level| [(level, "c"), (level, "f")])
+        {
+            run(&mut other, SCHEMA);
+            run(
+                &mut other,
+                "ALTER TABLE t ADD CONSTRAINT f FOREIGN KEY (a) REFERENCES t NOT VALID",
+            );
+            run(&mut writer, "BEGIN; INSERT INTO t (a) VALUES (1)");
+            run(
+                &mut validator,
+                &format!("BEGIN ISOLATION LEVEL {level}; SET LOCAL lock_timeout = '5s'; SELECT"),
+            );
+            run(&mut other, "CREATE TABLE n ()");
+            let validated = answer(
+                &mut validator,
+                &format!("ALTER TABLE t VALIDATE CONSTRAINT {name}"),
+            );
+            let ends = [&mut validator, &mut writer].map(|client| answer(client, "COMMIT"));
+            lines.push(format!("{level}, {name}: {validated} {ends:?}"));
+        }
+        lines
+    });
+}
+
+#[test]
+fn a_constraint_that_is_newer_than_the_snapshot_is_not_validated_by_it() {
+    let server = Server::start(Engine::Pontoon).unwrap();
+    let [mut old, mut other] = [(); 2].map(|()| server.session().unwrap());
+    for constraint in ["CHECK (a < 9)", "FOREIGN KEY (a) REFERENCES t"] {
+        run(&mut other, SCHEMA);
+        run(&mut old, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT");
+        run(&mut other, "INSERT INTO t (a) VALUES (9)");
+        run(
+            &mut other,
+            &format!("ALTER TABLE t ADD CONSTRAINT n {constraint} NOT VALID"),
+        );
+        let validated = answer(&mut old, "ALTER TABLE t VALIDATE CONSTRAINT n; COMMIT");
+        assert!(
+            ["40001", "23514", "23503"].contains(&validated.as_str()),
+            "{constraint}: {validated}"
+        );
+        run(&mut old, "ROLLBACK");
+    }
+}
+
+#[test]
 fn an_older_transaction_reads_its_snapshot_or_its_own_writes() {
     let server = Server::start(Engine::Pontoon).unwrap();
     let [mut old, mut other] = [(); 2].map(|()| server.session().unwrap());

@@ -267,7 +267,7 @@ impl Ddl {
         sql: &str,
         is_enforced: bool,
     ) -> Result<bool, SqlError> {
-        if !is_enforced || !self.are_constraints_enforced(table) {
+        if !is_enforced || !self.are_constraints_enforced(table, &[table]).await? {
             return self.any_row(table, sql).await;
         }
         let reader = Runner {

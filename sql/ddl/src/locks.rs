@@ -199,10 +199,27 @@ impl Ddl {
     }
 
     /// Whether all writers since the snapshot have enforced the NOT VALID constraints of a table, so that their
-    /// validation needs no lock.
-    pub(super) fn are_constraints_enforced(&self, table: Oid) -> bool {
-        !self.runner.shared.excludes_writers_of(table)
-            && !is_ahead(&self.runner.txn, self.catalog())
+    /// validation needs no lock. That validation reads the tables `scanned`.
+    pub(super) async fn are_constraints_enforced(
+        &self,
+        table: Oid,
+        scanned: &[Oid],
+    ) -> Result<bool, SqlError> {
+        let (shared, txn) = (&self.runner.shared, &self.runner.txn);
+        if shared.excludes_writers_of(table) {
+            return Ok(false);
+        }
+        if !is_ahead(txn, self.catalog()) {
+            return Ok(true);
+        }
+        // A change of any other object puts the catalog ahead, too.
+        let (snapshot, committed) = (
+            shared.catalog_of_snapshot(txn).await?,
+            self.change.before().committed(),
+        );
+        Ok(scanned
+            .iter()
+            .all(|oid| snapshot.agrees_on(committed, (RowKind::Table, *oid))))
     }
 
     /// Keeps writers out of a table or sequence whose data the statement is about to read, until the transaction ends,

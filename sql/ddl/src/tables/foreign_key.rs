@@ -270,12 +270,14 @@ impl Ddl {
         check_columns(&child, &*self.table_now(key.parent)?, &key, self)?;
         let existing = child.foreign_keys.iter_mut().find(|k| k.oid == key.oid);
         if !key.not_valid {
+            let mut scanned = Vec::new();
+            for root in [table, key.parent] {
+                scanned.extend(self.with_descendants(root)?.iter().map(|member| member.oid));
+            }
             let is_enforced = existing.as_ref().is_some_and(|existing| existing.not_valid)
-                && self.are_constraints_enforced(table);
-            for scanned in [table, key.parent].into_iter().filter(|_| !is_enforced) {
-                for member in self.with_descendants(scanned)? {
-                    self.lock_out_writers(member.oid).await?;
-                }
+                && self.are_constraints_enforced(table, &scanned).await?;
+            for member in scanned.into_iter().filter(|_| !is_enforced) {
+                self.lock_out_writers(member).await?;
             }
             let mut cx = self
                 .runner
