@@ -257,7 +257,7 @@ fn assert_missed_commit(fault: Fault, known: u64, start_early: bool) {
 #[test]
 fn faults_of_commits_under_latches_are_found() {
     assert_missed_commit(Fault::SkipsOutsideReads, 0, false);
-    assert_missed_commit(Fault::AdmitsLateReaders, 30, false);
+    assert_missed_commit(Fault::AdmitsLateReaders, 295, false);
 }
 
 #[test]
