@@ -62,18 +62,21 @@ impl Membership {
     const VERSION: u8 = 1;
 
     /// Every replica whose vote counts in the old or the new configuration.
+    #[inline]
     pub fn voters(&self) -> BTreeSet<ReplicaId> {
-        self.configs.iter().flatten().copied().collect()
+        match self.configs.as_slice() {
+            [voters] => voters.clone(),
+            joint => joint.iter().flatten().copied().collect(),
+        }
     }
 
     /// Members that receive the log and have no vote.
+    #[inline]
     pub fn learners(&self) -> BTreeSet<ReplicaId> {
-        let voters = self.voters();
-        self.members
-            .keys()
-            .copied()
-            .filter(|replica| !voters.contains(replica))
-            .collect()
+        let votes =
+            |replica: &ReplicaId| self.configs.iter().any(|voters| voters.contains(replica));
+        let members = self.members.keys().copied();
+        members.filter(|replica| !votes(replica)).collect()
     }
 
     /// A member with its node and store.
