@@ -27,7 +27,8 @@ impl Txn {
         let mut reads = state
             .reads
             .entries()
-            .filter(|read| needs_validation(read, base));
+            .filter(|read| needs_validation(read, base))
+            .chain(state.locked_table_reads.entries());
         let changes_catalog = written.iter().any(|key| **key == keys::CATALOG_VERSION);
         let validates_under_latches = !changes_catalog && self.supports(Feature::LatchedCommits);
         let is_fenced = is_fenced && router.peers.is_some();

@@ -113,6 +113,40 @@ fn statements_report_their_round_trips_and_commits() {
 }
 
 #[test]
+fn the_reads_of_a_locked_table_count_for_the_kind_of_commit() {
+    let cluster = cluster_apart();
+    let mut client = cluster.client(0);
+    let begin = "BEGIN ISOLATION LEVEL READ COMMITTED; LOCK orders IN SHARE MODE; SELECT count(*) FROM orders;
+                 UPDATE products SET stock = 0 WHERE id = 1";
+    client.query_all(begin).unwrap();
+    let plan = text(
+        &mut client,
+        "EXPLAIN (ANALYZE, DIST) UPDATE users SET visits = 1 WHERE id = 1",
+    );
+    assert!(plan.contains("Commit: two-phase"), "{plan}");
+    client.query_all("COMMIT").unwrap();
+    let commits =
+        "SELECT sum(two_phase_commits) FROM pontoon_internal.round_trips WHERE query = 'COMMIT'";
+    assert_eq!(text(&mut client, commits), "1");
+}
+
+#[test]
+fn a_role_sees_only_the_round_trips_of_its_statements() {
+    let cluster = cluster_apart();
+    let mut client = cluster.client(2);
+    let statements = "CREATE ROLE clerk; GRANT SELECT ON products TO clerk; SELECT visits FROM users WHERE id = 1";
+    client.query_all(statements).unwrap();
+    client.query_all("SET SESSION AUTHORIZATION clerk").unwrap();
+    text(&mut client, "SELECT stock FROM products WHERE id = 1");
+    let seen =
+        "SELECT query FROM pontoon_internal.round_trips WHERE query ~ '^SELECT (stock|visits)'";
+    assert_eq!(
+        text(&mut client, seen),
+        "SELECT stock FROM products WHERE id = $1"
+    );
+}
+
+#[test]
 fn a_lock_that_a_two_phase_commit_releases_still_protects_its_writes() {
     let cluster = cluster_apart();
     // Only the lock on the user, whose row is never written, keeps the stock and the orders in step.

@@ -110,6 +110,10 @@ impl LockedTableReads {
         self.0.retain(|_, (after, _)| *after < savepoint.0);
     }
 
+    pub(in crate::txn) fn entries(&self) -> impl Iterator<Item = &ReadEntry> {
+        self.0.values().flat_map(|(_, reads)| reads.entries())
+    }
+
     /// Takes out all reads.
     pub(in crate::txn) fn take(&mut self) -> impl Iterator<Item = ReadEntry> {
         self.0.values_mut().flat_map(|(_, reads)| reads.take())
