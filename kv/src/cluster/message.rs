@@ -9,13 +9,18 @@ use futures::future::BoxFuture;
 use pontoon_raft::{LogPosition, Membership, NodeId, Peer, ReplicaId};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{NodeRow, NodeState, Notice, Report, View, WatchRequest, WatchResponse};
+use crate::cluster::{
+    NodeRow, NodeState, Notice, Receipt, Report, ReportChanges, View, WatchRequest, WatchResponse,
+};
 use crate::concurrency::{LockInfo, MovedLocks, Owner};
 use crate::keys::{self, Span};
 use crate::oracle::{ClockChange, ClockReport, OracleReading};
 use crate::range::{Descriptor, FrozenRange, RequestSource};
 use crate::requests::{Request, Response};
 use crate::timestamp::Timestamp;
+
+/// The maximum lag, in log entries, of a member that counts as caught up.
+const CAUGHT_UP_LAG_MAX: u64 = 1_000;
 
 /// A request to a node. Append new variants at the end: the variant index is part of the encoding.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -168,8 +173,13 @@ pub enum Call {
         /// The number of timestamps.
         count: u32,
     },
-    /// [`Self::Heartbeat`] with the [`RangeReport::cost`] of each range. Needs [`crate::Feature::RangeCosts`].
-    HeartbeatWithCosts(Report, Vec<u64>),
+    /// A heartbeat with what has changed since an earlier one. Needs [`crate::Feature::HeartbeatChanges`].
+    HeartbeatChanges {
+        /// The changes.
+        changes: ReportChanges,
+        /// Another node has forwarded it, so it is not forwarded again.
+        is_relayed: bool,
+    },
 }
 
 /// SHA-256 of the secret of a join token.
@@ -423,6 +433,10 @@ pub enum CallAnswer {
     Digest(Option<u128>),
     /// To [`Call::NowWithLease`] if the lease is granted; otherwise the answer is [`Self::Now`].
     Leased(OracleReading),
+    /// To [`Call::HeartbeatChanges`].
+    Heard(View, Receipt),
+    /// To [`Call::HeartbeatChanges`] if the coordinator lacks the earlier report.
+    UnknownBase,
 }
 
 /// The voters of a range, by the result of comparing one piece of its keys.
@@ -471,7 +485,7 @@ pub struct RangeReport {
     pub top_source: Option<RequestSource>,
     /// The leader's term.
     pub term: u64,
-    /// The cost per second of its requests, in reads by key; 0 if unknown. Only [`Call::HeartbeatWithCosts`] carries it.
+    /// The cost per second of its requests, in reads by key; 0 if unknown. Only [`Call::HeartbeatChanges`] carries it.
     #[serde(skip)]
     pub cost: u64,
 }
@@ -480,6 +494,12 @@ impl RangeReport {
     /// What placement balances: the cost per second, which is at least one read for each request.
     pub fn load(&self) -> u64 {
         self.cost.max(self.requests)
+    }
+
+    /// Whether the log of a member is near that of the leader.
+    pub(crate) fn has_caught_up(&self, replica: ReplicaId) -> bool {
+        let behind = self.lags.iter().find(|(member, _)| *member == replica);
+        behind.is_some_and(|(_, behind)| behind.is_some_and(|n| n <= CAUGHT_UP_LAG_MAX))
     }
 }
 

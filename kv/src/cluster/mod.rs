@@ -32,6 +32,7 @@
 mod coordinator_hint;
 mod message;
 mod peers;
+mod report_changes;
 mod row;
 mod rule;
 mod trouble;
@@ -46,6 +47,8 @@ pub use message::{
     RunningChange, Secret, TokenHash,
 };
 pub use peers::{PeerError, Peers, Recipient};
+pub use report_changes::{Receipt, ReportChanges};
+pub(crate) use report_changes::{SentReport, find_range};
 pub use row::{NodeRow, NodeState, NodeStatus, RangeLocation, Report, Roles, Usage, View};
 pub(crate) use row::{decode_row, encode_row};
 pub use rule::{Constraint, DEFAULT_REPLICAS, ParseConstraintError, RETENTION_MIN_MS, Rule, Rules};

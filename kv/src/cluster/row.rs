@@ -129,9 +129,9 @@ pub struct Report {
     pub row: NodeRow,
     /// Its disk usage.
     pub usage: Usage,
-    /// Its replicas: range, replica id, and whether the replica is initialized with data.
+    /// Its replicas, by range id: range, replica id, and whether the replica is initialized with data.
     pub replicas: Vec<(u64, ReplicaId, bool)>,
-    /// The ranges that the node leads.
+    /// The ranges that the node leads, by range id.
     pub leads: Vec<RangeReport>,
     /// The node is transferring its leaderships away before a shutdown, and must not be given new ones.
     pub stopping: bool,
@@ -149,12 +149,6 @@ impl Report {
         } = self;
         (row, replicas, leads, stopping)
             == (&later.row, &later.replicas, &later.leads, &later.stopping)
-    }
-
-    /// Whether the node holds a replica.
-    pub fn holds(&self, range: u64, replica: ReplicaId) -> bool {
-        let mut held = self.replicas.iter();
-        held.any(|(held_range, held, _)| (*held_range, *held) == (range, replica))
     }
 }
 

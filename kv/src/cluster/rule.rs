@@ -217,8 +217,14 @@ impl FromIterator<(u32, Rule)> for Rules {
 impl Rules {
     /// The rule that covers all of `span`.
     pub fn of(&self, span: &Span) -> Option<&Rule> {
-        let holds = |(rule_span, _): &&(Span, Rule)| rule_span.covers(span);
-        self.bounded.iter().find(holds).map(|(_, rule)| rule)
+        let (rule_span, rule) = self.bounded_from(&span.start).first()?;
+        rule_span.covers(span).then_some(rule)
+    }
+
+    /// The rules whose spans end after `key`.
+    fn bounded_from(&self, key: &Bytes) -> &[(Span, Rule)] {
+        let first = self.bounded.partition_point(|(span, _)| span.end <= *key);
+        self.bounded.get(first..).unwrap_or_default()
     }
 
     /// The replication factor of a range: that of its rule, or else the highest default among its tables.
@@ -273,18 +279,14 @@ impl Rules {
 
     /// A rule boundary strictly inside `span`, at which the range should be split.
     pub(crate) fn boundary_within(&self, span: &Span) -> Option<&Bytes> {
+        let (next, _) = self.bounded_from(&span.start).first()?;
         let inner = |key: &&Bytes| span.start < **key && **key < span.end;
-        self.bounds().find(inner)
+        [&next.start, &next.end].into_iter().find(inner)
     }
 
     /// Whether `key` is a rule boundary.
     pub(crate) fn is_boundary(&self, key: &Bytes) -> bool {
-        self.bounds().any(|bound| bound == key)
-    }
-
-    fn bounds(&self) -> impl Iterator<Item = &Bytes> {
-        self.bounded
-            .iter()
-            .flat_map(|(span, _)| [&span.start, &span.end])
+        let first = self.bounded.partition_point(|(span, _)| span.end < *key);
+        (self.bounded.get(first)).is_some_and(|(span, _)| span.start == *key || span.end == *key)
     }
 }

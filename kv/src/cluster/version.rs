@@ -47,7 +47,7 @@ impl ClusterVersion {
             Feature::PresenceLocks => Self(4),
             Feature::CombinedReads => Self(4),
             Feature::EarlyStarts => Self(4),
-            Feature::RangeCosts => Self(4),
+            Feature::HeartbeatChanges => Self(4),
             Feature::StatementTraffic => Self(4),
         }
     }
@@ -140,8 +140,8 @@ pub enum Feature {
     CombinedReads,
     /// Nodes keep spare timestamps, and a catalog change waits for their leases.
     EarlyStarts,
-    /// Heartbeats carry the cost of each range's requests.
-    RangeCosts,
+    /// Heartbeats carry only what has changed, and the cost of each range's requests.
+    HeartbeatChanges,
     /// Nodes tell each other the round trips and commits of their statements.
     StatementTraffic,
 }

@@ -12,13 +12,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use pontoon_raft::LogPosition;
+use pontoon_raft::{LogPosition, NodeId};
 
 use crate::cluster::{
-    Call, CallAnswer, Feature, PeerError, RangeLocation, Recipient, Report, View, decode_row,
-    encode_row,
+    Call, CallAnswer, Feature, PeerError, Peers, RangeLocation, Recipient, Report, ReportChanges,
+    View, decode_row, encode_row,
 };
 use crate::coordinator::Coordinator;
+use crate::coordinator::state::Leading;
 use crate::error::Error;
 use crate::keys::{self, Span, after, meta};
 use crate::range::{Descriptor, Refusal};
@@ -172,15 +173,7 @@ impl Coordinator {
                 let Some(recipient) = self.router.next_coordinator() else {
                     return false;
                 };
-                let version = self.router.view_cache.cluster_version();
-                let call = match version.supports(Feature::RangeCosts) {
-                    true => {
-                        let costs = report.leads.iter().map(|range| range.cost).collect();
-                        Call::HeartbeatWithCosts(report, costs)
-                    }
-                    false => Call::Heartbeat(report),
-                };
-                let called = peers.call(recipient.clone(), call);
+                let called = self.call_with(peers.as_ref(), &recipient, report);
                 match self.runtime.timeout(RPC_TIMEOUT, called).await {
                     Some(Ok(CallAnswer::View(view))) => {
                         self.router.coordinator_hint.found(view.coordinator);
@@ -217,24 +210,99 @@ impl Coordinator {
         }
     }
 
-    /// Records another node's heartbeat, or forwards it to the coordinator: the sender and the coordinator
-    /// may not know each other's current address.
-    pub(crate) async fn receive_or_relay(&self, report: Report) -> Result<CallAnswer, Refusal> {
-        let from = report.row.node_store.node;
-        let leader_hint = match self.receive_report(report.clone()) {
-            Err(Refusal::NotLeader(Some(leader))) if leader.node_store.node != from => leader,
-            response => return response.map(CallAnswer::View),
-        };
-        let not_leader = Err(Refusal::NotLeader(Some(leader_hint)));
-        let Some(peers) = &self.router.peers else {
-            return not_leader;
-        };
-        let recipient = Recipient::Node(leader_hint.node_store.node);
-        let called = peers.call(recipient, Call::RelayedHeartbeat(report));
-        match self.runtime.timeout(RELAY_TIMEOUT, called).await {
-            Some(Ok(view @ CallAnswer::View(_))) => Ok(view),
-            _ => not_leader,
+    /// Sends a report, or its changes if the coordinator knows an earlier one.
+    async fn call_with(
+        &self,
+        peers: &dyn Peers,
+        recipient: &Recipient,
+        report: Report,
+    ) -> Result<CallAnswer, PeerError> {
+        let version = self.router.view_cache.cluster_version();
+        if !version.supports(Feature::HeartbeatChanges) {
+            return peers.call(recipient.clone(), Call::Heartbeat(report)).await;
         }
+        // After any failure, the next heartbeat is whole.
+        let mut known = self.acknowledged_report.lock().take();
+        loop {
+            let is_whole = known.is_none();
+            let (changes, sent) = ReportChanges::since(known.take(), report.clone());
+            let call = Call::HeartbeatChanges {
+                changes,
+                is_relayed: false,
+            };
+            match peers.call(recipient.clone(), call).await? {
+                CallAnswer::Heard(view, receipt) => {
+                    *self.acknowledged_report.lock() = Some((receipt, sent));
+                    return Ok(CallAnswer::View(view));
+                }
+                CallAnswer::UnknownBase if !is_whole => {}
+                other => return Ok(other),
+            }
+        }
+    }
+
+    /// Records the heartbeat of a node before [`Feature::HeartbeatChanges`].
+    pub(crate) async fn receive_whole(
+        &self,
+        report: Report,
+        is_relayed: bool,
+    ) -> Result<CallAnswer, Refusal> {
+        let from = report.row.node_store.node;
+        match self.receive_report(report.clone()) {
+            Err(refusal) if !is_relayed => {
+                self.relay(refusal, from, Call::RelayedHeartbeat(report))
+                    .await
+            }
+            response => response.map(CallAnswer::View),
+        }
+    }
+
+    /// Records another node's heartbeat.
+    pub(crate) async fn receive_changes(
+        &self,
+        changes: ReportChanges,
+        is_relayed: bool,
+    ) -> Result<CallAnswer, Refusal> {
+        match self.lead() {
+            Ok(Leading { system, now, .. }) => {
+                Ok(match self.term_state.note_changes(changes, now) {
+                    Some(receipt) => CallAnswer::Heard(self.view_of(&system), receipt),
+                    None => CallAnswer::UnknownBase,
+                })
+            }
+            Err(refusal) if is_relayed => Err(refusal),
+            Err(refusal) => {
+                let from = changes.changed.row.node_store.node;
+                self.relay(
+                    refusal,
+                    from,
+                    Call::HeartbeatChanges {
+                        changes,
+                        is_relayed: true,
+                    },
+                )
+                .await
+            }
+        }
+    }
+
+    /// Forwards a refused heartbeat to the coordinator: the sender and the coordinator may not know each other's
+    /// current address.
+    async fn relay(
+        &self,
+        refusal: Refusal,
+        from: NodeId,
+        call: Call,
+    ) -> Result<CallAnswer, Refusal> {
+        if let (Refusal::NotLeader(Some(leader)), Some(peers)) = (&refusal, &self.router.peers)
+            && leader.node_store.node != from
+        {
+            let called = peers.call(Recipient::Node(leader.node_store.node), call);
+            if let Some(Ok(answer)) = self.runtime.timeout(RELAY_TIMEOUT, called).await {
+                return Ok(answer);
+            }
+        }
+        Err(refusal)
     }
 
     /// Installs the coordinator's view and persists it for restarts.

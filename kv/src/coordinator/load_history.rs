@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use pontoon_raft::NodeId;
 
-use crate::cluster::RangeReport;
+use crate::cluster::{RangeReport, find_range};
 use crate::range::RequestSource;
 
 /// The time that a new leader needs to measure its range's load.
@@ -35,12 +35,14 @@ struct LoadSample {
 }
 
 impl LoadHistory {
-    /// Fills in the previous load, as a lower bound, for ranges whose leader is new.
-    pub(super) fn carry_over(&mut self, ranges: &mut BTreeMap<u64, RangeReport>, now: Duration) {
-        self.0.retain(|range, _| ranges.contains_key(range));
-        for (range_id, range) in ranges {
+    /// Fills in the previous load, as a lower bound, for ranges whose leader is new. They are in the order of
+    /// their ids.
+    pub(super) fn carry_over(&mut self, ranges: &mut [RangeReport], now: Duration) {
+        self.0
+            .retain(|range, _| find_range(ranges, *range).is_some());
+        for range in ranges {
             let leader = range.leader.node_store.node;
-            let sample = self.0.entry(*range_id).or_insert(LoadSample {
+            let sample = self.0.entry(range.descriptor.range).or_insert(LoadSample {
                 leader,
                 since: now,
                 requests: 0,
@@ -113,9 +115,9 @@ pub(super) mod tests {
     fn a_new_leader_inherits_the_load_until_it_has_measured_it() {
         let mut history = LoadHistory::default();
         let mut seen = |seconds, leader, requests| {
-            let mut ranges = BTreeMap::from([(7, report(leader, requests))]);
+            let mut ranges = [report(leader, requests)];
             history.carry_over(&mut ranges, Duration::from_secs(seconds));
-            (ranges[&7].requests, ranges[&7].top_source.unwrap().node.0)
+            (ranges[0].requests, ranges[0].top_source.unwrap().node.0)
         };
         assert_eq!(seen(7, 1, 3_000), (3_000, 1));
         assert_eq!(seen(15, 1, 4_000), (4_000, 1));

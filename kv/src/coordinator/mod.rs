@@ -19,6 +19,8 @@ mod load_history;
 mod operator;
 mod reports;
 mod rounds;
+#[cfg(test)]
+mod scale_tests;
 mod state;
 mod token;
 

@@ -3,6 +3,7 @@
 //! It yields the cluster view and the input of the placement planner, tracks range changes in progress, and
 //! finds replicas that are orphaned or missing.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use parking_lot::Mutex;
 use pontoon_raft::{NodeId, Peer, ReplicaId};
 
 use crate::cluster::{
-    NodeRow, NodeState, NodeStatus, OpenReplica, RangeReport, Report, RunningChange, View,
+    NodeRow, NodeState, NodeStatus, OpenReplica, RangeReport, Receipt, Report, ReportChanges,
+    RunningChange, View, find_range,
 };
 use crate::coordinator::load_history::LoadHistory;
 use crate::coordinator::operator::OperatorRequests;
@@ -51,6 +53,8 @@ struct ReportState {
     rows: BTreeMap<NodeId, NodeRow>,
     /// Each node's last heartbeat, and when it arrived.
     reports: BTreeMap<NodeId, (Report, Duration)>,
+    /// The receipts of those reports.
+    receipts: BTreeMap<NodeId, Receipt>,
     /// Changes of a range's membership, leader or bounds in progress, with their start times.
     changing: BTreeMap<u64, (RunningChange, Duration)>,
     /// Leadership transfers, by range.
@@ -84,15 +88,31 @@ impl TermState {
         }
     }
 
-    /// Records a heartbeat.
-    pub(super) fn note(&self, report: Report, now: Duration) {
+    /// Records a whole report.
+    pub(super) fn note(&self, report: Report, now: Duration) -> Receipt {
         let mut inner = self.inner.lock();
-        inner.changes += 1;
         let node = report.row.node_store.node;
         let known = inner.reports.get(&node);
         let is_unchanged = known.is_some_and(|(known, _)| known.equals_except_usage(&report));
-        inner.report_changes += u64::from(!is_unchanged);
         inner.reports.insert(node, (report, now));
+        inner.acknowledge(node, !is_unchanged)
+    }
+
+    /// Records a heartbeat; `None` if it continues another report than the one that is known.
+    pub(super) fn note_changes(&self, changes: ReportChanges, now: Duration) -> Option<Receipt> {
+        let Some(base) = changes.base else {
+            return Some(self.note(changes.into_report(), now));
+        };
+        let mut inner = self.inner.lock();
+        let node = changes.changed.row.node_store.node;
+        inner
+            .receipts
+            .get(&node)
+            .filter(|receipt| **receipt == base)?;
+        let (report, at) = inner.reports.get_mut(&node)?;
+        *at = now;
+        let is_changed = changes.apply_to(report);
+        Some(inner.acknowledge(node, is_changed))
     }
 
     /// Whether the node rows have been loaded in this term.
@@ -164,35 +184,24 @@ impl TermState {
         }
     }
 
-    /// Builds the planner's input.
+    /// Builds the planner's input, with the ranges in the order of their ids.
     pub(super) fn planner_input(&self, now: Duration) -> placement::PlannerInput {
         let mut inner = self.inner.lock();
         inner
             .changing
             .retain(|_, (_, began)| now.saturating_sub(*began) < CHANGE_TIMEOUT);
+        let recent = inner.reports.values();
+        let recent = recent.filter(|(_, at)| now.saturating_sub(*at) <= HEARTBEAT_TIMEOUT);
+        let mut reported = Vec::from_iter(recent.flat_map(|(report, _)| &report.leads));
         // A deposed leader may still report a range; the highest term wins.
-        let mut ranges: BTreeMap<u64, RangeReport> = BTreeMap::new();
-        for (report, at) in inner.reports.values() {
-            if now.saturating_sub(*at) > HEARTBEAT_TIMEOUT {
-                continue;
-            }
-            for range in &report.leads {
-                let newer = |known: &RangeReport| known.term < range.term;
-                let entry = ranges.entry(range.descriptor.range);
-                entry
-                    .and_modify(|known| {
-                        if newer(known) {
-                            *known = range.clone();
-                        }
-                    })
-                    .or_insert_with(|| range.clone());
-            }
-        }
+        reported.sort_by_cached_key(|range| (range.descriptor.range, Reverse(range.term)));
+        reported.dedup_by_key(|range| range.descriptor.range);
+        let mut ranges = Vec::from_iter(reported.into_iter().cloned());
         inner.load.carry_over(&mut ranges, now);
         let known = &mut inner.bounds;
-        known.retain(|range, _| ranges.contains_key(range));
-        let mut ages = BTreeMap::new();
-        for report in ranges.values() {
+        known.retain(|range, _| find_range(&ranges, *range).is_some());
+        let mut ages = Vec::with_capacity(ranges.len());
+        for report in &ranges {
             let generation = report.descriptor.generation;
             let since = known
                 .entry(report.descriptor.range)
@@ -200,13 +209,13 @@ impl TermState {
             if since.0 != generation {
                 *since = (generation, now);
             }
-            ages.insert(report.descriptor.range, now.saturating_sub(since.1));
+            ages.push((report.descriptor.range, now.saturating_sub(since.1)));
         }
         placement::PlannerInput {
             next_leaders: inner.next_leaders(&ranges, now),
-            bounds_age: ages,
+            bounds_age: ages.into_iter().collect(),
             nodes: inner.statuses(now),
-            ranges: ranges.into_values().collect(),
+            ranges,
             changing: inner.changing.keys().copied().collect(),
             lost: inner.lost.clone(),
             ..placement::PlannerInput::default()
@@ -283,15 +292,11 @@ impl TermState {
         planner_input: &placement::PlannerInput,
         now: Duration,
     ) -> Vec<ReplicaLocation> {
-        let members: BTreeMap<u64, BTreeSet<ReplicaId>> = planner_input
-            .ranges
-            .iter()
-            .filter(|range| range.is_membership_stable)
-            .map(|range| {
-                let members = range.membership.members.keys().copied().collect();
-                (range.descriptor.range, members)
-            })
-            .collect();
+        // Almost every replica is a member, and this list is much faster to search than the ranges.
+        let members = Vec::from_iter(planner_input.ranges.iter().flat_map(|range| {
+            let members = range.membership.members.keys();
+            members.map(|replica| (range.descriptor.range, *replica))
+        }));
         let mut inner = self.inner.lock();
         // An unresponsive node is not asked to close anything; it reports its replicas when it returns.
         let reports = inner.reports.iter();
@@ -304,9 +309,9 @@ impl TermState {
         });
         let is_orphan = |(orphan, _): &(ReplicaLocation, bool)| {
             let (_, range, replica) = orphan;
-            let known = members.get(range);
-            // A change in progress may be about to make it a member.
-            known.is_some_and(|known| !known.contains(replica))
+            members.binary_search(&(*range, *replica)).is_err()
+                && find_range(&planner_input.ranges, *range).is_some_and(|known| known.is_membership_stable)
+                // A change in progress may be about to make it a member.
                 && !planner_input.changing.contains(range)
         };
         let current_orphans: BTreeMap<ReplicaLocation, bool> = held.filter(is_orphan).collect();
@@ -393,16 +398,20 @@ const EMPTY_ORPHAN_GRACE: Duration = Duration::from_secs(70);
 const MISSING_GRACE: Duration = Duration::from_secs(3);
 
 impl ReportState {
+    /// Counts a heartbeat, and names the node's report after it.
+    fn acknowledge(&mut self, node: NodeId, is_changed: bool) -> Receipt {
+        self.changes += 1;
+        self.report_changes += u64::from(is_changed);
+        let receipt = (self.term, self.changes);
+        self.receipts.insert(node, receipt);
+        receipt
+    }
+
     /// Drops the leadership transfers that are confirmed or timed out, and returns the targets of the others.
-    fn next_leaders(
-        &mut self,
-        ranges: &BTreeMap<u64, RangeReport>,
-        now: Duration,
-    ) -> BTreeMap<u64, NodeId> {
+    fn next_leaders(&mut self, ranges: &[RangeReport], now: Duration) -> BTreeMap<u64, NodeId> {
         self.transfers.retain(|range, transfer| {
-            let is_reported = ranges
-                .get(range)
-                .is_some_and(|entry| entry.term > transfer.term);
+            let is_reported =
+                find_range(ranges, *range).is_some_and(|entry| entry.term > transfer.term);
             !is_reported && now < transfer.began + TRANSFER_TIMEOUT
         });
         let transfers = self.transfers.iter();

@@ -2,21 +2,21 @@
 //! periodic rounds plans replica placement and starts range changes. It also serves the cluster overview and
 //! sets the lifecycle state of nodes.
 
-use std::sync::Weak;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use pontoon_raft::NodeId;
 
 use crate::cluster::{
     Call, CallAnswer, ChangeKind, NodeState, OpenReplica, Overview, RangeReport, Report,
-    RunningChange, View,
+    RunningChange, View, find_range,
 };
 use crate::coordinator::Coordinator;
 use crate::coordinator::state::Leading;
 use crate::error::Error;
 use crate::placement::PlannerInput;
-use crate::placement::{self, Step};
+use crate::placement::{self, PlacementConfig, Step};
 use crate::range::{Refusal, into_error};
 use crate::routing::unexpected_response;
 
@@ -56,23 +56,45 @@ pub(crate) async fn coordinate(coordinator: Weak<Coordinator>) {
     }
 }
 
-/// The input versions and the time of the last plan.
+/// The versions of the planner's inputs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct PlanVersion {
-    term: u64,
+pub(super) struct PlanVersion {
+    pub(super) term: u64,
     /// The count of writes to the cluster metadata in the system range.
-    metadata_writes: u64,
+    pub(super) metadata_writes: u64,
     /// The count of changes to node reports and to the range changes in progress.
-    report_changes: u64,
-    at: Duration,
+    pub(super) report_changes: u64,
 }
 
-impl PlanVersion {
-    /// Whether the plan is younger than [`REPLAN_INTERVAL`] and its input versions equal those of `now`.
-    fn holds(&self, now: &Self) -> bool {
-        let at = self.at;
-        now.at.saturating_sub(at) < REPLAN_INTERVAL && *self == Self { at, ..*now }
+/// The inputs and the time of the last plan.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LastPlan {
+    pub(super) version: PlanVersion,
+    pub(super) at: Duration,
+    /// The number of rounds that it stands for.
+    pub(super) rounds: u32,
+}
+
+impl LastPlan {
+    /// Whether no new plan is due.
+    pub(super) fn holds(&self, version: PlanVersion, now: Duration) -> bool {
+        let valid_for = match self.version == version {
+            true => REPLAN_INTERVAL * self.rounds,
+            // It ends between two rounds, whose pauses may be measured a little short.
+            false => INTERVAL * self.rounds - INTERVAL / 2,
+        };
+        self.version.term == version.term && now.saturating_sub(self.at) < valid_for
     }
+}
+
+/// Plans, and returns the steps to start.
+pub(super) fn first_steps(
+    planner_input: &PlannerInput,
+    placement_config: &PlacementConfig,
+) -> Vec<Step> {
+    let mut steps = placement::plan(planner_input, placement_config);
+    steps.truncate(STARTED_CHANGES_MAX * planner_input.rounds() as usize);
+    steps
 }
 
 impl Coordinator {
@@ -84,7 +106,7 @@ impl Coordinator {
     }
 
     /// One round of the coordinator.
-    async fn run_round(&self, last_plan: &mut Option<PlanVersion>) -> Result<(), Error> {
+    async fn run_round(self: &Arc<Self>, last_plan: &mut Option<LastPlan>) -> Result<(), Error> {
         let Ok(Leading { system, term, now }) = self.lead() else {
             return Ok(());
         };
@@ -119,20 +141,25 @@ impl Coordinator {
             term,
             metadata_writes,
             report_changes: self.term_state.report_changes(),
-            at: now,
         };
-        if last_plan
-            .as_ref()
-            .is_some_and(|before| before.holds(&version))
-        {
+        if last_plan.is_some_and(|last| last.holds(version, now)) {
             return Ok(());
         }
-        *last_plan = Some(version);
-        let mut planner_input = self.planner_input(now);
-        (planner_input.manual_splits, planner_input.rules) = (splits, rules);
-        self.apply_operator_requests(&mut planner_input, now);
-        self.reconcile_replicas(&planner_input, now);
-        self.start_changes(&planner_input, now);
+        // A plan for a large cluster would hold up the timestamps and heartbeats that share its thread.
+        let this = Arc::clone(self);
+        let planned = self.runtime.blocking(move || {
+            let mut planner_input = this.planner_input(now);
+            (planner_input.manual_splits, planner_input.rules) = (splits, rules);
+            this.apply_operator_requests(&mut planner_input, now);
+            this.reconcile_replicas(&planner_input, now);
+            this.start_changes(&planner_input, now);
+            planner_input.rounds()
+        });
+        *last_plan = planned.await.map(|rounds| LastPlan {
+            version,
+            at: now,
+            rounds,
+        });
         Ok(())
     }
 
@@ -140,10 +167,7 @@ impl Coordinator {
     fn reconcile_replicas(&self, planner_input: &PlannerInput, now: Duration) {
         for (node, range, replica) in self.term_state.orphans(planner_input, now) {
             tracing::debug!(%node, range, %replica, "closing a replica that has left its range");
-            let known = planner_input
-                .ranges
-                .iter()
-                .find(|candidate| candidate.descriptor.range == range);
+            let known = find_range(&planner_input.ranges, range);
             let call = Call::Close {
                 range,
                 replica,
@@ -160,8 +184,7 @@ impl Coordinator {
 
     /// Plans, and starts the first steps.
     fn start_changes(&self, planner_input: &PlannerInput, now: Duration) {
-        let steps = placement::plan(planner_input, &self.router.config.placement);
-        for step in steps.into_iter().take(STARTED_CHANGES_MAX) {
+        for step in first_steps(planner_input, &self.router.config.placement) {
             // The message omits the range so that the log rate-limits it to once a minute.
             if let Some(target) = step.repairs_on() {
                 tracing::info!(
@@ -170,8 +193,7 @@ impl Coordinator {
             }
             let Step { node, change, why } = step;
             let range = change.range;
-            let mut reports = planner_input.ranges.iter();
-            if let Some(report) = reports.find(|candidate| candidate.descriptor.range == range) {
+            if let Some(report) = find_range(&planner_input.ranges, range) {
                 let what = change.what.describe(&report.membership);
                 tracing::debug!("range {range} {what}: {why}");
                 if let ChangeKind::Lead(to) = change.what {
@@ -226,13 +248,9 @@ impl Coordinator {
         let start = |range: &RangeReport| range.descriptor.span.start.clone();
         planner_input.ranges.sort_by_key(start);
         let placement_config = &self.router.config.placement;
-        let stuck = |range: &RangeReport| {
-            let why = placement::stuck(&planner_input, placement_config, range)?;
-            Some((range.descriptor.range, why))
-        };
         Ok(Overview {
             view: self.view_of(&system),
-            stuck: planner_input.ranges.iter().filter_map(stuck).collect(),
+            stuck: placement::stuck(&planner_input, placement_config),
             ranges: planner_input.ranges,
             moves: self.term_state.changes_and_requested_moves(),
         })

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use crate::cluster::{Receipt, SentReport};
 use crate::coordinator::TermState;
 use crate::metadata::MetadataService;
 use crate::range::{Refusal, Replica};
@@ -30,6 +31,8 @@ pub struct Coordinator {
     pub(crate) term_state: TermState,
     /// When a heartbeat of this node was last answered, or else when the node started; on the monotonic clock.
     pub(super) heartbeat_answered_at: Mutex<Duration>,
+    /// This node's report as the coordinator has acknowledged it.
+    pub(super) acknowledged_report: Mutex<Option<(Receipt, SentReport)>>,
     /// Serializes the changes of cluster time.
     pub(super) clock_turn: tokio::sync::Mutex<()>,
 }
@@ -55,6 +58,7 @@ impl Coordinator {
             cluster: AtomicU64::new(cluster),
             term_state: TermState::default(),
             heartbeat_answered_at: Mutex::new(store.runtime.monotonic()),
+            acknowledged_report: Mutex::default(),
             clock_turn: tokio::sync::Mutex::default(),
         })
     }

@@ -79,17 +79,12 @@ impl Node {
                 self.coordinator.store_token(&hash, ttl_ms).await?;
                 Ok(CallAnswer::Done)
             }
-            Call::Heartbeat(report) => self.coordinator.receive_or_relay(report).await,
-            Call::HeartbeatWithCosts(mut report, costs) => {
-                for (range, cost) in report.leads.iter_mut().zip(costs) {
-                    range.cost = cost;
-                }
-                self.coordinator.receive_or_relay(report).await
-            }
-            Call::RelayedHeartbeat(report) => self
-                .coordinator
-                .receive_report(report)
-                .map(CallAnswer::View),
+            Call::Heartbeat(report) => self.coordinator.receive_whole(report, false).await,
+            Call::RelayedHeartbeat(report) => self.coordinator.receive_whole(report, true).await,
+            Call::HeartbeatChanges {
+                changes,
+                is_relayed,
+            } => self.coordinator.receive_changes(changes, is_relayed).await,
             Call::Open(request) => self.open_replica(request).await,
             Call::Close {
                 range,

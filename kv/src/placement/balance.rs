@@ -4,6 +4,7 @@
 //! rebalancing do not undo each other.
 
 use crate::cluster::{ChangeKind, NodeStatus, RangeReport};
+use crate::placement::movable::Movable;
 use crate::placement::plan::{Planned, PlanningState, common_tiers};
 use crate::range::SYSTEM_RANGE;
 
@@ -17,42 +18,46 @@ impl PlanningState<'_> {
     /// Each step updates the counts that the next one sees.
     pub(super) fn plan_steps<'r>(
         &mut self,
-        stable: &[&'r RangeReport],
+        stable: &Movable<'r>,
         next: impl Fn(&Self, &RangeReport) -> Option<(ChangeKind, &'static str)>,
     ) -> Vec<Planned<'r>> {
         let mut planned = Vec::new();
-        for range in stable {
-            if planned.len() >= BALANCING_MAX {
+        for range in stable.iter() {
+            if planned.len() >= self.balancing_max {
                 break;
             }
             if let Some((what, why)) = next(self, range) {
                 self.count_step(&what, range);
-                planned.push((*range, what, why));
+                planned.push((range, what, why));
             }
         }
         planned
     }
 
     /// A step that evens out the replica or leader counts, and its reason. A replica move only adds the new
-    /// replica here; the planner removes the surplus voter in a later round.
+    /// replica here; the planner removes the surplus voter in a later round. No node that accepts replicas has
+    /// less than `fewest`.
     pub(super) fn even_out_counts(
         &self,
         range: &RangeReport,
+        fewest: Option<usize>,
     ) -> Option<(ChangeKind, &'static str)> {
         let system = range.descriptor.range == SYSTEM_RANGE;
         if system || !range.membership.learners().is_empty() {
             return None;
         }
         let voters = range.membership.voters();
-        let candidates = self.candidates(range);
-        let least = candidates.min_by_key(|(node, node_state)| (node_state.replicas, **node));
         let movable = voters
             .iter()
             .filter(|replica| !self.is_only_preferred_voter(range, &voters, **replica))
             .filter_map(|replica| self.node_state(range, *replica))
             .filter(|node_state| !node_state.is_top_requester(range));
         let most = movable.max_by_key(|node_state| node_state.replicas);
-        if let (Some((node, least)), Some(most)) = (least, most)
+        if let Some(most) = most
+            && fewest.is_some_and(|fewest| fewest + 2 <= most.replicas)
+            && let Some((node, least)) = self
+                .candidates(range)
+                .min_by_key(|(node, node_state)| (node_state.replicas, **node))
             && least.replicas + 2 <= most.replicas
             && self.keeps_diversity(range, least.status, most.status)
         {

@@ -76,11 +76,10 @@ impl PlanningState<'_> {
         let Some((_, target)) = self.candidates(range).find(|(id, _)| **id == node) else {
             return false;
         };
-        let holders = (self.node_states.values()).filter(|node_state| node_state.accepts_replicas);
         can_move_replicas(range)
             && target.may_lead
             && target.is_responsive
-            && target.requested_replicas * holders.count() < self.voter_count
+            && target.requested_replicas * self.receivers().count() < self.voter_count
             && (self.rule(range)).is_none_or(|rule| rule.prefers(&target.status.row))
             && self.displaced_node(range, node).is_some()
     }

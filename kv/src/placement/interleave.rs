@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use pontoon_raft::{NodeId, ReplicaId};
 
 use crate::cluster::{ChangeKind, RangeReport};
+use crate::placement::movable::Movable;
 use crate::placement::plan::{Planned, PlannerInput, PlanningState};
 use crate::range::SYSTEM_RANGE;
 
@@ -87,7 +88,7 @@ impl PlanningState<'_> {
     pub(super) fn interleave_leaders<'r>(
         &self,
         planner_input: &PlannerInput,
-        stable: &[&'r RangeReport],
+        stable: &Movable<'r>,
     ) -> Vec<Planned<'r>> {
         // The reports do not show the last step yet.
         if !planner_input.next_leaders.is_empty() || !planner_input.changing.is_empty() {
@@ -95,8 +96,7 @@ impl PlanningState<'_> {
         }
         let mut neighbours = Neighbours::of(&planner_input.ranges);
         let large = stable.iter().filter(|range| range.bytes >= LARGE_BYTES);
-        let mut moves =
-            large.flat_map(|range| self.next_leaders(range).map(move |to| (*range, to)));
+        let mut moves = large.flat_map(|range| self.next_leaders(range).map(move |to| (range, to)));
         moves
             .find_map(|(range, to)| self.transfers(range, to, stable, &mut neighbours))
             .unwrap_or_default()
@@ -117,7 +117,7 @@ impl PlanningState<'_> {
         &self,
         range: &'r RangeReport,
         (replica, to): (ReplicaId, NodeId),
-        stable: &[&'r RangeReport],
+        stable: &Movable<'r>,
         neighbours: &mut Neighbours,
     ) -> Option<Vec<Planned<'r>>> {
         let from = range.leader.node_store.node;
@@ -133,14 +133,14 @@ impl PlanningState<'_> {
             return Some(vec![transfer]);
         }
         // A size of 0 is not known yet.
-        let partners = stable.iter().filter(|other| {
-            other.leader.node_store.node == to && other.bytes > 0 && keeps_load(other.load())
-        });
+        let partners = stable
+            .led_by(to)
+            .filter(|other| other.bytes > 0 && keeps_load(other.load()));
         let back = partners.take(PARTNERS_MAX).find_map(|other| {
             let (replica, _) = self.next_leaders(other).find(|(_, node)| *node == from)?;
             neighbours
                 .is_improved_by(&[(range, to), (other, from)])
-                .then_some((*other, ChangeKind::Lead(replica), REASON))
+                .then_some((other, ChangeKind::Lead(replica), REASON))
         })?;
         Some(vec![transfer, back])
     }

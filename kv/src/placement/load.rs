@@ -10,9 +10,6 @@
 //! only lowers a node's replica count, changes no load; it starts only when nothing else is moving, so the
 //! room that it makes goes to a move that does.
 //!
-//! The parameter `stable` lists the ranges that may be moved: they need no repair, have no change in progress,
-//! and were not placed by a recent manual request.
-//!
 //! Measurements are noisy, so only large differences count, and copying a replica has a higher
 //! threshold than transferring leadership.
 
@@ -22,9 +19,10 @@ use std::collections::BTreeSet;
 use pontoon_raft::{NodeId, ReplicaId};
 
 use crate::cluster::{ChangeKind, RangeReport};
-use crate::placement::balance::{BALANCING_MAX, LEADER_IMBALANCE_MAX};
+use crate::placement::balance::LEADER_IMBALANCE_MAX;
 use crate::placement::follow_workload::is_led_by_top_requester;
-use crate::placement::hypothetical::{moved, needs_no_member_repair, voter, with_voter};
+use crate::placement::hypothetical::{member, moved, needs_no_member_repair, voter, with_voter};
+use crate::placement::movable::Movable;
 use crate::placement::plan::{Planned, PlannedNode, PlannerInput, PlanningState};
 use crate::range::SYSTEM_RANGE;
 
@@ -90,13 +88,13 @@ impl NodeLoad {
 type LoadMove<'r> = (ReplicaId, Option<(&'r RangeReport, ReplicaId)>);
 
 impl<'a> PlanningState<'a> {
-    /// Plans leadership transfers to much less loaded nodes. `stable` is sorted by ascending load.
-    pub(super) fn spread_leaders<'r>(&mut self, stable: &[&'r RangeReport]) -> Vec<Planned<'r>> {
-        let mut remaining = stable.to_vec();
+    /// Plans leadership transfers to much less loaded nodes.
+    pub(super) fn spread_leaders<'r>(&mut self, stable: &Movable<'r>) -> Vec<Planned<'r>> {
+        let mut remaining = stable.clone();
         let mut planned: Vec<Planned<'r>> = Vec::new();
         let mut moves = 0;
-        for range in stable {
-            if moves >= BALANCING_MAX {
+        for range in stable.iter() {
+            if moves >= self.balancing_max {
                 break;
             }
             let range_id = range.descriptor.range;
@@ -109,9 +107,9 @@ impl<'a> PlanningState<'a> {
             let Some((to, back)) = self.transfer_target(range, &remaining) else {
                 continue;
             };
-            let both = [Some((*range, to)), back];
+            let both = [Some((range, to)), back];
             for (range, to) in both.into_iter().flatten() {
-                remaining.retain(|candidate| candidate.descriptor.range != range.descriptor.range);
+                remaining.remove(range);
                 let what = ChangeKind::Lead(to);
                 self.count_step(&what, range);
                 planned.push((range, what, REASON_LEAD));
@@ -125,7 +123,7 @@ impl<'a> PlanningState<'a> {
     fn transfer_target<'r>(
         &self,
         range: &RangeReport,
-        stable: &[&'r RangeReport],
+        stable: &Movable<'r>,
     ) -> Option<LoadMove<'r>> {
         if range.descriptor.range == SYSTEM_RANGE || !range.membership.learners().is_empty() {
             return None;
@@ -151,8 +149,10 @@ impl<'a> PlanningState<'a> {
         range: &RangeReport,
         leader: &PlannedNode<'_>,
         other: &PlannedNode<'_>,
-        stable: &[&'r RangeReport],
+        stable: &Movable<'r>,
     ) -> Option<Option<(&'r RangeReport, ReplicaId)>> {
+        // Most nodes have similar loads, and need no search for a range that moves back.
+        NodeLoad::of(leader).significant_excess(other.load)?;
         let improves = |moved_load| NodeLoad::of(leader).reduces_imbalance(other.load, moved_load);
         if other.leaders < leader.leaders {
             return improves(range.load()).then_some(None);
@@ -171,20 +171,22 @@ impl<'a> PlanningState<'a> {
         range: &RangeReport,
         leader: &PlannedNode<'_>,
         other: &PlannedNode<'_>,
-        stable: &[&'r RangeReport],
+        stable: &Movable<'r>,
     ) -> Option<(&'r RangeReport, ReplicaId)> {
         let node = leader.status.row.node_store.node;
-        let mut led = stable.iter().filter(|candidate| {
-            candidate.leader.node_store.node == other.status.row.node_store.node
-                && candidate.descriptor.range != SYSTEM_RANGE
-                && candidate.membership.learners().is_empty()
-        });
+        let mut led = stable
+            .led_by(other.status.row.node_store.node)
+            .filter(|candidate| {
+                candidate.descriptor.range != SYSTEM_RANGE
+                    && member(candidate, node).is_some()
+                    && candidate.membership.learners().is_empty()
+            });
         let (back, transfer_target) = led.find_map(|candidate| {
             let transfer_target = voter(candidate, node)?;
             let successors = self.successors(candidate, &self.leader_candidates(candidate));
             successors
                 .contains(&transfer_target)
-                .then_some((*candidate, transfer_target))
+                .then_some((candidate, transfer_target))
         })?;
         // Ranges with similar load would otherwise swap on measurement noise.
         let moved_load = range.load().saturating_sub(back.load());
@@ -215,9 +217,10 @@ impl<'a> PlanningState<'a> {
     pub(super) fn spread_replicas<'r>(
         &mut self,
         planner_input: &PlannerInput,
-        stable: &[&'r RangeReport],
+        stable: &Movable<'r>,
     ) -> Vec<Planned<'r>> {
         let in_progress = nodes_in_change(planner_input);
+        let least_load = self.receivers().map(|node_state| node_state.load).min();
         let mut best = Vec::new();
         for range in stable
             .iter()
@@ -227,7 +230,9 @@ impl<'a> PlanningState<'a> {
             let Some(leader) = self.node_states.get(&from) else {
                 continue;
             };
-            if in_progress.contains(&from) {
+            let excess =
+                least_load.and_then(|least| NodeLoad::of(leader).significant_excess(least));
+            if excess.is_none() || in_progress.contains(&from) {
                 continue;
             }
             for (node, node_state) in self.candidates(range) {
@@ -237,7 +242,7 @@ impl<'a> PlanningState<'a> {
                     let excess = most.saturating_sub(least);
                     // Proportional to the decrease in the sum of squared loads.
                     let gain = range.load() * (excess - range.load());
-                    best.push((Reverse(gain), range.descriptor.range, *node, *range));
+                    best.push((Reverse(gain), range.descriptor.range, *node, range));
                 }
             }
         }
@@ -266,7 +271,7 @@ impl<'a> PlanningState<'a> {
         &mut self,
         range: &'r RangeReport,
         node: NodeId,
-        stable: &[&'r RangeReport],
+        stable: &Movable<'r>,
     ) -> Vec<Planned<'r>> {
         let Some(displaced) = self.displaced_by_leader(range, node, stable) else {
             return Vec::new();
@@ -279,11 +284,7 @@ impl<'a> PlanningState<'a> {
         }
         // The target has at least as many replicas as the source. Move another replica the opposite
         // way, unless counts would be too uneven while both moves run.
-        let receivers = self
-            .node_states
-            .values()
-            .filter(|node_state| node_state.accepts_replicas);
-        let fewest = receivers.map(|node_state| node_state.replicas).min();
+        let fewest = self.receivers().map(|node_state| node_state.replicas).min();
         if fewest.is_none_or(|fewest| target_replicas > fewest) {
             return Vec::new();
         }
@@ -292,7 +293,7 @@ impl<'a> PlanningState<'a> {
         if let Some(other) = others.find(|other| self.can_move(other, node, displaced)) {
             return vec![
                 add_step,
-                (*other, ChangeKind::Add(displaced), REASON_FREE_SLOT),
+                (other, ChangeKind::Add(displaced), REASON_FREE_SLOT),
             ];
         }
         if let Some(node_state) = self.node_states.get_mut(&node) {
@@ -307,11 +308,13 @@ impl<'a> PlanningState<'a> {
         &mut self,
         range: &RangeReport,
         node: NodeId,
-        stable: &[&'r RangeReport],
+        stable: &Movable<'r>,
     ) -> Option<Planned<'r>> {
         self.displaced_by_leader(range, node, stable)?;
         let node_replicas = self.replica_count(node);
-        for other in stable.iter().filter(|other| !is_same(other, range)) {
+        let is_on_node =
+            |other: &&RangeReport| !is_same(other, range) && member(other, node).is_some();
+        for other in stable.iter().filter(is_on_node) {
             let candidates = self.candidates(other);
             let fewer = candidates.filter(|(_, node_state)| node_state.replicas < node_replicas);
             let fewest = fewer.min_by_key(|(to, node_state)| (node_state.replicas, **to));
@@ -327,7 +330,7 @@ impl<'a> PlanningState<'a> {
                 .is_some_and(|displaced| self.replica_count(node) < self.replica_count(displaced));
             self.count_move(to, node);
             if has_slot {
-                return Some((*other, ChangeKind::Add(to), REASON_FREE_SLOT));
+                return Some((other, ChangeKind::Add(to), REASON_FREE_SLOT));
             }
         }
         None
@@ -354,7 +357,7 @@ impl<'a> PlanningState<'a> {
         &self,
         range: &RangeReport,
         node: NodeId,
-        stable: &[&RangeReport],
+        stable: &Movable<'_>,
     ) -> Option<NodeId> {
         let displaced = self.displaced_node(range, node)?;
         self.would_lead(range, node, displaced, stable)
@@ -380,7 +383,7 @@ impl<'a> PlanningState<'a> {
         range: &RangeReport,
         node: NodeId,
         displaced: NodeId,
-        stable: &[&RangeReport],
+        stable: &Movable<'_>,
     ) -> bool {
         let node_states = |node: NodeId| self.node_states.get(&node);
         let (Some(leader), Some(incoming)) =
@@ -416,7 +419,7 @@ impl<'a> PlanningState<'a> {
     /// Whether a follower replica can move from one node to another.
     fn can_move(&self, range: &RangeReport, from: NodeId, to: NodeId) -> bool {
         let mut free = self.candidates(range);
-        can_move_replicas(range)
+        member(range, from).is_some() && can_move_replicas(range)
             // A leader would have to transfer leadership first.
             && range.leader.node_store.node != from
             && voter(range, from).is_some()

@@ -45,6 +45,7 @@ mod load;
 #[cfg(test)]
 mod load_tests;
 mod merge;
+mod movable;
 mod operator;
 #[cfg(test)]
 mod operator_tests;
@@ -60,6 +61,5 @@ mod voters;
 pub use full::FullNotice;
 pub(crate) use full::{AVOIDED_FOR, FullDisks};
 pub use operator::{is_fulfilled, objection};
-pub(crate) use plan::has_caught_up;
 pub use plan::{PlacementConfig, PlannerInput, Step, plan, stuck};
 pub use unmet::{unmet, unsatisfiable_reason};

@@ -11,7 +11,7 @@ use pontoon_raft::NodeId;
 use crate::cluster::{ChangeKind, NodeState, OperatorAction, RangeReport};
 use crate::placement::hypothetical::{member, moved, node_store, peer, voter, without};
 use crate::placement::merge;
-use crate::placement::plan::{PlacementConfig, PlannerInput, PlanningState, has_caught_up};
+use crate::placement::plan::{PlacementConfig, PlannerInput, PlanningState};
 use crate::range::SYSTEM_RANGE;
 
 const REASON: &str = "an operator requested it";
@@ -57,7 +57,7 @@ pub(super) fn next_step(
         return Some(ChangeKind::Add(to));
     };
     let mut voters = range.membership.voters();
-    if voters.contains(&new) || !has_caught_up(range, new) {
+    if voters.contains(&new) || !range.has_caught_up(new) {
         return None;
     }
     voters.remove(&old);
@@ -111,7 +111,7 @@ fn lead_objection(plan: &PlanningState<'_>, range: &RangeReport, node: NodeId) -
         let why = ineligibility(plan, node).unwrap_or_default();
         return Some(format!("{node} cannot lead: {why}"));
     }
-    if !has_caught_up(range, replica) {
+    if !range.has_caught_up(replica) {
         return Some(format!(
             "the replica of range {number} on {node} is behind; try again in a moment"
         ));

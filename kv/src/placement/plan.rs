@@ -10,15 +10,17 @@ use pontoon_raft::{NodeId, ReplicaId};
 use crate::cluster::{
     ChangeKind, DEFAULT_REPLICAS, NodeState, NodeStatus, RangeChange, RangeReport, Rules,
 };
+use crate::placement::balance::BALANCING_MAX;
 use crate::placement::colocate::{self, Colocation};
 use crate::placement::follow_workload::top_requester;
 use crate::placement::full::{AVOIDED_FOR, FULL_FOR};
 use crate::placement::merge::{self, Pair};
+use crate::placement::movable::Movable;
 use crate::placement::operator;
 use crate::range::SYSTEM_RANGE;
 
-/// The maximum lag, in log entries, of a member that counts as caught up.
-const CAUGHT_UP_LAG_MAX: u64 = 1_000;
+/// One plan stands for a round of the coordinator for each so many ranges.
+const RANGES_PER_ROUND: usize = 10_000;
 /// A node receives no replicas when less than `1 / FREE_SPACE_DIVISOR` of its file system is free.
 const FREE_SPACE_DIVISOR: u64 = 20;
 /// A node without a heartbeat for this long is not made a leader: it may be down, though it has not
@@ -85,6 +87,14 @@ pub struct PlannerInput {
     pub pinned_ranges: BTreeSet<u64>,
     /// The per-table placement rules.
     pub rules: Rules,
+}
+
+impl PlannerInput {
+    /// The rounds of the coordinator that one plan stands for. A plan reads all ranges, so a large cluster is
+    /// planned less often, with more steps each time.
+    pub(crate) fn rounds(&self) -> u32 {
+        u32::try_from(self.ranges.len().div_ceil(RANGES_PER_ROUND).max(1)).unwrap_or(u32::MAX)
+    }
 }
 
 /// A planned range change.
@@ -160,6 +170,8 @@ pub(super) struct PlanningState<'a> {
     pub(super) node_states: BTreeMap<NodeId, PlannedNode<'a>>,
     /// The voters of all ranges but range 1.
     pub(super) voter_count: usize,
+    /// The maximum number of rebalancing moves.
+    pub(super) balancing_max: usize,
 }
 
 /// The next steps: repairs and requested moves in the order of the input, then merges and rebalancing.
@@ -204,19 +216,21 @@ fn unfinished_change(range: &RangeReport) -> Option<Step> {
     Some(step(range, what, "a membership change is incomplete"))
 }
 
-/// A message if a range lacks replicas and no node can take one; `None` otherwise.
+/// The ranges that lack replicas while no node can take one, each with a message.
 pub fn stuck(
     planner_input: &PlannerInput,
     placement_config: &PlacementConfig,
-    range: &RangeReport,
-) -> Option<String> {
+) -> Vec<(u64, String)> {
     let plan = PlanningState::new(planner_input, placement_config);
-    let members = Members::of(&plan, range);
+    let explained = |range: &RangeReport| Some((range.descriptor.range, why_stuck(&plan, range)?));
+    planner_input.ranges.iter().filter_map(explained).collect()
+}
+
+fn why_stuck(plan: &PlanningState<'_>, range: &RangeReport) -> Option<String> {
+    let members = Members::of(plan, range);
     let learners = members.learners.iter();
     let incoming = learners.filter(|learner| !plan.needs_replacement(range, **learner));
-    let needed = members
-        .needed(&plan, range)
-        .saturating_sub(incoming.count());
+    let needed = members.needed(plan, range).saturating_sub(incoming.count());
     if needed == 0 || !range.is_membership_stable {
         return None;
     }
@@ -274,8 +288,8 @@ impl Members {
         let accepts_replicas = |node_state: &&PlannedNode<'_>| {
             node_state.accepts_replicas && plan.admits(range, node_state.status)
         };
-        let eligible = plan.node_states.values().filter(accepts_replicas).count();
-        let possible = round_down_to_odd(factor.min(eligible));
+        let eligible = plan.node_states.values().filter(accepts_replicas);
+        let possible = round_down_to_odd(eligible.take(factor).count());
         // Losing nodes does not lower the target, except for the extra voters of range 1, which
         // follow the cluster size.
         let mut kept = self.to_keep.len() + self.to_replace.len();
@@ -337,6 +351,7 @@ impl<'a> PlanningState<'a> {
             lost: &planner_input.lost,
             node_states: planner_input.nodes.iter().map(node_state).collect(),
             voter_count: 0,
+            balancing_max: BALANCING_MAX * planner_input.rounds() as usize,
         };
         // Range 1 is not counted: it is small, and counting it would push other leaders off its leader's
         // node, where they get timestamps from the oracle without a round trip.
@@ -362,6 +377,12 @@ impl<'a> PlanningState<'a> {
             }
         }
         plan
+    }
+
+    /// The nodes that may be given replicas.
+    pub(super) fn receivers(&self) -> impl Iterator<Item = &PlannedNode<'a>> {
+        let node_states = self.node_states.values();
+        node_states.filter(|node_state| node_state.accepts_replicas)
     }
 
     pub(super) fn node_state(
@@ -457,13 +478,11 @@ impl<'a> PlanningState<'a> {
                 || is_colocating
                 || is_in_transfer
         };
-        let stable = healthy.iter().filter(|range| !is_exempt(range)).copied();
-        let mut stable: Vec<&RangeReport> = stable.collect();
-        // Least loaded first, because requests stall during a leadership transfer.
-        stable.sort_by_key(|range| range.load());
+        let stable = Movable::of(healthy.iter().filter(|range| !is_exempt(range)).copied());
         let mut planned = self.plan_steps(&stable, Self::follow_workload);
         if planned.is_empty() {
-            planned = self.plan_steps(&stable, Self::even_out_counts);
+            let fewest = self.receivers().map(|node_state| node_state.replicas).min();
+            planned = self.plan_steps(&stable, |plan, range| plan.even_out_counts(range, fewest));
         }
         if planned.is_empty() {
             planned = self.spread_leaders(&stable);
@@ -564,7 +583,7 @@ impl<'a> PlanningState<'a> {
                 let node_state = self.node_state(range, **replica);
                 node_state.is_some_and(|node_state| node_state.may_lead && node_state.is_responsive)
             })
-            .filter(|replica| has_caught_up(range, **replica))
+            .filter(|replica| range.has_caught_up(**replica))
             .copied()
             .collect()
     }
@@ -661,12 +680,6 @@ impl<'a> PlanningState<'a> {
             })
             .copied()
     }
-}
-
-/// Whether the log of a member is near that of the leader.
-pub(crate) fn has_caught_up(range: &RangeReport, replica: ReplicaId) -> bool {
-    let behind = range.lags.iter().find(|(member, _)| *member == replica);
-    behind.is_some_and(|(_, behind)| behind.is_some_and(|n| n <= CAUGHT_UP_LAG_MAX))
 }
 
 /// The number of leading locality tiers that two nodes share.

@@ -213,8 +213,9 @@ fn replicas_violate_a_constraint_until_eligible_nodes_join() {
         why.contains("has a replica on n1, which is not region=eu; there are"),
         "{why}"
     );
-    let range = model.range(TABLE);
-    let why = stuck(&model.planner_input, &PlacementConfig::default(), range).unwrap();
+    let range = model.range(TABLE).descriptor.range;
+    let mut stuck = stuck(&model.planner_input, &PlacementConfig::default()).into_iter();
+    let (_, why) = stuck.find(|(id, _)| *id == range).unwrap();
     assert!(why.contains("no other node of region=eu can"), "{why}");
     // The first of three eligible nodes joins.
     let mut more = Model::with_localities(SIX_NODES)

@@ -20,13 +20,9 @@ impl<'a> PlanningState<'a> {
     /// The key at which to split a range so that each part has one rule. On a single node only
     /// rules that set a retention need a split.
     pub(super) fn rule_split_key(&self, range: &RangeReport) -> Option<Bytes> {
-        let eligible = self
-            .node_states
-            .values()
-            .filter(|node_state| node_state.accepts_replicas);
         let span = &range.descriptor.span;
         let boundary = self.rules.boundary_within(span)?;
-        let matters = eligible.count() > 1 || self.rules.sets_retention(span);
+        let matters = self.receivers().count() > 1 || self.rules.sets_retention(span);
         matters.then(|| boundary.clone())
     }
 

@@ -317,12 +317,9 @@ fn a_dead_voter_is_removed_only_with_a_replacement() {
         "no node can replace it"
     );
     let placement_config = PlacementConfig::default();
-    let why = stuck(
-        &model.planner_input,
-        &placement_config,
-        &model.planner_input.ranges[0],
-    );
-    assert!(why.unwrap().contains("no other node"));
+    let why = stuck(&model.planner_input, &placement_config);
+    assert_eq!(why[0].0, model.planner_input.ranges[0].descriptor.range);
+    assert!(why[0].1.contains("no other node"));
     model.planner_input.nodes.push(node(4));
     model.settle();
     assert_eq!(model.voter_counts(), BTreeSet::from([3]));
@@ -458,12 +455,9 @@ fn a_node_without_the_data_role_gets_no_replicas() {
     model.settle();
     assert_eq!(model.counts()[&2].0, 12);
     let placement_config = PlacementConfig::default();
-    let why = stuck(
-        &model.planner_input,
-        &placement_config,
-        &model.planner_input.ranges[0],
-    );
-    assert!(why.unwrap().contains("no other node"));
+    let why = stuck(&model.planner_input, &placement_config);
+    assert_eq!(why[0].0, model.planner_input.ranges[0].descriptor.range);
+    assert!(why[0].1.contains("no other node"));
     model.node(2).0.row.state = NodeState::Active;
     model.settle();
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use pontoon_raft::ReplicaId;
 
 use crate::cluster::{ChangeKind, RangeReport};
-use crate::placement::plan::{Members, PlanningState, has_caught_up};
+use crate::placement::plan::{Members, PlanningState};
 
 impl PlanningState<'_> {
     /// Removes the voters that their nodes have deleted, if no replacement is under way and those nodes can take one.
@@ -36,7 +36,7 @@ impl PlanningState<'_> {
         target: usize,
     ) -> Option<(ChangeKind, &'static str)> {
         let leader = range.leader.replica;
-        let ready = |learner: &ReplicaId| has_caught_up(range, *learner);
+        let ready = |learner: &ReplicaId| range.has_caught_up(*learner);
         if !members.learners.iter().all(ready) {
             return None;
         }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use crate::cluster::{RangeReport, Report, Usage};
-use crate::placement::has_caught_up;
 use crate::range::{Replica, StoredBytes};
 use crate::storage::Space;
 use crate::store::Store;
@@ -44,7 +43,7 @@ impl Store {
         let behind = |range: &RangeReport| {
             let members = range.membership.members.keys();
             members
-                .filter(|member| !has_caught_up(range, **member))
+                .filter(|member| !range.has_caught_up(**member))
                 .count()
         };
         let quiescent = replicas.iter().filter(|r| r.group().is_quiescent());

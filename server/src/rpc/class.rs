@@ -43,7 +43,7 @@ impl Class {
     pub(super) fn of_call(call: &Call) -> Self {
         match call {
             Call::Heartbeat(_)
-            | Call::HeartbeatWithCosts(..)
+            | Call::HeartbeatChanges { .. }
             | Call::RelayedHeartbeat(_)
             | Call::Clock
             | Call::Notice(_) => Self::Control,
