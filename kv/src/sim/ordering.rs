@@ -262,7 +262,7 @@ fn faults_of_commits_under_latches_are_found() {
 
 #[test]
 fn faults_of_early_starts_are_found() {
-    assert_missed_commit(Fault::TrustsEarlyReads, 1, true);
-    assert_missed_commit(Fault::OverlooksCommitsInFlight, 23, true);
-    assert_missed_commit(Fault::IgnoresLeases, 8, true);
+    assert_missed_commit(Fault::TrustsEarlyReads, 9, true);
+    assert_missed_commit(Fault::OverlooksCommitsInFlight, 26, true);
+    assert_missed_commit(Fault::IgnoresLeases, 329, true);
 }
