@@ -126,20 +126,21 @@ fn the_reads_of_a_locked_table_count_for_the_kind_of_commit() {
     assert!(plan.contains("Commit: two-phase"), "{plan}");
     client.query_all("COMMIT").unwrap();
     let commits =
-        "SELECT sum(two_phase_commits) FROM pontoon_internal.round_trips WHERE query = 'COMMIT'";
+        "SELECT sum(two_phase_commits) FROM pontoon_internal.round_trips WHERE query ~ '^EXPLAIN'";
     assert_eq!(text(&mut client, commits), "1");
 }
 
 #[test]
-fn a_role_sees_only_the_round_trips_of_its_statements() {
+fn round_trips_are_shown_to_monitors_only() {
     let cluster = cluster_apart();
     let mut client = cluster.client(2);
-    let statements = "CREATE ROLE clerk; GRANT SELECT ON products TO clerk; SELECT visits FROM users WHERE id = 1";
-    client.query_all(statements).unwrap();
-    client.query_all("SET SESSION AUTHORIZATION clerk").unwrap();
+    let roles = "CREATE ROLE clerk; CREATE ROLE watcher IN ROLE pg_monitor";
+    client.query_all(roles).unwrap();
     text(&mut client, "SELECT stock FROM products WHERE id = 1");
-    let seen =
-        "SELECT query FROM pontoon_internal.round_trips WHERE query ~ '^SELECT (stock|visits)'";
+    let seen = "SELECT query FROM pontoon_internal.round_trips WHERE query ~ '^SELECT stock'";
+    client.query_all("SET ROLE clerk").unwrap();
+    assert_eq!(client.query(seen).unwrap_err().code(), Some("42501"));
+    client.query_all("SET ROLE watcher").unwrap();
     assert_eq!(
         text(&mut client, seen),
         "SELECT stock FROM products WHERE id = $1"
