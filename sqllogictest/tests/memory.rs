@@ -50,7 +50,8 @@ const MANY_ROWS: &[&str] = &[
 /// would run these, which shares the value.
 const SHARED_TABLES: &str = "
 CREATE TABLE many WITH (autovacuum_enabled = off) AS SELECT i AS id, md5(i::text) AS s FROM generate_series(1, 3000) i;
-CREATE TABLE one WITH (autovacuum_enabled = off) AS SELECT 1 AS id, repeat('x', 1000000) AS v";
+CREATE TABLE one WITH (autovacuum_enabled = off) AS SELECT 1 AS id, repeat('x', 1000000) AS v;
+CREATE TABLE keyed (id int PRIMARY KEY, v text)";
 
 /// These need few copies of the value at a time, and return 3,000.
 const SHARED_STREAMED: &[&str] = &[
@@ -64,7 +65,7 @@ const SHARED_STREAMED: &[&str] = &[
 const SHARED_MATERIALIZED: &[&str] = &[
     "SELECT count(*) FROM many WHERE s || (SELECT v FROM one) = 'a'",
     "SELECT count(coalesce(nullif(s, s), repeat('x', 1000000))) FROM many",
-    "INSERT INTO one SELECT i, repeat('x', 1000000) FROM generate_series(1, 3000) i ON CONFLICT DO NOTHING",
+    "INSERT INTO keyed SELECT i, repeat('x', 1000000) FROM generate_series(1, 3000) i ON CONFLICT (id) DO UPDATE SET id = 0",
     "SELECT count(*) FROM many GROUP BY repeat('x', 1000000), id",
     "SELECT max(length(x)) FROM (SELECT string_agg(repeat(s, 30), '') OVER (ORDER BY id) AS x FROM many) w",
 ];
@@ -221,6 +222,8 @@ fn a_long_value_that_many_rows_share_stays_within_the_limit() {
         let error = client.query(sql).map(drop).expect_err(sql);
         assert_eq!(error.code(), Some("53200"), "{sql}: {error}");
     }
+    let batched = "INSERT INTO keyed SELECT i, repeat('x', 1000000) FROM generate_series(1, 3000) i ON CONFLICT DO NOTHING";
+    client.query(batched).unwrap();
     let peak = node.resident_kib_max().unwrap() / 1024;
     assert!(peak < LIMIT_MIB + EXCESS_MIB, "peak of {peak} MiB");
 }
