@@ -123,6 +123,14 @@ pub(crate) enum Fault {
     TrustsEarlyReads,
     /// A catalog change does not wait for the leases on the catalog.
     IgnoresLeases,
+    /// A commit joins a batch that has requested its timestamps already.
+    JoinsTimedBatch,
+    /// A new leader serves before it has the undelivered records of its links.
+    ServesUnsettled,
+    /// The source of a link lists its records for a settlement while it may still add one.
+    SettlesWithoutFence,
+    /// The latches in the target of a link end with the commit, before the delivery.
+    ReleasesUndelivered,
 }
 
 /// The bug planted in a component, if any.

@@ -11,6 +11,8 @@ use std::fmt;
 pub enum CommitKind {
     /// One log entry.
     SingleRange,
+    /// One log entry for several ranges.
+    Linked,
     /// One round of consensus in several ranges.
     Async,
     /// Two rounds.
@@ -23,6 +25,7 @@ impl fmt::Display for CommitKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::SingleRange => "single-range, 1 round of consensus",
+            Self::Linked => "linked, 1 round of consensus in one range",
             Self::Async => "async, 1 round of consensus in several ranges",
             Self::TwoPhase => "two-phase, 2 rounds of consensus",
             Self::Large => "large, in pieces",

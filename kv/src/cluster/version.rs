@@ -49,6 +49,8 @@ impl ClusterVersion {
             Feature::EarlyStarts => Self(4),
             Feature::HeartbeatChanges => Self(4),
             Feature::StatementTraffic => Self(4),
+            Feature::Batches => Self(4),
+            Feature::Links => Self(4),
         }
     }
 
@@ -144,6 +146,10 @@ pub enum Feature {
     HeartbeatChanges,
     /// Nodes tell each other the round trips and commits of their statements.
     StatementTraffic,
+    /// A log entry holds several commands.
+    Batches,
+    /// An entry of one range commits writes of another, to which a link delivers them.
+    Links,
 }
 
 impl NodeRow {

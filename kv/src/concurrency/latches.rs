@@ -28,7 +28,7 @@ use parking_lot::Mutex;
 use pontoon_raft::invariant::{Violation, ensure};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 use crate::fault::{Fault, Planted};
 use crate::keys::Span;
@@ -116,9 +116,22 @@ struct Request {
     term: Option<u64>,
     /// Success has been acknowledged to the client.
     acknowledged: bool,
+    /// Signalled when another request or a reader begins to wait for it.
+    on_wait: Option<Arc<Notify>>,
 }
 
 impl Request {
+    fn note_waiter(&self) {
+        self.on_wait.iter().for_each(|signal| signal.notify_one());
+    }
+
+    /// Returns a signal of its next step.
+    fn add_reader(&mut self) -> oneshot::Receiver<()> {
+        let (sender, receiver) = oneshot::channel();
+        self.readers.push(sender);
+        receiver
+    }
+
     /// A request that is still queued gets its commit timestamp later, above that of any present reader.
     fn may_commit_by(&self, at: Timestamp) -> bool {
         self.blockers == 0 && self.commit.is_none_or(|commit| commit <= at)
@@ -374,6 +387,7 @@ impl Latches {
             debug_assert!(other < id, "Invariant: waiting points to earlier requests");
             if let Some(other) = table.requests.get_mut(&other) {
                 other.dependents.push((id, with_write));
+                other.note_waiter();
             }
         }
         let (wake, wait) = if blockers > 0 {
@@ -394,6 +408,7 @@ impl Latches {
             commit: None,
             term: None,
             acknowledged: false,
+            on_wait: None,
         };
         table.requests.insert(id, entry);
         (
@@ -484,7 +499,7 @@ impl Latches {
     /// Returns `None` if every commit at or below `at` that writes to the span is applied; otherwise a signal
     /// after which the reader checks again.
     pub fn blocks_read(&self, read: &ReadSpan, at: Timestamp) -> Option<oneshot::Receiver<()>> {
-        self.blocks_read_among(Id::MAX, read, at)
+        self.blocks_read_among(None, read, at)
     }
 
     /// Waits until none of the present requests [blocks](Self::blocks_read) a read.
@@ -493,16 +508,35 @@ impl Latches {
     /// it, and prolongs it only for a transaction that is known to lie at or below `at`.
     pub async fn wait_for_present_writers(&self, read: &ReadSpan, at: Timestamp) {
         let last = self.table.lock().last_id;
-        while let Some(signal) = self.blocks_read_among(last, read, at) {
+        while let Some(signal) = self.blocks_read_among(Some(last), read, at) {
             // A dropped sender means that the request has completed.
             let _ = signal.await;
         }
     }
 
-    /// [`Self::blocks_read`] for a reader that has arrived after the request `last`.
+    /// Waits for the end of the present requests that have a commit timestamp. The others may be waiting for latches in
+    /// other ranges.
+    pub(crate) async fn wait_for_present_commits(&self) {
+        let last = self.table.lock().last_id;
+        let next = || {
+            let mut table = self.table.lock();
+            let mut present = table
+                .requests
+                .range_mut(..=last)
+                .map(|(_, request)| request);
+            let timed = present.find(|own| own.commit.is_some_and(|at| at < Timestamp::MAX))?;
+            timed.note_waiter();
+            Some(timed.add_reader())
+        };
+        while let Some(signal) = next() {
+            let _ = signal.await;
+        }
+    }
+
+    /// [`Self::blocks_read`]. `last` is set for a reader that waits, and has arrived after that request.
     fn blocks_read_among(
         &self,
-        last: Id,
+        last: Option<Id>,
         read: &ReadSpan,
         at: Timestamp,
     ) -> Option<oneshot::Receiver<()>> {
@@ -516,14 +550,15 @@ impl Latches {
         let mut blocker = None;
         table.writers_in(read, |id, request| {
             let is_known_below = at < Timestamp::MAX && request.commit.is_some();
-            if (id <= last || is_known_below) && request.may_commit_by(at) {
+            if (last.is_none_or(|last| id <= last) || is_known_below) && request.may_commit_by(at) {
                 blocker = Some(id);
             }
         });
         let request = table.requests.get_mut(&blocker?)?;
-        let (sender, receiver) = oneshot::channel();
-        request.readers.push(sender);
-        Some(receiver)
+        if last.is_some() {
+            request.note_waiter();
+        }
+        Some(request.add_reader())
     }
 }
 
@@ -557,6 +592,17 @@ impl LatchGuard {
             request.commit = Some(commit);
             for reader in std::mem::take(&mut request.readers) {
                 let _ = reader.send(());
+            }
+        }
+    }
+
+    /// Signals `on_wait` whenever a request or a reader waits for these latches, also if one does so now.
+    pub(crate) fn signal_waiters_to(&self, on_wait: &Arc<Notify>) {
+        if let Some(request) = self.latches.table.lock().requests.get_mut(&self.id) {
+            request.on_wait = Some(Arc::clone(on_wait));
+            let has_reader = request.readers.iter().any(|reader| !reader.is_closed());
+            if has_reader || !request.dependents.is_empty() {
+                request.note_waiter();
             }
         }
     }

@@ -18,8 +18,8 @@ use crate::fault::Planted;
 use crate::metadata::MetadataService;
 use crate::oracle::TimestampSource;
 use crate::range::{
-    COMMAND_BYTES_MAX, Descriptor, LocalReplicas, ReplacedLimit, ReplicaEvent, SYSTEM_RANGE,
-    finish_installing, limit_change_logs,
+    COMMAND_BYTES_MAX, Descriptor, LocalReplicas, ReplacedLimit, ReplicaEvent, ReplicaServices,
+    SYSTEM_RANGE, finish_installing, limit_change_logs,
 };
 use crate::routing::{ClusterTimestamps, OracleService, RangeCache, Router};
 use crate::shell::{Runtime, Scratch, Volume};
@@ -116,6 +116,10 @@ impl NodeParts {
         let reserve = self.disk.as_ref().map(|(_, reserve)| *reserve);
         let disk_budget = Arc::new(DiskBudget::new(reserve.unwrap_or_default()));
         let view_cache = Arc::clone(&self.view_cache);
+        let supports = |feature| -> Arc<dyn Fn() -> bool + Send + Sync> {
+            let view_cache = Arc::clone(&view_cache);
+            Arc::new(move || view_cache.cluster_version().supports(feature))
+        };
         Ok(ReplicaOpener {
             host,
             engine: Arc::clone(&self.engine),
@@ -127,14 +131,14 @@ impl NodeParts {
             time_limit: Duration::from_millis(self.config.request_timeout_ms),
             runtime: runtime.clone(),
             disk_budget,
-            replaced_limit: ReplacedLimit {
-                bytes: self.config.commit_bytes(),
-                is_understood: Arc::new(move || {
-                    view_cache
-                        .cluster_version()
-                        .supports(Feature::CommitsInPieces)
-                }),
-            },
+            services: Arc::new(ReplicaServices {
+                replaced_limit: ReplacedLimit {
+                    bytes: self.config.commit_bytes(),
+                    is_understood: supports(Feature::CommitsInPieces),
+                },
+                supports_batches: supports(Feature::Batches),
+                link_work: Arc::default(),
+            }),
             replica_events,
             before_raft_group_alloc: self.config.before_raft_group_alloc,
         })

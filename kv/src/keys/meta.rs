@@ -7,6 +7,7 @@
 //! m ‖ encoded key ‖ range (8) ‖ generation (8)   merge record: whether the range, frozen for a merge at that
 //!                       generation, was merged into the range that starts at the key
 //! l ‖ key               a run of unresolved rows of a load, which begins at the key
+//! f ‖ encoded key ‖ link (8) ‖ number (8)   a link of the range that starts at the key, or a record of its outbox
 //! c ‖ start (8)         commit timestamp of a load
 //! s                     identity of the store
 //! n                     cached cluster view: the nodes, and the members of the system range (range 1)
@@ -35,6 +36,7 @@ const INTENT: u8 = b'i';
 const RECORD: u8 = b't';
 const MERGE_OUTCOME: u8 = b'm';
 const LOADED_RUN: u8 = b'l';
+const LINK: u8 = b'f';
 const LOAD_COMMIT: u8 = b'c';
 
 /// A key that never has a value. The engine removes it where it needs a write that changes no data.
@@ -96,6 +98,27 @@ pub fn merge_outcome(start: &[u8], right: u64, generation: u64) -> Vec<u8> {
     to.extend_from_slice(&right.to_be_bytes());
     to.extend_from_slice(&generation.to_be_bytes());
     to
+}
+
+/// A row of a link in the range that starts at `first_key`: the link itself with the number 0, or else a record.
+pub fn link_row(first_key: &[u8], link: u64, number: u64) -> Vec<u8> {
+    let mut to = Vec::with_capacity(20 + first_key.len());
+    to.push(LINK);
+    encode_bytes(&mut to, first_key, false);
+    to.extend_from_slice([link, number].map(u64::to_be_bytes).as_flattened());
+    to
+}
+
+/// The link and the number of a [`link_row`].
+pub fn decode_link_row(meta: &[u8]) -> Result<(u64, u64), Malformed> {
+    let (rest, number) = meta.split_last_chunk().ok_or(Malformed)?;
+    let link = rest.last_chunk().ok_or(Malformed)?;
+    Ok((u64::from_be_bytes(*link), u64::from_be_bytes(*number)))
+}
+
+/// Maps a span bound to a bound for scanning the rows of links.
+pub fn link_bound(key: &[u8]) -> Vec<u8> {
+    at_key(LINK, key)
 }
 
 /// Maps a span bound to a bound for scanning merge records.

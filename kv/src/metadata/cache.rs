@@ -18,7 +18,7 @@ use crate::cluster::{
     WatchedKind,
 };
 use crate::error::Error;
-use crate::keys::Span;
+use crate::keys::{self, Span};
 use crate::metadata::MetadataService;
 use crate::range::{Replica, into_error};
 use crate::timestamp::Timestamp;
@@ -146,6 +146,15 @@ impl MetadataService {
         let rules = rules.filter(|(_, rule)| rule.retention_ms.is_some());
         let rules: Rules = rules.map(|(table, rule)| (*table, rule.clone())).collect();
         rules.retention_ms(span, self.router.config.retention_ms)
+    }
+
+    /// Whether the rules are known, and let any node hold the rows of a span.
+    pub(crate) fn is_unconstrained(&self, span: &Span) -> bool {
+        let copy = self.cache.lock();
+        let constrains = |(table, rule): (&u32, &Rule)| {
+            rule.constraint.is_some() && keys::table_span(*table).intersection(span).is_some()
+        };
+        copy.revision > Timestamp::ZERO && !copy.rules.iter().any(constrains)
     }
 
     /// Waits for changes and applies them.

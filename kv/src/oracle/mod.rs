@@ -93,11 +93,11 @@ pub trait TimestampSource: Send + Sync + 'static {
     fn reading(&self) -> BoxFuture<'_, Result<OracleReading, Error>>;
 
     /// Like [`Self::try_reading`], but reserves `count` consecutive timestamps and returns the first.
-    fn try_block(&self, count: u32) -> Option<Timestamp>;
+    fn try_block(&self, count: u32) -> Option<OracleReading>;
 
     /// Reserves `count` consecutive timestamps for the caller, above all issued before the call, and returns
     /// the first.
-    fn block(&self, count: u32) -> BoxFuture<'_, Result<Timestamp, Error>>;
+    fn block(&self, count: u32) -> BoxFuture<'_, Result<OracleReading, Error>>;
 
     /// A commit timestamp for a catalog change: every later timestamp reports it, whether or not the commit
     /// takes effect.

@@ -17,6 +17,8 @@
 //! resolve: start (8) ‖ length (4) ‖ primary ‖ change of the record ‖ rows as in commit
 //!          ‖ count (4) ‖ { length (4) ‖ key }
 //! capture: id (8) ‖ length (4) ‖ first key ‖ length (4) ‖ end key
+//! batch: count (4) ‖ { length (4) ‖ command }
+//! link: see `link::stored`
 //! load, resolve load: see `bulk::entries`
 //! change of the record: 0, 1 (removed), or 2 ‖ length (4) ‖ record
 //! ```
@@ -33,6 +35,7 @@ use crate::keys::{ENGINE_KEY_BYTES_MAX, Span, meta};
 use crate::mvcc::{CommitProtocolMark, Replaced, Write};
 use crate::range::bulk::{LoadRows, ResolveLoad};
 use crate::range::descriptor::{Descriptor, Frozen};
+use crate::range::link::LinkChange;
 use crate::timestamp::Timestamp;
 
 /// Maximum command size in bytes. A 256 MiB message between nodes must hold the command and the small entries
@@ -59,6 +62,8 @@ const CLEAR_OPEN_MARK: u8 = 13;
 const LOAD: u8 = 14;
 const RESOLVE_LOAD: u8 = 15;
 const CAPTURE: u8 = 16;
+const BATCH: u8 = 17;
+const LINK: u8 = 18;
 // Flags of a committed row; with 0, each replica looks up the replaced version.
 const REPLACES_NOTHING: u8 = 1;
 const REPLACES_VERSION: u8 = 2;
@@ -116,6 +121,10 @@ pub enum Body {
     ResolveLoad(ResolveLoad),
     /// Changes nothing. Each replica keeps a view of the span under this id, for a comparison.
     Capture(Timestamp, Span),
+    /// Commands for the same term and bounds, whose keys differ. None is a batch.
+    Batch(Vec<Command>),
+    /// Changes a link between two ranges.
+    Link(LinkChange),
 }
 
 /// A merge with the right neighbour.
@@ -246,6 +255,8 @@ impl Body {
             }) => Some(meta::merge_outcome(start, *right, *generation).len()).filter(long),
             // Only keys within the limit for new writes are loaded.
             Self::Load(_) | Self::ResolveLoad(_) => None,
+            // The same holds for the keys of linked commits. The commands of a batch are checked singly.
+            Self::Link(_) | Self::Batch(_) => None,
             // Range boundaries are short enough for their derived keys.
             Self::Merge(_)
             | Self::Split(_)
@@ -257,11 +268,9 @@ impl Body {
             | Self::Unfreeze => None,
         }
     }
-}
 
-impl Command {
-    /// The encoding.
-    pub fn encode(&self) -> Bytes {
+    /// Roughly the bytes of its encoding. Marks, records and removed keys are not counted: they are rare or short.
+    pub(super) fn bytes(&self) -> usize {
         let length = |write: &Write| {
             let old = match &write.replaces {
                 Replaced::Version(old) => 4 + old.len(),
@@ -269,10 +278,9 @@ impl Command {
             };
             9 + write.key.len() + write.stored.len() + old
         };
-        // Marks, records and removed keys are not counted: they are rare or short.
-        let rows = match &self.body {
-            Body::Commit(writes) => writes.iter().map(length).sum(),
-            Body::Prewrite(Prewrite {
+        match self {
+            Self::Commit(writes) => writes.iter().map(length).sum(),
+            Self::Prewrite(Prewrite {
                 primary, intents, ..
             }) => {
                 let length = |(key, value): &(Bytes, Option<Bytes>)| {
@@ -280,19 +288,31 @@ impl Command {
                 };
                 13 + primary.len() + intents.iter().map(length).sum::<usize>()
             }
-            Body::Resolve(Resolve {
+            Self::Resolve(Resolve {
                 primary, writes, ..
             }) => 17 + primary.len() + writes.iter().map(length).sum::<usize>(),
+            Self::Batch(commands) => commands.iter().map(|own| 34 + own.body.bytes()).sum(),
+            Self::Link(change) => change.bytes(),
             _ => 8,
-        };
-        let mut to = Vec::with_capacity(30 + rows);
+        }
+    }
+}
 
+impl Command {
+    /// The encoding.
+    pub fn encode(&self) -> Bytes {
+        let mut to = Vec::with_capacity(30 + self.body.bytes());
+        self.put(&mut to);
+        to.into()
+    }
+
+    fn put(&self, to: &mut Vec<u8>) {
         to.extend_from_slice(&[VERSION, self.kind()]);
         to.extend_from_slice(&self.term.to_be_bytes());
         to.extend_from_slice(&self.generation.to_be_bytes());
         to.extend_from_slice(&self.latch_holder.to_be_bytes());
         match &self.body {
-            Body::Commit(writes) => put_writes(&mut to, writes),
+            Body::Commit(writes) => put_writes(to, writes),
             Body::Window(at)
             | Body::CatalogChange(Timestamp(at))
             | Body::SafePoint(Timestamp(at)) => {
@@ -300,39 +320,40 @@ impl Command {
             }
             Body::Prewrite(prewrite) => {
                 if prewrite.mark != CommitProtocolMark::None {
-                    prewrite.mark.put(&mut to);
+                    prewrite.mark.put(to);
                 }
-                prewrite.put(&mut to);
+                prewrite.put(to);
             }
             Body::ClearOpenMark(clear) => {
-                put_bytes(&mut to, &clear.primary);
-                put_bytes(&mut to, &clear.intent);
+                put_bytes(to, &clear.primary);
+                put_bytes(to, &clear.intent);
             }
-            Body::Resolve(resolve) => resolve.put(&mut to),
-            Body::Load(rows) => rows.put(&mut to),
-            Body::ResolveLoad(resolve) => resolve.put(&mut to),
+            Body::Resolve(resolve) => resolve.put(to),
+            Body::Load(rows) => rows.put(to),
+            Body::ResolveLoad(resolve) => resolve.put(to),
             Body::Split(split) => {
                 to.extend_from_slice(&split.child.to_be_bytes());
-                put_bytes(&mut to, &split.key);
+                put_bytes(to, &split.key);
             }
             Body::Freeze(frozen) => {
                 to.extend_from_slice(&frozen.into.to_be_bytes());
-                put_bytes(&mut to, &frozen.start);
+                put_bytes(to, &frozen.start);
             }
             Body::Unfreeze => {}
             Body::Capture(id, span) => {
                 to.extend_from_slice(&id.0.to_be_bytes());
-                put_bytes(&mut to, &span.start);
-                put_bytes(&mut to, &span.end);
+                put_bytes(to, &span.start);
+                put_bytes(to, &span.end);
             }
-            Body::Merge(merge_right) => merge_right.put(&mut to),
+            Body::Merge(merge_right) => merge_right.put(to),
             Body::AbortMerge(abort) => {
-                put_bytes(&mut to, &abort.start);
+                put_bytes(to, &abort.start);
                 to.extend_from_slice(&abort.right.to_be_bytes());
                 to.extend_from_slice(&abort.generation.to_be_bytes());
             }
+            Body::Batch(commands) => put_batch(to, commands),
+            Body::Link(change) => change.put(to),
         }
-        to.into()
     }
 
     /// Whether an encoded command writes or resolves pending rows.
@@ -364,6 +385,8 @@ impl Command {
             Body::Load(_) => LOAD,
             Body::ResolveLoad(_) => RESOLVE_LOAD,
             Body::Capture(..) => CAPTURE,
+            Body::Batch(_) => BATCH,
+            Body::Link(_) => LINK,
         }
     }
 
@@ -415,6 +438,8 @@ impl Command {
                     end: take_bytes(&mut from).ok_or(Unreadable)?,
                 },
             ),
+            BATCH => Body::Batch(take_batch(&mut from)?),
+            LINK => Body::Link(LinkChange::take(&mut from).ok_or(Unreadable)?),
             _ => return Err(Unreadable),
         };
         if from.is_empty() {
@@ -446,7 +471,26 @@ pub(super) fn take_bytes(from: &mut Bytes) -> Option<Bytes> {
     (length <= from.len()).then(|| from.split_to(length))
 }
 
-fn put_writes(to: &mut Vec<u8>, writes: &[Write]) {
+fn put_batch(to: &mut Vec<u8>, commands: &[Command]) {
+    put_len(to, commands.len());
+    let mut encoded = Vec::new();
+    for command in commands {
+        encoded.clear();
+        command.put(&mut encoded);
+        put_bytes(to, &encoded);
+    }
+}
+
+fn take_batch(from: &mut Bytes) -> Result<Vec<Command>, Unreadable> {
+    let count = from.try_get_u32().map_err(|_| Unreadable)?;
+    let take = |_| {
+        let encoded = take_bytes(from).filter(|encoded| encoded.get(1) != Some(&BATCH));
+        Command::decode(encoded.ok_or(Unreadable)?)
+    };
+    (0..count).map(take).collect()
+}
+
+pub(super) fn put_writes(to: &mut Vec<u8>, writes: &[Write]) {
     put_len(to, writes.len());
     for write in writes {
         to.push(match write.replaces {
@@ -576,7 +620,7 @@ impl Resolve {
     }
 }
 
-fn decode_writes(from: &mut Bytes) -> Result<Vec<Write>, Unreadable> {
+pub(super) fn decode_writes(from: &mut Bytes) -> Result<Vec<Write>, Unreadable> {
     if from.len() < 4 {
         return Err(Unreadable);
     }

@@ -6,13 +6,14 @@ mod golden;
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use pontoon_raft::{LogPosition, SnapshotSource, StateMachine};
 
 use super::bulk::{LoadRows, ResolveLoad};
 use super::command::{ClearOpenMark, Merge, Prewrite, RecordChange, Resolve, Split};
 use super::contents::snapshot;
 use super::tests::{entry, open, write};
-use super::{AbortMerge, Body, Command, Descriptor, Frozen};
+use super::{AbortMerge, Body, Command, Descriptor, Frozen, LinkChange, OutboxRecord};
 use crate::keys::{self, Span};
 use crate::mvcc::{CommitProtocolMark, Outcome, Record, Replaced};
 use crate::storage::{Engine, MemoryEngine, Space};
@@ -155,6 +156,56 @@ fn add_load_samples(samples: &mut golden::Samples, command: impl Fn(Body) -> Com
         .unwrap();
 }
 
+/// Adds the commands of a link, and the rows and the snapshot that they leave.
+fn add_link_samples(samples: &mut golden::Samples, command: impl Fn(Body) -> Command) {
+    let commits = LinkChange::commits_of(&[vec![write("u", Some("4"), 71, true)]]);
+    let (link, source) = (70, Bytes::from("t"));
+    let record = |number| {
+        Body::Link(LinkChange::Record {
+            link: 72,
+            number,
+            record: OutboxRecord::encode(b"v", &commits),
+        })
+    };
+    let deliver = |after, upto, closes| {
+        Body::Link(LinkChange::Deliver {
+            link,
+            after,
+            upto,
+            commits: commits.clone(),
+            closes,
+        })
+    };
+    let engine = Arc::new(MemoryEngine::new());
+    let (state, mut machine) = open(&engine);
+    let bodies = [
+        ("open link", Body::Link(LinkChange::Open { link, source })),
+        (
+            "batch",
+            Body::Batch([1, 2].map(record).map(&command).into()),
+        ),
+        ("deliver", deliver(0, 3, false)),
+        (
+            "forget",
+            Body::Link(LinkChange::Forget { link: 72, upto: 1 }),
+        ),
+        ("refused last delivery", deliver(4, 5, true)),
+    ];
+    for (index, (name, body)) in (1..).zip(bodies) {
+        let encoded = command(body.clone()).encode();
+        assert_eq!(Command::decode(encoded.clone()), Ok(command(body.clone())));
+        samples.add(name, encoded);
+        machine.apply(&[entry(2, index, &command(body))]).unwrap();
+    }
+    let mut sink = |chunk| {
+        samples.add("snapshot chunk of a link", chunk);
+        Ok(())
+    };
+    Box::new(snapshot::open(&state).unwrap())
+        .write(&mut sink)
+        .unwrap();
+}
+
 #[test]
 fn encodings_are_as_pinned() {
     let mut samples = golden::Samples::default();
@@ -202,5 +253,6 @@ fn encodings_are_as_pinned() {
         samples.add("system key", key);
     }
     add_load_samples(&mut samples, command);
+    add_link_samples(&mut samples, command);
     samples.assert_file("kv/encodings.txt");
 }

@@ -125,8 +125,11 @@ pub(super) fn check_writes(
             reason: ConflictReason::ConcurrentUpdate,
         });
     }
-    let limit = replica.replaced_limit.bytes;
-    if bytes > limit && request.writes.len() > 1 && (replica.replaced_limit.is_understood)() {
+    let limit = replica.services.replaced_limit.bytes;
+    if bytes > limit
+        && request.writes.len() > 1
+        && (replica.services.replaced_limit.is_understood)()
+    {
         return Err(Error::TooLarge { bytes, limit });
     }
     Ok(Checked::Free(replaced))
@@ -211,15 +214,19 @@ fn written_after(state: &RangeState, read: &ReadEntry) -> Result<bool, Error> {
 
 /// The rows to replicate.
 pub(super) fn rows(
-    request: &CommitRequest,
+    writes: &Writes,
     replaced: Vec<Replaced>,
-    commit: Timestamp,
+    (start, commit): (Timestamp, Timestamp),
 ) -> Vec<Write> {
-    let mut packer = Packer::new(request.writes.len());
-    let rows = request.writes.iter().zip(replaced);
+    debug_assert!(
+        writes.values().all(|write| write.base < commit),
+        "Invariant: a commit timestamp is above the versions that it replaces"
+    );
+    let mut packer = Packer::new(writes.len());
+    let rows = writes.iter().zip(replaced);
     rows.map(|((key, write), replaces)| Write {
         key: key.clone(),
-        stored: packer.pack(|to| encode_version(to, commit, request.start, write.value.as_deref())),
+        stored: packer.pack(|to| encode_version(to, commit, start, write.value.as_deref())),
         replaces,
     })
     .collect()

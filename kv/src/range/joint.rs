@@ -1,8 +1,9 @@
 //! [`LatchedPrewrite`]: one range's part of a *joint prewrite*, which holds the latches of several ranges on one node
-//! while it takes a timestamp and validates reads.
+//! while it takes a timestamp and validates reads. If the ranges are [linked](super::link), it commits versions in place
+//! of intents.
 //!
 //! Invariant: from [`LatchedPrewrite::block_readers`] on, a read of its keys at or above the timestamp waits, and then
-//! finds the intents or nothing of this attempt.
+//! finds the intents, the versions or nothing of this attempt.
 
 use std::sync::Arc;
 
@@ -11,11 +12,32 @@ use pontoon_raft::Leadership;
 
 use crate::concurrency::LatchGuard;
 use crate::error::Error;
-use crate::oracle::OracleReading;
+use crate::keys;
+use crate::mvcc::{Outcome, Replaced};
+use crate::oracle::{OracleReading, TimestampSource};
 use crate::range::command::Body;
-use crate::range::replica::{ProposalOutcome, Refusal, Replica};
-use crate::range::two_phase::{Evaluated, PrewriteRequest, Prewritten, write_latches};
+use crate::range::evaluate::{self, Checked, CommitRequest};
+use crate::range::link::ActiveLink;
+use crate::range::proposal::ProposalOutcome;
+use crate::range::queue::{
+    CheckedCommit, CheckedWrites, CommitTime, LinkedWrites, QueuedWork, commit_bytes,
+};
+use crate::range::replica::{Refusal, Replica};
+use crate::range::two_phase::{Evaluated, PrewriteRequest, Prewritten, conflict, write_latches};
 use crate::timestamp::Timestamp;
+
+/// A commit with more bytes of keys and values writes intents, and so copies them to no other range.
+const LINKED_BYTES_MAX: u64 = 64 << 10;
+
+/// Whether a transaction can commit through links.
+pub(crate) enum LinkCheck {
+    /// It can, through these links from its first range to each of the others.
+    Linked(Vec<Arc<ActiveLink>>),
+    /// An earlier request has committed it, at this timestamp.
+    Committed(Timestamp),
+    /// It lacks a link, or has intents already.
+    NeedsIntents,
+}
 
 /// A prewrite that holds its latches.
 pub(crate) struct LatchedPrewrite<'a> {
@@ -26,6 +48,8 @@ pub(crate) struct LatchedPrewrite<'a> {
     rows_epoch: u64,
     /// The entry to propose; `None` before the evaluation, and if all intents exist.
     body: Option<Body>,
+    /// The versions that a linked commit replaces.
+    replaced: Vec<Replaced>,
 }
 
 impl Replica {
@@ -50,6 +74,7 @@ impl Replica {
             leadership,
             rows_epoch,
             body: None,
+            replaced: Vec::new(),
         })
     }
 }
@@ -76,6 +101,138 @@ impl LatchedPrewrite<'_> {
         match prewritten {
             Prewritten::Written(at) => Ok(at),
             Prewritten::Blocked(foreign) => Err(Refusal::Intent(foreign)),
+        }
+    }
+
+    /// The open links from the first of `parts` to the others. Those that are missing count as wanted.
+    fn links(parts: &[Self]) -> Option<Vec<Arc<ActiveLink>>> {
+        let (source, targets) = parts.split_first()?;
+        let bytes = parts.iter().map(|part| part.request.bytes());
+        let mut keys = parts.iter().flat_map(|part| part.request.writes.keys());
+        if bytes.sum::<u64>() > LINKED_BYTES_MAX
+            || !keys.all(|key| key[..] >= *keys::USER_MIN && keys::is_within_limit(key))
+        {
+            return None;
+        }
+        let link_to = |target: &Self| {
+            let (from, to) = (source.replica.state(), target.replica.state());
+            let terms = (source.leadership.term, target.leadership.term);
+            let link = from.links.to(to.range);
+            let link = link.filter(|link| (link.source_term, link.target_term) == terms);
+            let now = || target.replica.runtime.monotonic();
+            if link.is_none() && to.links.note_demand(from.range, now()) {
+                target.replica.services.link_work.add(to.range);
+            }
+            link
+        };
+        let links = Vec::from_iter(targets.iter().filter_map(link_to));
+        (links.len() == targets.len()).then_some(links)
+    }
+
+    /// Checks the writes of all parts for a commit through links.
+    pub(crate) fn check_links(
+        parts: &mut [Self],
+        timestamps: &dyn TimestampSource,
+    ) -> Result<LinkCheck, Refusal> {
+        let links = Self::links(parts);
+        let has_intent = |part: &Self| {
+            let keys = part.request.writes.keys();
+            part.replica.no_intent_on(Timestamp::ZERO, keys).is_err()
+        };
+        // A prewrite knows what to do with an intent, be it the transaction's own.
+        if parts.iter().any(has_intent) {
+            let commit = parts.iter().find_map(Self::recorded_commit);
+            return Ok(commit.map_or(LinkCheck::NeedsIntents, LinkCheck::Committed));
+        }
+        let Some(links) = links else {
+            return Ok(LinkCheck::NeedsIntents);
+        };
+        for part in parts {
+            let checked = part.check_versions(timestamps);
+            part.replica.check_rows_epoch(part.rows_epoch)?;
+            match checked {
+                Ok(Checked::Free(replaced)) => part.replaced = replaced,
+                Ok(Checked::Committed(at)) => return Ok(LinkCheck::Committed(at)),
+                Err(Refusal::Error(Error::TooLarge { .. })) => return Ok(LinkCheck::NeedsIntents),
+                Err(refusal) => return Err(refusal),
+            }
+        }
+        Ok(LinkCheck::Linked(links))
+    }
+
+    /// The timestamp at which a recovery has committed the transaction, if this part has its primary key.
+    fn recorded_commit(&self) -> Option<Timestamp> {
+        let PrewriteRequest { start, primary, .. } = self.request;
+        self.request.writes.get(primary)?;
+        match self.replica.txn_outcome(primary, *start).ok()?? {
+            Outcome::Committed(commit) => Some(commit),
+            Outcome::RolledBack => None,
+        }
+    }
+
+    fn check_versions(&self, timestamps: &dyn TimestampSource) -> Result<Checked, Refusal> {
+        let PrewriteRequest {
+            start,
+            primary,
+            writes,
+            ..
+        } = self.request;
+        let replica = self.replica;
+        replica.check_serves_first_and_last(writes.first_key(), writes.last_key())?;
+        // A push has rolled the transaction back, or may have.
+        let is_fenced = *start < replica.state().safe_point()
+            || writes.contains_key(primary) && replica.record(primary, *start)?.is_some();
+        if is_fenced {
+            return Err(conflict());
+        }
+        let request = CommitRequest {
+            start: *start,
+            writes: Arc::clone(writes),
+            reads: Vec::new(),
+            catalog_at: None,
+        };
+        Ok(evaluate::check_writes(replica, &request, timestamps)?)
+    }
+
+    /// Lets the readers below a commit's timestamp pass.
+    pub(crate) fn set_commit(&self, commit: Timestamp) {
+        self.guard.set_commit(commit);
+    }
+
+    /// Commits the parts that [`Self::check_links`] has passed, with one entry of the first range.
+    ///
+    /// # Errors
+    /// Only [`Error::Ambiguous`] may follow an effect.
+    pub(crate) async fn commit_linked(
+        parts: Vec<Self>,
+        links: Vec<Arc<ActiveLink>>,
+        time: CommitTime,
+    ) -> Result<Timestamp, Refusal> {
+        let bytes = |part: &Self| commit_bytes(&part.request.writes, &part.replaced);
+        let (bytes, mut parts) = (parts.iter().map(bytes).sum(), parts.into_iter());
+        let source = parts.next().ok_or(Refusal::NeedsTwoPhases)?;
+        let checked = |request: &PrewriteRequest, replaced| CheckedWrites {
+            writes: Arc::clone(&request.writes),
+            replaced,
+        };
+        let linked = parts.zip(links).map(|(part, link)| LinkedWrites {
+            link,
+            guard: part.guard,
+            checked: checked(part.request, part.replaced),
+        });
+        let commit = QueuedWork::Commit(CheckedCommit {
+            start: source.request.start,
+            time,
+            checked: checked(source.request, source.replaced),
+            linked: linked.collect(),
+        });
+        #[cfg(test)]
+        source.replica.delay_proposal().await;
+        let latched = (source.guard, source.leadership);
+        match source.replica.enqueue(latched, commit, bytes).await? {
+            (ProposalOutcome::Done, commit) => Ok(commit),
+            (ProposalOutcome::Refused, _) => Err(Refusal::NeedsTwoPhases),
+            (ProposalOutcome::Unknown, _) => Err(Error::Ambiguous.into()),
         }
     }
 

@@ -95,10 +95,7 @@ struct RequestRates {
 impl Load {
     /// Counts a read of a key, or of a span that starts at it.
     pub(crate) fn note_read(&self, key: &[u8]) {
-        self.note(1, |_| {
-            let key = Bytes::copy_from_slice(key);
-            Some((key.clone(), key))
-        });
+        self.note(1, |_| Some(KeySample::of_key(key)));
     }
 
     /// Counts the rows of a scan.
@@ -108,25 +105,24 @@ impl Load {
 
     /// Counts a commit of sorted keys in this range alone, which a split between them would make more expensive.
     pub(crate) fn note_commit(&self, keys: &[Bytes]) {
-        self.note_write(keys, |_| Some((copy(keys.first()?), copy(keys.last()?))));
+        self.note_write(keys, |draw| KeySample::of_commit(keys, draw));
     }
 
     /// Counts this range's part of a commit in several.
     pub(crate) fn note_prewrite(&self, keys: &[Bytes]) {
-        self.note_write(keys, |request| {
-            let key = copy(keys.get(request.checked_rem(keys.len() as u64)? as usize)?);
-            Some((key.clone(), key))
+        self.note_write(keys, |draw| {
+            Some(KeySample::of_key(keys.get(draw.checked_rem(keys.len())?)?))
         });
     }
 
-    fn note_write(&self, keys: &[Bytes], sampled: impl FnOnce(u64) -> Option<(Bytes, Bytes)>) {
+    fn note_write(&self, keys: &[Bytes], sampled: impl FnOnce(usize) -> Option<KeySample>) {
         let cost = ENTRY_COST + keys.len() as u64 / WRITTEN_KEYS_PER_READ;
         self.write_cost.fetch_add(cost - 1, Ordering::Relaxed);
         self.note(cost, sampled);
     }
 
-    /// Counts a request. `sampled` takes a pseudo-random number, and returns the first and the last key.
-    fn note(&self, cost: u64, sampled: impl FnOnce(u64) -> Option<(Bytes, Bytes)>) {
+    /// Counts a request. `sampled` takes a pseudo-random number.
+    fn note(&self, cost: u64, sampled: impl FnOnce(usize) -> Option<KeySample>) {
         let request = self.requests.fetch_add(1, Ordering::Relaxed);
         let source = SOURCE.try_with(|node| *node).ok();
         if let Some(node) = source {
@@ -135,13 +131,10 @@ impl Load {
         let share = self.sampled_share.load(Ordering::Relaxed);
         let draw = request.wrapping_mul(GOLDEN_STEP);
         if draw < share.saturating_mul(cost)
-            && let Some((first, last)) = sampled(draw >> 32)
+            && let Some(mut sample) = sampled((draw >> 32) as usize)
         {
-            self.samples.lock().add(KeySample {
-                first,
-                last,
-                source,
-            });
+            sample.source = source;
+            self.samples.lock().add(sample);
         }
     }
 
@@ -226,11 +219,6 @@ impl Load {
     }
 }
 
-/// A key that does not keep a message's buffer alive.
-fn copy(key: &[u8]) -> Bytes {
-    Bytes::copy_from_slice(key)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -238,7 +226,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn key(n: u64) -> Bytes {
-        copy(&n.to_be_bytes())
+        Bytes::copy_from_slice(&n.to_be_bytes())
     }
 
     fn reads(load: &Load, node: Option<u64>, keys: impl Iterator<Item = u64>) {

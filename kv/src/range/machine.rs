@@ -25,6 +25,7 @@ use crate::range::command::{Body, Command, Merge, Outcome, Prewrite, RecordChang
 use crate::range::contents::digest::Capture;
 use crate::range::contents::{install, snapshot};
 use crate::range::descriptor::Descriptor;
+use crate::range::link::{LinkChange, StoredLinks, decode_commits};
 use crate::range::state::{EventSlots, RangeState, ReplicaEvent, encode_applied, read_applied};
 use crate::storage::{INGESTED_BYTES_MIN, Lookup, Space, WriteBatch};
 use crate::timestamp::Timestamp;
@@ -65,6 +66,8 @@ struct Effects {
     merged_ranges: Vec<Descriptor>,
     /// The membership after the staged entries.
     membership: Bytes,
+    /// The staged links, if changed.
+    links: Option<StoredLinks>,
 }
 
 pub(crate) fn storage_error(error: Error) -> StorageError {
@@ -114,6 +117,7 @@ impl RangeMachine {
             children: Vec::new(),
             merged_ranges: Vec::new(),
             membership: applied.membership.clone(),
+            links: None,
         };
         let (window, safe_point) = (effects.window, effects.safe_point);
         let catalog_changed_at = effects.catalog_changed_at;
@@ -185,6 +189,23 @@ impl RangeMachine {
                 self.state.range
             ))
         })?;
+        let Body::Batch(commands) = command.body else {
+            return self.apply_decoded(position, command, effects);
+        };
+        // All have one term and one generation, and so one outcome.
+        let mut outcome = Outcome::Applied;
+        for command in commands {
+            outcome = self.apply_decoded(position, command, effects)?;
+        }
+        Ok(outcome)
+    }
+
+    fn apply_decoded(
+        &self,
+        position: LogPosition,
+        command: Command,
+        effects: &mut Effects,
+    ) -> Result<Outcome, StorageError> {
         let (term, request) = (command.term, command.latch_holder);
         if request != 0 {
             effects.requests.push((term, request));
@@ -292,11 +313,44 @@ impl RangeMachine {
             Body::Capture(id, span) => {
                 *self.state.capture.lock() = Some((*id, Capture::take(&self.state, span.clone())));
             }
+            Body::Link(change) => return self.stage_link(&command, change, effects),
+            Body::Batch(_) => return Err(StorageError::new("a batch of commands is nested")),
             Body::Window(bound) => effects.window = effects.window.max(*bound),
             Body::CatalogChange(at) => {
                 effects.catalog_changed_at = effects.catalog_changed_at.max(at.0)
             }
             Body::SafePoint(at) => effects.safe_point = effects.safe_point.max(at.0),
+        }
+        Ok(Outcome::Applied)
+    }
+
+    /// Stages the change of a link, and the versions that it delivers.
+    fn stage_link(
+        &self,
+        command: &Command,
+        change: &LinkChange,
+        effects: &mut Effects,
+    ) -> Result<Outcome, StorageError> {
+        let first_key = self.start_of(effects);
+        let links = (effects.links).get_or_insert_with(|| self.state.links.stored());
+        if !links.stage(change, (&first_key, command.term), &mut effects.batch) {
+            return Ok(Outcome::OtherBounds);
+        }
+        let LinkChange::Deliver { commits, .. } = change else {
+            return Ok(Outcome::Applied);
+        };
+        let commits = decode_commits(commits.clone());
+        for writes in commits.map_err(|error| storage_error(error.into()))? {
+            debug_assert!(
+                effects.descriptor.is_some()
+                    || self.state.planted.has(Fault::SkipBounds)
+                    || self.state.planted.has(Fault::ReleasesUndelivered)
+                    || self.state.planted.has(Fault::ServesUnsettled)
+                    || writes.iter().all(|write| self.state.contains(&write.key)),
+                "Invariant: a range keeps its bounds while it has undelivered writes"
+            );
+            let body = Body::Commit(writes);
+            self.stage_body(Command { body, ..*command }, effects)?;
         }
         Ok(Outcome::Applied)
     }
@@ -485,6 +539,9 @@ impl RangeMachine {
         }
         state.applied_batches.fetch_add(1, Ordering::AcqRel);
         *state.applied.lock() = applied;
+        if let Some(links) = effects.links {
+            state.links.set_stored(links);
+        }
         for (term, request) in effects.requests {
             state.latches.complete(term, request);
         }
@@ -586,6 +643,8 @@ fn lies_in(body: &Body, span: &Span) -> bool {
         | Body::SafePoint(_)
         | Body::Freeze(_)
         | Body::Unfreeze
+        | Body::Link(_)
+        | Body::Batch(_)
         // `stage_merge` checks the bounds itself.
         | Body::Merge(_) => true,
         Body::Capture(_, captured) => span.covers(captured),

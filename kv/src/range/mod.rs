@@ -30,6 +30,8 @@
 //! * `commit_reading`: takes a commit timestamp from the oracle.
 //! * `event_counter`: a counter on which tasks wait for the next event.
 //! * `joint`: a range's part of a prewrite that one node makes in several ranges.
+//! * `commit`: commits within the range. `proposal`: proposes a command. `queue`: batches small ones.
+//! * `link`: commits in several ranges with one entry.
 //! * `heartbeats`: transaction heartbeats, which detect abandoned transactions.
 //! * `load`: a range's requests and their cost. `RequestSource`: the node that sends it the most requests.
 //! * `split_points`: where a busy range should split.
@@ -46,6 +48,7 @@ mod admission;
 mod bulk;
 mod closed;
 mod command;
+mod commit;
 mod contents;
 mod current;
 mod descriptor;
@@ -55,12 +58,15 @@ mod heartbeats;
 mod history;
 mod intents;
 mod joint;
+mod link;
 mod load;
 mod local_replicas;
 mod locking;
 mod machine;
 mod many;
+mod proposal;
 mod push;
+mod queue;
 mod replica;
 mod split_merge;
 mod split_points;
@@ -94,7 +100,9 @@ pub(crate) use history::change_log::limit_change_logs;
 pub(crate) use history::changes::ChangePage;
 pub use history::watch::Watch;
 pub use intents::ForeignIntent;
-pub(crate) use joint::LatchedPrewrite;
+pub(crate) use joint::{LatchedPrewrite, LinkCheck};
+pub(crate) use link::{ActiveLink, LinkTask, LinkWork, OutboxRecord, StoredLinks};
+pub use link::{LinkChange, OutboxPage};
 pub use load::RequestSource;
 pub(crate) use load::on_behalf_of;
 pub use local_replicas::LocalReplicas;
@@ -104,8 +112,9 @@ pub use locking::{
 pub use machine::RangeMachine;
 pub use pontoon_kv_api::StoredBytes;
 pub use push::{Probe, Push, Status};
+pub(crate) use queue::CommitTime;
 pub(crate) use replica::into_error;
-pub use replica::{Refusal, ReplacedLimit, Replica};
+pub use replica::{Refusal, ReplacedLimit, Replica, ReplicaServices};
 pub use split_merge::{FrozenRange, MergeOutcome};
 pub use state::{InitialState, RangeState, ReplicaEvent};
 pub(crate) use state::{REPLICA_EVENTS_MAX, read_applied};

@@ -1,5 +1,5 @@
-//! [`Replica`]: reads, validation and single-range commits on the leader of a range, and what all requests
-//! share: waiting for leadership and latches, proposing commands to Raft, and [`Refusal`].
+//! [`Replica`]: reads and validation on the leader of a range, and what all requests share: waiting for leadership and
+//! latches, and [`Refusal`].
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -7,20 +7,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::BoxFuture;
-use pontoon_raft::{BarrierError, Committed, Group, Leadership, Peer, ProposeError};
+use pontoon_raft::{BarrierError, Group, Leadership, Peer};
 use serde::{Deserialize, Serialize};
 
 use crate::concurrency::{LatchGuard, LatchRequest, ReadSpan};
 use crate::error::{ConflictReason, Error};
 use crate::fault::Fault;
-use crate::keys::{self, ENGINE_KEY_BYTES_MAX, Span, after};
+use crate::keys::{Span, after};
 use crate::mvcc::{self, Version, VersionScan};
 use crate::oracle::TimestampSource;
-use crate::range::command::{Body, Command, Outcome};
-use crate::range::evaluate::{self, Checked, CommitRequest, ReadEntry};
+use crate::range::evaluate::{self, ReadEntry};
 use crate::range::history::watch::Watch;
 use crate::range::intents::ForeignIntent;
+use crate::range::link::LinkWork;
 use crate::range::state::RangeState;
 use crate::shell::Runtime;
 use crate::storage::{DiskBudget, Lookup, Space};
@@ -28,9 +27,8 @@ use crate::timestamp::Timestamp;
 
 /// Delay before retrying a wait for leadership, or a proposal that had no effect.
 pub(super) const RETRY: Duration = Duration::from_millis(20);
-/// If the simulator enables delays, every nth proposal is delayed.
-#[cfg(test)]
-const DELAY_EVERY: u64 = 4;
+/// The interval at which a request checks whether the links of earlier terms are settled.
+const SETTLEMENT_CHECK: Duration = Duration::from_millis(2);
 /// Attempts to commit before giving up.
 pub(super) const ATTEMPTS_MAX: usize = 64;
 /// The interval at which a request that waits for latches checks that its replica still leads.
@@ -46,7 +44,15 @@ pub struct Replica {
     pub(super) time_limit: Duration,
     /// Admission of commits by free space on the disk.
     pub(super) disk_budget: Arc<DiskBudget>,
-    pub(super) replaced_limit: ReplacedLimit,
+    pub(super) services: Arc<ReplicaServices>,
+}
+
+/// What the replicas of a node share.
+pub struct ReplicaServices {
+    pub(crate) replaced_limit: ReplacedLimit,
+    /// Whether all nodes apply entries with several commands.
+    pub(crate) supports_batches: Arc<dyn Fn() -> bool + Send + Sync>,
+    pub(crate) link_work: Arc<LinkWork>,
 }
 
 /// The most bytes of versions that one entry replaces. Its batch holds them all, to move them to the history.
@@ -60,26 +66,6 @@ pub struct ReplacedLimit {
 /// The `own_txn` of a reader without intents. Transactions are identified by their start timestamp, and none
 /// has this one.
 pub(super) const NO_TXN: Timestamp = Timestamp::ZERO;
-
-/// The result of a commit attempt.
-enum Attempt {
-    Committed(Timestamp),
-    /// No effect; retry.
-    Again,
-    /// The outcome is ambiguous.
-    Unknown,
-}
-
-/// The result of proposing a command.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum ProposalOutcome {
-    /// It takes effect.
-    Done,
-    /// It has no effect.
-    Refused,
-    /// The outcome is ambiguous.
-    Unknown,
-}
 
 /// Why a request to a range failed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -100,10 +86,6 @@ pub enum Refusal {
     NeedsTwoPhases,
 }
 
-/// Validates reads in other ranges for a commit at a timestamp. It must not wait for long.
-pub(crate) type OutsideValidation<'a> =
-    &'a (dyn Fn(Timestamp) -> BoxFuture<'a, Result<(), Refusal>> + Sync);
-
 impl From<Error> for Refusal {
     fn from(error: Error) -> Self {
         Self::Error(error)
@@ -118,7 +100,7 @@ impl Replica {
         runtime: Runtime,
         time_limit: Duration,
         disk_budget: Arc<DiskBudget>,
-        replaced_limit: ReplacedLimit,
+        services: Arc<ReplicaServices>,
     ) -> Self {
         Self {
             group,
@@ -126,7 +108,7 @@ impl Replica {
             runtime,
             time_limit,
             disk_budget,
-            replaced_limit,
+            services,
         }
     }
 
@@ -142,7 +124,10 @@ impl Replica {
 
     /// Whether this replica may serve now. Lock-free for a single voter.
     pub fn leadership(&self) -> Option<Leadership> {
-        self.group.leadership()
+        let leadership = self.group.leadership()?;
+        let is_settled = self.state.links.are_settled_before(leadership.term)
+            || self.state.planted.has(Fault::ServesUnsettled);
+        is_settled.then_some(leadership)
     }
 
     /// Whether this replica leads, or led when its group became quiescent. Only a hint, which does not wake
@@ -171,6 +156,10 @@ impl Replica {
             .await;
         waited.unwrap_or_else(|| {
             let message = match self.group.leader_hint() {
+                _ if self.group.leadership().is_some() => format!(
+                    "range {} waits for its last commits, which are in a range that does not answer",
+                    self.state.range
+                ),
                 Some(peer) => format!(
                     "range {} is led by {}",
                     self.state.range, peer.node_store.node
@@ -182,6 +171,21 @@ impl Replica {
     }
 
     async fn lead_when_elected(&self) -> Result<Leadership, Refusal> {
+        loop {
+            let elected = self.lead_group().await?;
+            if self.state.links.are_settled_before(elected.term) {
+                return Ok(elected);
+            }
+            self.services.link_work.add(self.state.range);
+            self.runtime.sleep(SETTLEMENT_CHECK).await;
+        }
+    }
+
+    /// Waits until this replica leads its group. It may still have to settle links before it serves.
+    pub(super) async fn lead_group(&self) -> Result<Leadership, Refusal> {
+        if let Some(leadership) = self.group.leadership() {
+            return Ok(leadership);
+        }
         loop {
             let group = self.group.clone();
             let barrier = self
@@ -294,7 +298,7 @@ impl Replica {
     }
 
     /// An intent in `span` of a transaction other than `own_txn` that may have committed at or below `at`.
-    fn foreign_intent(
+    pub(super) fn foreign_intent(
         &self,
         span: &ReadSpan,
         own_txn: Timestamp,
@@ -431,7 +435,7 @@ impl Replica {
 
     /// Awaits a latch wait, checking periodically for leadership; `None` once that is lost. Latches are
     /// released on apply, which may never happen without a leader or on a closed replica.
-    async fn while_leading<T>(&self, wait: impl Future<Output = T>) -> Option<T> {
+    pub(super) async fn while_leading<T>(&self, wait: impl Future<Output = T>) -> Option<T> {
         let mut wait = std::pin::pin!(wait);
         loop {
             let waited = self.runtime.timeout(LEADERSHIP_CHECK, wait.as_mut()).await;
@@ -521,317 +525,6 @@ impl Replica {
         });
         let written = written.collect();
         (epoch == self.rows_epoch()).then_some(written)
-    }
-
-    /// Commits a transaction whose writes lie in this range, exactly once. So do the reads of `request`; `outside`
-    /// validates any others. `is_retry` marks a request that may have committed.
-    ///
-    /// Durability: on `Ok` a quorum has the commit on disk. Until it is applied, its latches block readers of
-    /// its writes. An unknown outcome is looked up in the next term, by the start timestamp in the versions;
-    /// [`Error::Ambiguous`] if this replica cannot do so. [`Error::LowDiskSpace`] if the disk is too full: nothing
-    /// was proposed. Cancellation: dropping the future leaves the outcome unknown.
-    pub(crate) async fn commit(
-        &self,
-        (request, outside): (&CommitRequest, Option<OutsideValidation<'_>>),
-        is_retry: bool,
-        timestamps: &dyn TimestampSource,
-    ) -> Result<Timestamp, Refusal> {
-        // Admit only once, before proposing: a proposal must run to completion, and a retried request may
-        // already have committed.
-        if !is_retry {
-            self.admit(&request.writes, request.bytes())?;
-        }
-        let keys: Arc<[Bytes]> = request.writes.keys().cloned().collect();
-        self.state.load.note_commit(&keys);
-        let mut may_have_committed = is_retry;
-        for _ in 0..ATTEMPTS_MAX {
-            let attempt = if may_have_committed {
-                let again = self.attempt((request, outside), &keys, timestamps, true);
-                let again = self.runtime.timeout(self.time_limit, again).boxed().await;
-                again.unwrap_or(Err(Error::Ambiguous.into()))
-            } else {
-                self.attempt((request, outside), &keys, timestamps, false)
-                    .boxed()
-                    .await
-            };
-            match attempt {
-                Ok(Attempt::Committed(at)) => return Ok(at),
-                Ok(Attempt::Again) => self.runtime.sleep(RETRY).boxed().await,
-                Ok(Attempt::Unknown) => may_have_committed = true,
-                Err(
-                    Refusal::Error(Error::Unavailable { .. } | Error::Storage { .. })
-                    | Refusal::NotLeader(_),
-                ) if may_have_committed => return Err(Error::Ambiguous.into()),
-                Err(refusal) => return Err(refusal),
-            }
-        }
-        if may_have_committed {
-            return Err(Error::Ambiguous.into());
-        }
-        let message = format!("range {} changes leaders too often", self.state.range);
-        Err(Error::Unavailable { message }.into())
-    }
-
-    /// One attempt of [`Self::commit`]. `keys` are the written keys; with `retry`, an earlier attempt may
-    /// have committed.
-    async fn attempt(
-        &self,
-        (request, outside): (&CommitRequest, Option<OutsideValidation<'_>>),
-        keys: &Arc<[Bytes]>,
-        timestamps: &dyn TimestampSource,
-        retry: bool,
-    ) -> Result<Attempt, Refusal> {
-        if self.leadership().is_none() {
-            self.await_leadership().await?;
-        }
-        let reads = request.reads.iter().map(|read| read.span.clone()).collect();
-        let latches = LatchRequest {
-            writes: Arc::clone(keys),
-            reads,
-        };
-        let guard = self.latched(latches).await;
-        // Check leadership under the latches: the state read below is from this term or later.
-        let (Some(guard), Some(leadership)) = (guard, self.leadership()) else {
-            return Ok(Attempt::Again);
-        };
-        guard.set_deletes(
-            request
-                .writes
-                .iter()
-                .filter(|(_, write)| write.value.is_none())
-                .map(|(key, _)| key),
-        );
-        let moved = self
-            .check_serves_first_and_last(keys.first(), keys.last())
-            .is_err()
-            || !request
-                .reads
-                .iter()
-                .all(|read| self.state.serves_span(&read.span));
-        if moved {
-            // Only the range that now holds the keys knows the outcome of the earlier attempt.
-            return Err(if retry {
-                Error::Ambiguous.into()
-            } else {
-                Refusal::NotServed
-            });
-        }
-        if retry && let Some(at) = self.committed(request)? {
-            return Ok(Attempt::Committed(at));
-        }
-        // Below the safe point, the transaction's versions or conflicting ones may have been collected.
-        if request.start < self.state.safe_point() {
-            return Err(Refusal::Error(if retry {
-                Error::Ambiguous
-            } else {
-                Error::HistoryGone {
-                    safe_point: self.state.safe_point(),
-                }
-            }));
-        }
-        self.no_intent_on(request.start, keys)?;
-        let replaced = match evaluate::check_writes(self, request, timestamps)? {
-            Checked::Free(replaced) => replaced,
-            Checked::Committed(at) => return Ok(Attempt::Committed(at)),
-        };
-        let changes_catalog = request.writes.contains_key(keys::CATALOG_VERSION);
-        let reading = evaluate::commit_reading(changes_catalog, timestamps).await?;
-        let commit = reading.at;
-        guard.set_commit(commit);
-        debug_assert!(
-            request.reads.iter().all(|read| read.at < commit)
-                && request.writes.values().all(|write| write.base < commit),
-            "Invariant: a commit timestamp is above everything the transaction has read"
-        );
-        self.validate_latched(request, commit, timestamps)?;
-        if request
-            .catalog_at
-            .is_some_and(|at| !reading.catalog_unchanged_since(at))
-        {
-            return Err(Refusal::CatalogChange);
-        }
-        guard.release_reads();
-        if let Some(validate) = outside {
-            validate(commit).await?;
-        }
-        let body = Body::Commit(evaluate::rows(request, replaced, commit));
-        Ok(match self.propose_latched(guard, leadership, body).await? {
-            ProposalOutcome::Done => Attempt::Committed(commit),
-            ProposalOutcome::Refused => Attempt::Again,
-            ProposalOutcome::Unknown => Attempt::Unknown,
-        })
-    }
-
-    /// Checks that the reads of `request` are unchanged at `commit`. The caller holds latches on them.
-    fn validate_latched(
-        &self,
-        request: &CommitRequest,
-        commit: Timestamp,
-        timestamps: &dyn TimestampSource,
-    ) -> Result<(), Refusal> {
-        if request.reads.is_empty() || self.state.planted.has(Fault::SkipValidation) {
-            return Ok(());
-        }
-        for read in &request.reads {
-            // A transaction that starts after `commit` also commits after it.
-            if let Some(foreign) = self.foreign_intent(&read.span, request.start, commit)? {
-                return Err(Refusal::Intent(foreign));
-            }
-        }
-        Ok(evaluate::validate(&self.state, &request.reads, timestamps)?)
-    }
-
-    /// Replicates a command evaluated under `guard` in `leadership`. The latches are released on apply.
-    pub(super) async fn propose_latched(
-        &self,
-        guard: LatchGuard,
-        leadership: Leadership,
-        body: Body,
-    ) -> Result<ProposalOutcome, Error> {
-        let command = Command {
-            term: leadership.term,
-            generation: self.state.descriptor.read().generation,
-            latch_holder: guard.id(),
-            body,
-        };
-        #[cfg(test)]
-        self.delay_proposal().await;
-        // Invariant: a frozen range proposes only `Unfreeze`. Freezing latches the whole range, so every later
-        // latch holder sees the frozen state.
-        if self.state.is_frozen() && command.body != Body::Unfreeze {
-            return Ok(ProposalOutcome::Refused);
-        }
-        // Invariant: every proposed command can be applied.
-        check_keys(&command.body)?;
-        // Invariant: a proposal runs to completion even if the caller is cancelled, because a rejected
-        // proposal has no entry that would release its latches.
-        let replicated = replicate(self.group.clone(), guard, command);
-        self.runtime.run_to_completion(replicated).await
-    }
-
-    /// Delays some proposals before they reach the log.
-    #[cfg(test)]
-    async fn delay_proposal(&self) {
-        let delay_ms_max = self.state.proposal_delay_ms.load(Ordering::Relaxed);
-        if delay_ms_max == 0 {
-            return;
-        }
-        let turn = self.state.delayed_proposals.fetch_add(1, Ordering::Relaxed);
-        if turn.is_multiple_of(DELAY_EVERY) {
-            let wait = turn.wrapping_mul(0x9e37_79b9_7f4a_7c15) % delay_ms_max;
-            self.runtime.sleep(Duration::from_millis(wait)).await;
-        }
-    }
-
-    /// Refuses when one of `keys` has an intent of another transaction.
-    fn no_intent_on(&self, own_txn: Timestamp, keys: &[Bytes]) -> Result<(), Refusal> {
-        if self.state.intents.is_empty() {
-            return Ok(());
-        }
-        for key in keys {
-            let point = ReadSpan::Point(key.clone());
-            if let Some(foreign) = self.foreign_intent(&point, own_txn, Timestamp::MAX)? {
-                return Err(Refusal::Intent(foreign));
-            }
-        }
-        Ok(())
-    }
-
-    /// The commit timestamp, if an earlier attempt of this request has committed in this range.
-    fn committed(&self, request: &CommitRequest) -> Result<Option<Timestamp>, Error> {
-        if self.state.planted.has(Fault::CommitsAgain) {
-            return Ok(None);
-        }
-        // All of its writes are in one entry, so any of its keys will do.
-        let Some(key) = request.writes.first_key() else {
-            return Ok(None);
-        };
-        mvcc::committed_by(&*self.state.engine, key, request.start)
-    }
-
-    /// Replicates a command that writes no rows, without latches. It skips the check for free disk space: the
-    /// timestamp oracle reserves its timestamps this way, and without them reads would stop too.
-    pub(crate) async fn propose(&self, body: Body) -> Result<Leadership, Refusal> {
-        check_keys(&body)?;
-        let leadership = self.await_leadership().await?;
-        let generation = self.state.descriptor.read().generation;
-        let command = Command {
-            term: leadership.term,
-            generation,
-            latch_holder: 0,
-            body,
-        };
-        let unavailable = |message: String| Refusal::from(Error::Unavailable { message });
-        let done = self.group.propose(command.encode()).await;
-        let done = done.map_err(|error| unavailable(error.to_string()))?;
-        match Outcome::decode(&done.reply) {
-            Some(Outcome::Applied) => Ok(leadership),
-            _ => Err(unavailable(format!(
-                "range {} has changed leader",
-                self.state.range
-            ))),
-        }
-    }
-}
-
-/// Commands up to this size are acknowledged before they are applied. A stream of larger ones could build an
-/// unbounded apply backlog.
-const EARLY_ACK_BYTES_MAX: usize = 64 << 10;
-
-/// Rejects a command with a key that exceeds the engine's limit.
-fn check_keys(body: &Body) -> Result<(), Error> {
-    match body.too_long() {
-        None => Ok(()),
-        Some(bytes) => Err(Error::KeyTooLong {
-            bytes,
-            limit: ENGINE_KEY_BYTES_MAX,
-        }),
-    }
-}
-
-/// Proposes a command under the latches of `guard`.
-async fn replicate(
-    group: Group,
-    mut guard: LatchGuard,
-    command: Command,
-) -> Result<ProposalOutcome, Error> {
-    let (term, encoded) = (command.term, command.encode());
-    guard.in_flight(term);
-    // A merge can be rejected on apply for reasons other than term and bounds. The latches of a load do not
-    // block readers.
-    let waits_for_apply = matches!(command.body, Body::Merge(_))
-        || Command::is_of_load(&encoded)
-        || encoded.len() > EARLY_ACK_BYTES_MAX;
-    drop(command);
-    let proposed = if waits_for_apply {
-        group.propose(encoded).await.map(Committed::Applied)
-    } else {
-        group.propose_unapplied(encoded, term).await
-    };
-    match proposed {
-        // Invariant: a command acknowledged before apply takes effect. Its entry has the term of its
-        // evaluation, and its latches block any change of the bounds until it is applied. They also block
-        // readers and other requests until then.
-        Ok(Committed::Unapplied) => {
-            guard.mark_acknowledged();
-            Ok(ProposalOutcome::Done)
-        }
-        Ok(Committed::Applied(done)) => match Outcome::decode(&done.reply) {
-            Some(Outcome::Applied) => Ok(ProposalOutcome::Done),
-            Some(Outcome::OtherTerm | Outcome::OtherBounds | Outcome::KeyTooLong) => {
-                Ok(ProposalOutcome::Refused)
-            }
-            None => Ok(ProposalOutcome::Unknown),
-        },
-        Err(ProposeError::Ambiguous { .. }) => Ok(ProposalOutcome::Unknown),
-        Err(ProposeError::NotLeader { .. } | ProposeError::Stopped) => {
-            guard.not_proposed();
-            Ok(ProposalOutcome::Refused)
-        }
-        Err(ProposeError::TooLarge { bytes, limit }) => {
-            guard.not_proposed();
-            Err(Error::TooLarge { bytes, limit })
-        }
     }
 }
 

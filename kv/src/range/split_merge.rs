@@ -25,7 +25,8 @@ use crate::keys::meta;
 use crate::range::command::{AbortMerge, Body, Merge, Split};
 use crate::range::descriptor::{Descriptor, Frozen};
 use crate::range::machine::MERGED;
-use crate::range::replica::{ProposalOutcome, Refusal, Replica};
+use crate::range::proposal::ProposalOutcome;
+use crate::range::replica::{Refusal, Replica};
 use crate::range::two_phase::Evaluated;
 use crate::storage::Space;
 use crate::timestamp::Timestamp;
@@ -34,7 +35,7 @@ use crate::timestamp::Timestamp;
 const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The key that every change of the bounds latches for writing. No row has it.
-const BOUNDS_LATCH: Bytes = Bytes::new();
+pub(super) const BOUNDS_LATCH: Bytes = Bytes::new();
 
 /// A range that is frozen, as its leader describes it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -107,7 +108,11 @@ impl Replica {
         if self.state().planted.has(Fault::SkipFreeze) {
             return Ok(self.frozen_range(frozen));
         }
+        self.unlink().await;
         let (guard, leadership) = self.latch_range().await?;
+        if !self.state().links.is_empty() {
+            return Err(unavailable(format!("range {range} is linked to another")));
+        }
         let before = self.state().descriptor();
         if before.frozen.as_ref() == Some(frozen) {
             return Ok(self.frozen_range(frozen));

@@ -4,12 +4,15 @@
 //! tests them. So an append-only range, a single hot key and a passing burst cause no split.
 //!
 //! There are two kinds of keys. A *boundary* separates the keys of different nodes' clients, so that each part can
-//! be led there. The *middle* divides the load, whichever nodes send it. Neither cuts through many commits.
+//! be led there. The *middle* divides the load, whichever nodes send it, and cuts through few commits.
+//! A boundary may separate the tables of a commit: each is divided by node, and their parts meet again on one leader.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use pontoon_raft::NodeId;
+
+use crate::keys::INDEX_PREFIX_LEN;
 
 /// The samples in a set.
 pub(super) const SET_SAMPLES: usize = 512;
@@ -22,16 +25,44 @@ const CUT_COMMIT_FACTOR: usize = 2;
 /// A boundary cuts at most one commit for this many samples on its smaller side.
 const SAMPLES_PER_CUT_COMMIT: usize = 8;
 
-/// A request for the keys from `first` to `last`.
+/// A request for some keys.
 #[derive(Clone, Debug)]
 pub(super) struct KeySample {
-    pub(super) first: Bytes,
-    pub(super) last: Bytes,
+    /// The first and the last of its keys in one table or index.
+    first: Bytes,
+    last: Bytes,
+    /// The first and the last of all its keys.
+    ends: [Bytes; 2],
     /// The node that sent it; `None` for this one.
     pub(super) source: Option<NodeId>,
 }
 
 impl KeySample {
+    pub(super) fn of_key(key: &[u8]) -> Self {
+        // A copy does not keep a message's buffer alive.
+        let key = Bytes::copy_from_slice(key);
+        Self {
+            first: key.clone(),
+            last: key.clone(),
+            ends: [key.clone(), key],
+            source: None,
+        }
+    }
+
+    /// A commit of sorted keys, which stands for the index of the key that `draw` chooses.
+    pub(super) fn of_commit(keys: &[Bytes], draw: usize) -> Option<Self> {
+        let chosen = keys.get(draw.checked_rem(keys.len())?)?;
+        let index = chosen.get(..INDEX_PREFIX_LEN).unwrap_or(chosen);
+        let mut in_index = keys.iter().filter(|key| key.starts_with(index));
+        let copy = |key: &Bytes| Bytes::copy_from_slice(key);
+        Some(Self {
+            first: copy(in_index.clone().next()?),
+            last: copy(in_index.next_back()?),
+            ends: [copy(keys.first()?), copy(keys.last()?)],
+            source: None,
+        })
+    }
+
     fn is_cut_by(&self, key: &Bytes) -> bool {
         self.first < *key && *key <= self.last
     }
@@ -169,8 +200,14 @@ fn confirmed_boundaries(samples: &[KeySample], candidates: &[Bytes]) -> Vec<Byte
 
 /// Whether each side of `key` would have at most three quarters of the load.
 fn divides_load(samples: &[KeySample], key: &Bytes) -> bool {
-    let below = samples.iter().filter(|sample| sample.last < *key).count();
-    let above = samples.iter().filter(|sample| sample.first >= *key).count();
+    let below = samples
+        .iter()
+        .filter(|sample| sample.ends[1] < *key)
+        .count();
+    let above = samples
+        .iter()
+        .filter(|sample| sample.ends[0] >= *key)
+        .count();
     let cut = samples.len() - below - above;
     4 * (below.max(above) + cut * CUT_COMMIT_FACTOR) <= 3 * samples.len()
 }
@@ -180,14 +217,27 @@ mod tests {
     use super::*;
 
     fn key(tenant: u64, id: u64) -> Bytes {
-        Bytes::from([[7].as_slice(), &tenant.to_be_bytes(), &id.to_be_bytes()].concat())
+        key_in(1, tenant, id)
+    }
+
+    fn key_in(table: u32, tenant: u64, id: u64) -> Bytes {
+        let columns = [tenant, id].map(u64::to_be_bytes);
+        [&crate::keys::table_prefix(table, 1), columns.as_flattened()]
+            .concat()
+            .into()
     }
 
     fn sample(first: Bytes, node: u64) -> KeySample {
         KeySample {
-            last: first.clone(),
-            first,
             source: (node > 0).then_some(NodeId(node)),
+            ..KeySample::of_key(&first)
+        }
+    }
+
+    fn commit(keys: &[Bytes], draw: u64, node: u64) -> KeySample {
+        KeySample {
+            source: (node > 0).then_some(NodeId(node)),
+            ..KeySample::of_commit(keys, usize::try_from(draw).unwrap()).unwrap()
         }
     }
 
@@ -216,7 +266,7 @@ mod tests {
             sample(key(tenant, random(20_000)), tenant / 2)
         });
         assert_eq!(found[0], SplitPoints::default(), "nothing is tested yet");
-        let expected = [2, 4, 6, 8, 10].map(|tenant| key(tenant, 0).slice(..9));
+        let expected = [2, 4, 6, 8, 10].map(|tenant| key(tenant, 0).slice(..17));
         assert_eq!(found[1].boundaries, expected);
     }
 
@@ -261,12 +311,22 @@ mod tests {
     fn no_split_cuts_through_most_commits() {
         let found = results(5, |_, random| {
             let tenant = random(3);
-            let mut request = sample(key(tenant, random(20_000)), tenant);
-            if random(4) > 0 {
-                request.last = key(100 + tenant, 0);
-            }
-            request
+            let keys = [key(tenant, random(20_000)), key(100 + tenant, 0)];
+            commit(&keys[..1 + usize::from(random(4) > 0)], random(2), tenant)
         });
         assert!(found.iter().all(|points| *points == SplitPoints::default()));
+    }
+
+    #[test]
+    fn each_table_of_a_commit_is_divided_between_the_nodes() {
+        let found = results(2, |_, random| {
+            let tenant = random(2);
+            let keys = [1, 2].map(|table| key_in(table, tenant, random(20_000)));
+            commit(&keys, random(2), tenant)
+        });
+        let expected = [(1, 1, 17), (2, 0, 5), (2, 1, 17)];
+        let expected = expected.map(|(table, tenant, len)| key_in(table, tenant, 0).slice(..len));
+        assert_eq!(found[1].boundaries, expected);
+        assert_eq!(found[1].middle, None);
     }
 }

@@ -23,7 +23,9 @@ use crate::range::history::change_log::ChangeLog;
 use crate::range::history::recent::RecentWrites;
 use crate::range::history::watch::Watches;
 use crate::range::intents::Intents;
+use crate::range::link::{Links, StoredLinks};
 use crate::range::load::Load;
+use crate::range::queue::ProposalQueue;
 use crate::storage::{Engine, Space, WriteBatch};
 use crate::timestamp::Timestamp;
 
@@ -46,6 +48,8 @@ pub struct RangeState {
     /// The spans that hold only deleted keys.
     pub(crate) dead_spans: Arc<DeadSpans>,
     pub(crate) intents: Intents,
+    pub(crate) links: Links,
+    pub(crate) queue: ProposalQueue,
     /// Number of transaction records in the range. Exact, since a record is put only if absent and removed
     /// only if present.
     pub(crate) records: AtomicUsize,
@@ -186,6 +190,8 @@ impl RangeState {
         let intents = Intents::new(Arc::clone(&engine));
         intents.load(&descriptor.span)?;
         let records = count_records(&*engine, &descriptor.span)?;
+        let links = Links::default();
+        links.set_stored(StoredLinks::read(&*engine, &descriptor.span.start)?);
         Ok(Arc::new(Self {
             range,
             dead_spans: Arc::new(DeadSpans::new(Arc::clone(&engine), Arc::clone(&safe_point))),
@@ -198,6 +204,8 @@ impl RangeState {
             watches: Arc::default(),
             change_log: ChangeLog::default(),
             intents,
+            links,
+            queue: ProposalQueue::default(),
             records: AtomicUsize::new(records),
             heartbeats: TxnHeartbeats::default(),
             capture: Mutex::default(),

@@ -29,7 +29,8 @@ use crate::mvcc::{self, CommitProtocolMark, Outcome, Record, Replaced, Write, en
 use crate::oracle::{OracleReading, TimestampSource};
 use crate::range::command::{Body, Prewrite, RecordChange, Resolve};
 use crate::range::intents::ForeignIntent;
-use crate::range::replica::{ATTEMPTS_MAX, ProposalOutcome, RETRY, Refusal, Replica};
+use crate::range::proposal::ProposalOutcome;
+use crate::range::replica::{ATTEMPTS_MAX, RETRY, Refusal, Replica};
 use crate::range::writes::Writes;
 use crate::storage::{Lookup, Space};
 use crate::timestamp::Timestamp;
@@ -127,7 +128,7 @@ pub(super) fn write_latches(writes: Arc<[Bytes]>) -> LatchRequest {
     LatchRequest { writes, reads }
 }
 
-fn conflict() -> Refusal {
+pub(super) fn conflict() -> Refusal {
     let reason = ConflictReason::ConcurrentUpdate;
     Error::Conflict { reason }.into()
 }
@@ -449,7 +450,7 @@ impl Replica {
                 start,
                 primary: primary.clone(),
                 record: RecordChange::Put(record.encode()),
-                writes: self.versions(keys, (start, commit), self.replaced_limit.bytes)?,
+                writes: self.versions(keys, (start, commit), self.services.replaced_limit.bytes)?,
                 removed: Vec::new(),
             };
             let body = Body::Resolve(resolve);

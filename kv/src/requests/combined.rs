@@ -24,7 +24,7 @@ impl Evaluate for CheckCurrent {
     type Reply = ();
 
     async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
-        Box::pin(leader.replica.check_current(&self.0, leader.timestamps)).await
+        Box::pin(leader.replica.check_current(&self.0, &**leader.timestamps)).await
     }
 }
 
@@ -123,7 +123,9 @@ impl CombinedRead {
                     .chain(rows)
                     .map(|span| ReadEntry { span, at }),
             );
-            replica.check_current(&current, leader.timestamps).await?;
+            replica
+                .check_current(&current, &**leader.timestamps)
+                .await?;
         }
         Ok(CombinedReply {
             response,

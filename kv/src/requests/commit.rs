@@ -48,7 +48,7 @@ impl Evaluate for PrewriteRequest {
     type Reply = Prewritten;
 
     async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
-        leader.replica.prewrite(&self, leader.timestamps).await
+        leader.replica.prewrite(&self, &**leader.timestamps).await
     }
 }
 

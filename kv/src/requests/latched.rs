@@ -23,11 +23,11 @@ pub(crate) trait OtherRanges: Sync {
         commit: Timestamp,
     ) -> BoxFuture<'a, Result<(), Refusal>>;
 
-    /// Writes all intents, and returns the commit timestamp. Only [`crate::Error::Ambiguous`] may follow an effect.
+    /// Commits through links, or writes all intents. Only [`crate::Error::Ambiguous`] may follow an effect.
     fn prewrite_jointly<'a>(
         &'a self,
         request: &'a JointPrewrite,
-    ) -> BoxFuture<'a, Result<Timestamp, Refusal>>;
+    ) -> BoxFuture<'a, Result<CommitReceipt, Refusal>>;
 
     /// Releases the locks in those of the ranges that this node leads, and returns these.
     fn release(&self, locks: &LockedRanges) -> Vec<u64>;
@@ -47,14 +47,16 @@ pub struct CommitReceipt {
     pub(crate) timestamp: Timestamp,
     /// The ranges in which the transaction's row locks are released.
     pub(crate) unlocked: Vec<u64>,
+    /// The gateway has to record the commit and resolve its intents.
+    pub(crate) has_intents: bool,
 }
 
 impl From<Timestamp> for CommitReceipt {
     fn from(timestamp: Timestamp) -> Self {
-        let unlocked = Vec::new();
         Self {
             timestamp,
-            unlocked,
+            unlocked: Vec::new(),
+            has_intents: true,
         }
     }
 }
@@ -85,11 +87,13 @@ impl Evaluate for CommitWithReads {
         Ok(CommitReceipt {
             timestamp: committed.await?,
             unlocked: leader.others.release(&self.locks),
+            has_intents: false,
         })
     }
 }
 
-/// Writes all intents of an async commit, in ranges with one leader, unless its reads have changed.
+/// Commits in ranges with one leader, unless its reads have changed: through their links, or by writing all intents of an
+/// async commit.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct JointPrewrite {
     pub(crate) start: Timestamp,
@@ -105,9 +109,10 @@ impl Evaluate for JointPrewrite {
     type Reply = CommitReceipt;
 
     async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        let receipt = leader.others.prewrite_jointly(&self).await?;
         Ok(CommitReceipt {
-            timestamp: leader.others.prewrite_jointly(&self).await?,
             unlocked: leader.others.release(&self.locks),
+            ..receipt
         })
     }
 }

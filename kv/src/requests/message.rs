@@ -1,6 +1,8 @@
 //! The wire form of range requests and their replies, and the trait [`Evaluate`] that executes a request. New
 //! variants go last: they are encoded by position.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use pontoon_raft::LogPosition;
 use serde::{Deserialize, Serialize};
@@ -9,15 +11,17 @@ use crate::concurrency::{LockInfo, Owner};
 use crate::mvcc::{Outcome, WrittenPage};
 use crate::oracle::TimestampSource;
 use crate::range::{
-    FrozenRange, LoadRequest, LockRequest, Locked, MergeOutcome, PrefetchRequest, PrefetchedRow,
-    PrewriteRequest, Prewritten, Probe, Refusal, Replica, SamplePage, Status, StoredBytes,
+    FrozenRange, LoadRequest, LockRequest, Locked, MergeOutcome, OutboxPage, PrefetchRequest,
+    PrefetchedRow, PrewriteRequest, Prewritten, Probe, Refusal, Replica, SamplePage, Status,
+    StoredBytes,
 };
 use crate::requests::{
-    CheckCurrent, CloseTimestamp, CombinedRead, CombinedReply, CommitInRange, CommitReceipt,
-    CommitWithReads, Decide, DecideMerge, FinishPrewrites, Freeze, Get, GetMany, GetWriter,
-    HeartbeatTxn, JointPrewrite, LastWritten, ListBlockers, ListWriters, ListWritten, MeasureSpan,
-    OtherRanges, ProbeKey, PushTxn, RaiseMinCommit, ReadOrClose, ReleaseLocks, RemoveRecord,
-    ResolveIntents, RowPage, SampleSpan, ScanPage, ScanPages, SplitRange, Unfreeze, Validate,
+    CheckCurrent, CloseLink, CloseTimestamp, CombinedRead, CombinedReply, CommitInRange,
+    CommitReceipt, CommitWithReads, Decide, DecideMerge, FinishPrewrites, Freeze, Get, GetMany,
+    GetWriter, HasLink, HeartbeatTxn, JointPrewrite, LastWritten, ListBlockers, ListWriters,
+    ListWritten, MeasureSpan, OtherRanges, ProbeKey, PushTxn, RaiseMinCommit, ReadOrClose,
+    ReleaseLocks, RemoveRecord, ResolveIntents, RowPage, SampleSpan, ScanPage, ScanPages,
+    SplitRange, Unfreeze, Validate,
 };
 use crate::timestamp::Timestamp;
 
@@ -25,7 +29,7 @@ use crate::timestamp::Timestamp;
 #[derive(Clone, Copy)]
 pub(crate) struct Leader<'a> {
     pub(crate) replica: &'a Replica,
-    pub(crate) timestamps: &'a dyn TimestampSource,
+    pub(crate) timestamps: &'a Arc<dyn TimestampSource>,
     pub(crate) others: &'a dyn OtherRanges,
 }
 
@@ -82,6 +86,8 @@ pub enum Request {
     JointPrewrite(JointPrewrite),
     CombinedRead(CombinedRead),
     CheckCurrent(CheckCurrent),
+    CloseLink(CloseLink),
+    HasLink(HasLink),
 }
 
 /// Any reply of a range.
@@ -118,6 +124,8 @@ pub enum Response {
     Written(WrittenPage),
     Receipt(CommitReceipt),
     Combined(CombinedReply),
+    Outbox(OutboxPage),
+    HasLink(bool),
 }
 
 /// Pairs each variant of [`Request`] with the variant of [`Response`] that carries its reply.
@@ -186,6 +194,8 @@ replies! {
     JointPrewrite(JointPrewrite) -> Receipt,
     CombinedRead(CombinedRead) -> Combined,
     CheckCurrent(CheckCurrent) -> Done,
+    CloseLink(CloseLink) -> Outbox,
+    HasLink(HasLink) -> HasLink,
 }
 
 impl Request {

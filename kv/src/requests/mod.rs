@@ -7,6 +7,7 @@
 //! * `Validate`: checks that a read set is unchanged.
 //! * `CheckCurrent`: does so without a timestamp. `CombinedRead`: a read with that check, or with the rows of its index entries.
 //! * `CommitWithReads`, `JointPrewrite`: commits that validate reads in other ranges under their latches.
+//! * `CloseLink`, `HasLink`: settle a link between two ranges.
 //! * `Decide`: commits a multi-range transaction by writing its record.
 //! * `PushTxn`: queries a transaction's status, and may roll the transaction back.
 //! * `ProbeKey`: finds an intent of an async commit (committed once all its intents are written), or prevents
@@ -22,6 +23,7 @@
 mod combined;
 mod commit;
 mod latched;
+mod link;
 mod lock;
 mod message;
 mod read;
@@ -35,6 +37,7 @@ pub use commit::{
 };
 pub(crate) use latched::OtherRanges;
 pub use latched::{CommitReceipt, CommitWithReads, JointPrewrite, LockedRanges};
+pub use link::{CloseLink, HasLink};
 pub use lock::{ListBlockers, ListWriters, ReleaseLocks};
 pub(crate) use message::{Evaluate, Leader, RangeRequest};
 pub use message::{Request, Response};

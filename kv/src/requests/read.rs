@@ -176,7 +176,7 @@ impl Evaluate for ListWritten {
     type Reply = WrittenPage;
 
     async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
-        Box::pin(leader.replica.written(self.0, leader.timestamps)).await
+        Box::pin(leader.replica.written(self.0, &**leader.timestamps)).await
     }
 }
 
@@ -197,7 +197,7 @@ impl Evaluate for Validate {
         let Self { reads, own, upto } = self;
         leader
             .replica
-            .validate(&reads, own, upto, leader.timestamps)
+            .validate(&reads, own, upto, &**leader.timestamps)
             .await
     }
 }
@@ -231,7 +231,7 @@ impl Evaluate for CloseTimestamp {
     type Reply = (Timestamp, Option<LogPosition>);
 
     async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
-        leader.replica.close_timestamp(leader.timestamps).await
+        leader.replica.close_timestamp(&**leader.timestamps).await
     }
 }
 

@@ -285,7 +285,7 @@ impl Router {
         Box::pin(async move {
             if let Some(replica) = self.local_leader(route, deadline).await? {
                 let timestamp = match replica
-                    .commit((request, None), false, &*self.timestamps)
+                    .commit((request, None), false, &self.timestamps)
                     .await
                 {
                     Err(Refusal::Error(Error::Ambiguous))

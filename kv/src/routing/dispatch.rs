@@ -413,7 +413,7 @@ impl Router {
     fn leader<'a>(&'a self, replica: &'a Replica) -> Leader<'a> {
         Leader {
             replica,
-            timestamps: &*self.timestamps,
+            timestamps: &self.timestamps,
             others: self,
         }
     }

@@ -4,11 +4,14 @@
 //!  latch the writes, range by range --> timestamp c --> validate the reads below c --> propose in all ranges
 //! ```
 //!
+//! Ranges that are [linked](crate::range::link) need a proposal only in the first.
+//!
 //! Invariant: every intent or version is proposed after a validation up to its timestamp, and its key is latched
 //! from before that timestamp is taken.
 //! Invariant: no cycle of waits. Latches are taken in key order, and block no reader until the request has all. It then
 //! waits only for the oracle and for commits below c.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -16,8 +19,10 @@ use futures::future::{BoxFuture, join_all};
 
 use crate::error::Error;
 use crate::fault::Fault;
-use crate::range::{DecidedBy, LatchedPrewrite, PrewriteRequest, ReadEntry, Refusal};
-use crate::requests::{JointPrewrite, LockedRanges, OtherRanges};
+use crate::range::{
+    CommitTime, DecidedBy, LatchedPrewrite, LinkCheck, PrewriteRequest, ReadEntry, Refusal,
+};
+use crate::requests::{CommitReceipt, JointPrewrite, LockedRanges, OtherRanges};
 use crate::routing::Router;
 use crate::timestamp::Timestamp;
 
@@ -25,7 +30,7 @@ use crate::timestamp::Timestamp;
 const VALIDATION_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Router {
-    async fn prewrite_under_latches(&self, joint: &JointPrewrite) -> Result<Timestamp, Refusal> {
+    async fn commit_under_latches(&self, joint: &JointPrewrite) -> Result<CommitReceipt, Refusal> {
         let by = DecidedBy::all_intents(&joint.writes, &joint.primary, joint.catalog_at);
         let request = |writes| PrewriteRequest {
             start: joint.start,
@@ -48,6 +53,50 @@ impl Router {
         if !self.planted.has(Fault::AdmitsLateReaders) {
             latched.iter().for_each(LatchedPrewrite::block_readers);
         }
+        let (timestamp, has_intents) =
+            match LatchedPrewrite::check_links(&mut latched, &*self.timestamps)? {
+                LinkCheck::Committed(at) => (at, true),
+                LinkCheck::NeedsIntents => (self.write_intents(latched, joint).await?, true),
+                LinkCheck::Linked(links) => {
+                    let time = self.time_linked_commit(&latched, joint).await?;
+                    let committed = LatchedPrewrite::commit_linked(latched, links, time);
+                    (committed.await?, false)
+                }
+            };
+        Ok(CommitReceipt {
+            timestamp,
+            unlocked: Vec::new(),
+            has_intents,
+        })
+    }
+
+    /// Validates the reads of a linked commit. Without any, its batch takes the timestamp.
+    async fn time_linked_commit(
+        &self,
+        latched: &[LatchedPrewrite<'_>],
+        joint: &JointPrewrite,
+    ) -> Result<CommitTime, Refusal> {
+        if joint.reads.is_empty() {
+            return Ok(CommitTime::Batched {
+                timestamps: Arc::clone(&self.timestamps),
+                catalog_at: joint.catalog_at,
+            });
+        }
+        let reading = self.timestamps.next_reading().await?;
+        if (joint.catalog_at).is_some_and(|at| !reading.catalog_unchanged_since(at)) {
+            return Err(Refusal::CatalogChange);
+        }
+        latched.iter().for_each(|part| part.set_commit(reading.at));
+        self.validate_for(&joint.reads, joint.start, reading.at)
+            .await?;
+        Ok(CommitTime::At(reading.at))
+    }
+
+    async fn write_intents(
+        &self,
+        mut latched: Vec<LatchedPrewrite<'_>>,
+        joint: &JointPrewrite,
+    ) -> Result<Timestamp, Refusal> {
         let reading = self.timestamps.next_reading().await?;
         let mut commit = Timestamp::ZERO;
         for part in &mut latched {
@@ -99,8 +148,8 @@ impl OtherRanges for Router {
     fn prewrite_jointly<'a>(
         &'a self,
         request: &'a JointPrewrite,
-    ) -> BoxFuture<'a, Result<Timestamp, Refusal>> {
-        let prewritten = self.prewrite_under_latches(request);
+    ) -> BoxFuture<'a, Result<CommitReceipt, Refusal>> {
+        let prewritten = self.commit_under_latches(request);
         prewritten.map(|done| done.map_err(or_two_phases)).boxed()
     }
 

@@ -23,8 +23,8 @@ use crate::traffic::RoundTrip;
 
 /// The retry delay when no coordinator is found.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
-/// The maximum number of callers batched into one request.
-const BATCH_MAX: usize = 4_096;
+/// A request ends with the caller that brings it to this many timestamps.
+const BATCH_MAX: u32 = 4_096;
 /// How long one node may take to answer.
 const RPC_TIMEOUT: Duration = Duration::from_millis(1_000);
 
@@ -48,7 +48,8 @@ struct OracleClient {
 /// Callers that wait for a timestamp from a remote oracle.
 #[derive(Default)]
 struct Queue {
-    waiting: Vec<oneshot::Sender<Result<OracleReading, Error>>>,
+    /// Each with the number of its timestamps.
+    waiting: Vec<(u32, oneshot::Sender<Result<OracleReading, Error>>)>,
     /// A task is serving the queue.
     is_served: bool,
     /// The next request asks for a lease.
@@ -86,13 +87,12 @@ impl TimestampSource for ClusterTimestamps {
         self.inner.local.take()
     }
 
-    fn try_block(&self, count: u32) -> Option<Timestamp> {
+    fn try_block(&self, count: u32) -> Option<OracleReading> {
         self.inner.local.try_block(count)
     }
 
-    fn block(&self, count: u32) -> BoxFuture<'_, Result<Timestamp, Error>> {
-        let response = self.inner.ask(OracleRequest::Block(count));
-        response.map(|answer| Ok(answer?.reading.at)).boxed()
+    fn block(&self, count: u32) -> BoxFuture<'_, Result<OracleReading, Error>> {
+        async move { self.inner.enqueue(count, false).await }.boxed()
     }
 
     fn for_catalog_change(&self) -> BoxFuture<'_, Result<Timestamp, Error>> {
@@ -106,7 +106,7 @@ impl TimestampSource for ClusterTimestamps {
             if let Some(now) = self.inner.local.take() {
                 return Ok(now);
             }
-            self.inner.enqueue(false).await
+            self.inner.enqueue(1, false).await
         }
         .boxed()
     }
@@ -119,9 +119,9 @@ impl TimestampSource for ClusterTimestamps {
         let now = client.runtime.monotonic();
         let (spare, lease) = client.spares.lock().take(now, known_change)?;
         if lease == LeaseState::Ending && !client.queue.lock().is_served {
-            drop(client.enqueue(true));
+            drop(client.enqueue(1, true));
         }
-        let fresh = (lease == LeaseState::Ended).then(|| client.enqueue(true).boxed().shared());
+        let fresh = (lease == LeaseState::Ended).then(|| client.enqueue(1, true).boxed().shared());
         Some(SpareReading { spare, fresh })
     }
 }
@@ -161,15 +161,16 @@ fn no_coordinator(reason: &str) -> Error {
 }
 
 impl OracleClient {
-    /// Joins the next batch, whether or not the result is awaited.
+    /// Joins the next batch for `count` timestamps, whether or not the result is awaited.
     fn enqueue(
         self: &Arc<Self>,
+        count: u32,
         wants_lease: bool,
     ) -> impl Future<Output = Result<OracleReading, Error>> + use<> {
         let (sender, receiver) = oneshot::channel();
         let is_first = {
             let mut queue = self.queue.lock();
-            queue.waiting.push(sender);
+            queue.waiting.push((count, sender));
             queue.wants_lease |= wants_lease;
             !std::mem::replace(&mut queue.is_served, true)
         };
@@ -216,24 +217,24 @@ impl OracleClient {
                     queue.is_served = false;
                     return;
                 }
-                let batch_len = queue.waiting.len().min(BATCH_MAX);
+                let mut count = 0;
+                let batch = queue.waiting.iter().take_while(|(own, _)| {
+                    let fits = count < BATCH_MAX;
+                    count = count.saturating_add(*own);
+                    fits
+                });
+                let batch_len = batch.count();
                 let later = queue.waiting.split_off(batch_len);
                 let waiting = std::mem::replace(&mut queue.waiting, later);
                 (waiting, std::mem::take(&mut queue.wants_lease))
             };
-            let count = u32::try_from(waiting.len()).unwrap_or(1);
-            let answer = self.ask_for_batch(count, wants_lease).await;
-            for (n, waiter) in (0..).zip(waiting) {
-                // Each caller gets a distinct timestamp, because it is also the transaction id.
-                let own = answer.clone().map(
-                    |OracleReading {
-                         at,
-                         catalog_changed_at,
-                     }| OracleReading {
-                        at: Timestamp(at.0 + n),
-                        catalog_changed_at,
-                    },
-                );
+            let count = waiting.iter().map(|(count, _)| count).sum();
+            let mut next = self.ask_for_batch(count, wants_lease).await;
+            for (count, waiter) in waiting {
+                // Each caller gets distinct timestamps, because they also identify transactions.
+                let own = next.clone();
+                next.iter_mut()
+                    .for_each(|next| next.at.0 += u64::from(count));
                 // The caller may have been cancelled.
                 let _ = waiter.send(own);
             }

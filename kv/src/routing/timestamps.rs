@@ -322,13 +322,12 @@ impl TimestampSource for OracleService {
         self.next_block(1).boxed()
     }
 
-    fn try_block(&self, count: u32) -> Option<Timestamp> {
-        self.take_block(count).map(|reading| reading.at)
+    fn try_block(&self, count: u32) -> Option<OracleReading> {
+        self.take_block(count)
     }
 
-    fn block(&self, count: u32) -> BoxFuture<'_, Result<Timestamp, Error>> {
-        let block = self.next_block(count);
-        block.map(|reading| Ok(reading?.at)).boxed()
+    fn block(&self, count: u32) -> BoxFuture<'_, Result<OracleReading, Error>> {
+        self.next_block(count).boxed()
     }
 
     fn for_catalog_change(&self) -> BoxFuture<'_, Result<Timestamp, Error>> {

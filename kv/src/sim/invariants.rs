@@ -9,7 +9,7 @@ use crate::db::Node;
 use crate::error::Error;
 use crate::keys::{Span, meta};
 use crate::mvcc::{self, Header, decode_history_key, history_bound};
-use crate::range::{Descriptor, Replica};
+use crate::range::{Descriptor, Replica, StoredLinks};
 use crate::sim::cluster::Cluster;
 use crate::storage::{Engine, Space};
 
@@ -68,6 +68,11 @@ fn check_replica(replica: &Replica, with_rows: bool) -> Result<(), Violation> {
         replica.records(usize::MAX).map_err(unreadable)?.len()
             == state.records.load(Ordering::Acquire),
         "the count of transaction records is exact",
+    )?;
+    ensure(
+        StoredLinks::read(&*state.engine, &descriptor.span.start).map_err(unreadable)?
+            == state.links.stored(),
+        "the links in memory are the stored ones",
     )?;
     state.intents.check(&descriptor.span)?;
     check_versions(&*state.engine, &descriptor.span)

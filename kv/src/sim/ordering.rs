@@ -21,6 +21,7 @@ use crate::sim::{
     FOUR_MOVES, ONE_SPLIT, THREE_LEADER_ROUND_TRIPS, THREE_LOSSY, THREE_SPLIT, seeds_of_shard,
 };
 use crate::timestamp::Timestamp;
+use crate::traffic::{CommitKind, Traffic};
 use crate::txn::{ScanOptions, Txn, TxnOptions};
 
 /// Two keys in each of three tables, between which the ranges are split.
@@ -55,13 +56,23 @@ struct Record {
     /// The client was told that it has not committed.
     has_failed: bool,
     is_early: bool,
+    is_linked: bool,
+}
+
+/// The path that a run is about.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Plain,
+    EarlyStarts,
+    /// The leaders of all ranges are brought to one node, again after each fault.
+    Links,
 }
 
 /// What the clients share.
 #[derive(Clone)]
 struct Clients {
     cluster: Cluster,
-    start_early: bool,
+    mode: Mode,
     /// The largest timestamp of a transaction that has ended.
     ended: Arc<AtomicU64>,
 }
@@ -84,15 +95,16 @@ async fn operation(
     let db = clients
         .cluster
         .db(rng.random_range(0..clients.cluster.nodes()));
+    let start_early = clients.mode == Mode::EarlyStarts;
     record.after = Timestamp(clients.ended.load(Ordering::SeqCst));
     let options = TxnOptions {
-        may_start_early: clients.start_early,
+        may_start_early: start_early,
         ..TxnOptions::default()
     };
     let txn = db.ok_or(Error::Cancelled)?.begin(options).await?;
     (record.start, record.read) = (txn.start_timestamp(), txn.read_timestamp());
     let mut reads = Vec::new();
-    if clients.start_early {
+    if start_early {
         reads.push((
             CATALOG,
             read(&txn.unvalidated_reader(), CATALOG, false).await?,
@@ -103,8 +115,8 @@ async fn operation(
         let n = rng.random_range(0..KEYS);
         reads.push((n, read(&txn, n, rng.random_bool(0.3)).await?));
     }
-    for _ in 0..rng.random_range(0..3) {
-        let changes_catalog = clients.start_early && rng.random_bool(0.05);
+    for _ in 0..rng.random_range(0..if clients.mode == Mode::Links { 5 } else { 3 }) {
+        let changes_catalog = start_early && rng.random_bool(0.05);
         let n = if changes_catalog {
             CATALOG
         } else {
@@ -122,7 +134,10 @@ async fn operation(
         record.reads.clone_from(&reads);
     }
     if !record.writes.is_empty() {
-        record.commit = Some(txn.commit().await?.timestamp);
+        let commit = async { (txn.commit().await, Traffic::current().commit) };
+        let (committed, kind) = Traffic::counted(commit).await;
+        record.commit = Some(committed?.timestamp);
+        record.is_linked = kind == Some(CommitKind::Linked);
         record.reads = reads;
     }
     let at = record.commit.unwrap_or(record.read);
@@ -173,18 +188,53 @@ fn check(records: &[Record]) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the number of acknowledged commits or, with `start_early`, of confirmed early starts.
-async fn run(shape: Shape, seed: u64, bug: Bug, start_early: bool) -> Result<usize, String> {
+/// Transfers the leaderships of the tables to one node, and now and then that of one range to another.
+async fn gather_leaders(cluster: Cluster, seed: u64, until: Instant) {
+    let mut rng = SmallRng::seed_from_u64(seed);
+    let mut home = 0;
+    while Instant::now() < until {
+        if rng.random_bool(0.1) {
+            home = rng.random_range(0..cluster.nodes());
+        }
+        let dbs = (0..cluster.nodes()).filter_map(|node| cluster.db(node));
+        let replicas = Vec::from_iter(dbs.flat_map(|db| db.node().router.replicas()));
+        for leader in replicas.iter().filter(|own| own.is_presumed_leader()) {
+            let to = match rng.random_bool(0.1) {
+                true => rng.random_range(0..cluster.nodes()),
+                false => home,
+            };
+            let range = leader.state().range;
+            let successor = cluster
+                .db(to)
+                .and_then(|db| db.node().router.ranges.of(range));
+            let successor = successor.map(|own| own.group().replica());
+            if let Some(successor) = successor.filter(|own| *own != leader.group().replica()) {
+                let group = leader.group().clone();
+                tokio::spawn(
+                    async move { timeout(TIMEOUT, group.transfer_leader(successor)).await },
+                );
+            }
+        }
+        drop(replicas);
+        sleep(Duration::from_millis(200)).await;
+    }
+}
+
+/// Returns the number of transactions that have ended on the path of the mode.
+async fn run(shape: Shape, seed: u64, bug: Bug, mode: Mode) -> Result<usize, String> {
     let (cluster, _) = start_cluster(shape, seed, bug).await?;
     let shared = Clients {
         cluster: cluster.clone(),
-        start_early,
+        mode,
         ended: Arc::default(),
     };
     let until = Instant::now() + WORK_TIME;
     let clients: Vec<_> = (0..CLIENTS)
         .map(|client| tokio::spawn(work(shared.clone(), seed * CLIENTS + client, until)))
         .collect();
+    if mode == Mode::Links {
+        tokio::spawn(gather_leaders(cluster.clone(), seed, until));
+    }
     faults(&cluster, seed, until).await;
     let mut records = Vec::new();
     for client in clients {
@@ -198,21 +248,19 @@ async fn run(shape: Shape, seed: u64, bug: Bug, start_early: bool) -> Result<usi
     failure.map_or_else(|| check(&records), Err)?;
     Ok(records
         .iter()
-        .filter(|record| {
-            if start_early {
-                record.is_early
-            } else {
-                record.commit.is_some()
-            }
+        .filter(|record| match mode {
+            Mode::Plain => record.commit.is_some(),
+            Mode::EarlyStarts => record.is_early,
+            Mode::Links => record.is_linked,
         })
         .count())
 }
 
-fn run_shapes(shapes: [Shape; 4], start_early: bool) {
+fn run_shapes(shapes: [Shape; 4], mode: Mode) {
     for shape in shapes {
         let (mut runs, mut done) = (0, 0);
         for seed in seeds_of_shard(5) {
-            let outcome = simulate(run(shape, seed, Bug::None, start_early));
+            let outcome = simulate(run(shape, seed, Bug::None, mode));
             done += outcome.unwrap_or_else(|failure| panic!("seed {seed}, {shape:?}: {failure}"));
             runs += 1;
         }
@@ -230,7 +278,7 @@ fn the_order_of_timestamps_explains_every_read() {
             THREE_LEADER_ROUND_TRIPS,
             THREE_LOSSY,
         ],
-        false,
+        Mode::Plain,
     );
 }
 
@@ -243,12 +291,20 @@ fn the_order_of_real_time_holds_for_early_starts() {
             THREE_LEADER_ROUND_TRIPS,
             THREE_LOSSY,
         ],
-        true,
+        Mode::EarlyStarts,
     );
 }
 
-fn assert_missed_commit(fault: Fault, known: u64, start_early: bool) {
-    let failure = |seed| simulate(run(THREE_SPLIT, seed, Bug::Protocol(fault), start_early)).err();
+#[test]
+fn the_order_of_timestamps_holds_for_linked_commits() {
+    run_shapes(
+        [ONE_SPLIT, THREE_SPLIT, FOUR_MOVES, THREE_LOSSY],
+        Mode::Links,
+    );
+}
+
+fn assert_missed_commit(fault: Fault, known: u64, mode: Mode) {
+    let failure = |seed| simulate(run(THREE_SPLIT, seed, Bug::Protocol(fault), mode)).err();
     let found = super::search_from(known).find_map(|seed| Some((seed, failure(seed)?)));
     println!("{fault:?}: {found:?}");
     assert!(found.is_some_and(|(_, what)| what.starts_with("a read misses")));
@@ -256,13 +312,33 @@ fn assert_missed_commit(fault: Fault, known: u64, start_early: bool) {
 
 #[test]
 fn faults_of_commits_under_latches_are_found() {
-    assert_missed_commit(Fault::SkipsOutsideReads, 0, false);
-    assert_missed_commit(Fault::AdmitsLateReaders, 295, false);
+    assert_missed_commit(Fault::SkipsOutsideReads, 0, Mode::Plain);
+    assert_missed_commit(Fault::AdmitsLateReaders, 295, Mode::Plain);
 }
 
 #[test]
 fn faults_of_early_starts_are_found() {
-    assert_missed_commit(Fault::TrustsEarlyReads, 9, true);
-    assert_missed_commit(Fault::OverlooksCommitsInFlight, 26, true);
-    assert_missed_commit(Fault::IgnoresLeases, 329, true);
+    assert_missed_commit(Fault::TrustsEarlyReads, 9, Mode::EarlyStarts);
+    assert_missed_commit(Fault::OverlooksCommitsInFlight, 26, Mode::EarlyStarts);
+    assert_missed_commit(Fault::IgnoresLeases, 329, Mode::EarlyStarts);
+}
+
+#[test]
+fn a_commit_that_joins_a_timed_batch_is_found() {
+    assert_missed_commit(Fault::JoinsTimedBatch, 0, Mode::Plain);
+}
+
+#[test]
+fn a_target_that_serves_before_its_settlement_is_found() {
+    assert_missed_commit(Fault::ServesUnsettled, 0, Mode::Links);
+}
+
+#[test]
+fn a_settlement_without_a_fence_is_found() {
+    assert_missed_commit(Fault::SettlesWithoutFence, 0, Mode::Links);
+}
+
+#[test]
+fn latches_that_end_before_their_delivery_are_found() {
+    assert_missed_commit(Fault::ReleasesUndelivered, 0, Mode::Links);
 }

@@ -18,7 +18,7 @@ use crate::storage::{DiskBudget, Engine};
 use crate::store::reclaim::Reclaim;
 use crate::store::replicas::ReplicaOpener;
 use crate::store::{
-    FullNodes, compare, disk, gc, memory, merges, rebuild, reclaim, sizes, splits, vacate,
+    FullNodes, compare, disk, gc, links, memory, merges, rebuild, reclaim, sizes, splits, vacate,
 };
 use crate::txn::TxnContext;
 
@@ -64,6 +64,7 @@ impl Store {
             runtime.spawn(memory::maintain_memtables(store())),
             runtime.spawn(reclaim::erase_discarded(store())),
             runtime.spawn(splits::handle_events(store(), events)),
+            runtime.spawn(links::run_links(store())),
             runtime.spawn(sizes::split_ranges(store())),
             runtime.spawn(merges::resolve_frozen_ranges(store())),
         ];

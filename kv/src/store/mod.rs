@@ -7,6 +7,7 @@
 //! * `change`: executes changes of a range's membership, leader and bounds.
 //! * `compare`: compares replicas. `rebuild`: follows the rebuild of a store that `stage_emptied` has marked.
 //! * `SpareCheck`: whether the cluster can do without a node's replicas.
+//! * `links`: runs the links between ranges.
 //! * `drain`: transfers leaderships before shutdown.
 //! * `vacate`: logs progress while replicas move off a node without the `data` role.
 //! * `discard`: erases all versions of a span. `reclaim`: returns space to the file system.
@@ -25,6 +26,7 @@ mod disk_faults;
 mod drain;
 mod full_disks;
 mod gc;
+mod links;
 mod local;
 mod memory;
 mod merges;

@@ -24,7 +24,7 @@ use crate::error::Error;
 use crate::keys::{Malformed, Span, meta};
 use crate::range::{
     ALL_REPLICAS_REMOVED, Descriptor, InitialState, LocalReplicas, RangeMachine, RangeState,
-    Refusal, ReplacedLimit, Replica, ReplicaEvent, SYSTEM_RANGE, awaits_local_merge, remove_rows,
+    Refusal, Replica, ReplicaEvent, ReplicaServices, SYSTEM_RANGE, awaits_local_merge, remove_rows,
     remove_with_files, snapshot_bounds,
 };
 use crate::shell::Runtime;
@@ -44,7 +44,7 @@ pub(crate) struct ReplicaOpener {
     pub(crate) time_limit: Duration,
     pub(crate) runtime: Runtime,
     pub(crate) disk_budget: Arc<DiskBudget>,
-    pub(crate) replaced_limit: ReplacedLimit,
+    pub(crate) services: Arc<ReplicaServices>,
     pub(crate) replica_events: Sender<ReplicaEvent>,
     /// Called before a replica allocates its Raft group. The server uses the call to pause transparent huge
     /// pages, which would make the group's large, mostly untouched queues resident.
@@ -279,7 +279,7 @@ pub(super) async fn open(
         runtime,
         opener.time_limit,
         disk_budget,
-        opener.replaced_limit.clone(),
+        Arc::clone(&opener.services),
     );
     Ok(Some(Arc::new(replica)))
 }

@@ -14,8 +14,9 @@
 //!
 //! With few keys and nothing to validate, the client waits only for step 1 (*async commit*): each range takes
 //! a timestamp under its prewrite latches, the largest is c, and the record is written after the
-//! acknowledgement. So it does with reads to validate, if one node leads all written ranges: that node validates
-//! them under the latches of a *joint prewrite*. Spilled writes are prewritten in batches ([`super::large`]).
+//! acknowledgement. If one node leads all written ranges, it gets one request, a *joint prewrite*, and
+//! validates any reads under its latches. Through [links](crate::range::link) that leaves nothing to clean up.
+//! Spilled writes are prewritten in batches ([`super::large`]).
 //!
 //! Invariant: c is taken when all intents are applied or latched. So of two transactions, the one with the
 //! larger timestamp sees the other's intents or versions when it validates.
@@ -177,7 +178,6 @@ pub(super) async fn commit(
         unrecorded: false,
     };
     if let Some(writes) = written.async_writes()
-        && !reads.is_empty()
         && fence.is_empty()
         && may_commit_under_latches(txn_context, writes)
         && commit.is_catalog_unchanged(dependencies.as_ref())
@@ -191,7 +191,10 @@ pub(super) async fn commit(
             locks: locks.remote_ranges(),
         };
         if let Some(receipt) = commit.prewrite_jointly(request).boxed().await? {
-            Traffic::note_commit(CommitKind::Async);
+            Traffic::note_commit(match receipt.has_intents {
+                true => CommitKind::Async,
+                false => CommitKind::Linked,
+            });
             return Ok(locks.note_commit(&receipt));
         }
     }
@@ -243,7 +246,10 @@ impl Commit {
         );
         match while_sending(heartbeats, router.send(&part.route, request, &deadline)).await {
             Ok(receipt) => {
-                self.unrecorded = true;
+                self.unrecorded = receipt.has_intents;
+                if !receipt.has_intents {
+                    self.spans.lock().clear();
+                }
                 self.end(Outcome::Committed(receipt.timestamp))?;
                 Ok(Some(receipt))
             }

@@ -330,6 +330,11 @@ impl Group {
         leads.then_some(Leadership { term })
     }
 
+    /// Whether this replica leads as the only voter, so that a commit waits for no other node.
+    pub fn is_sole_voter(&self) -> bool {
+        matches!(self.inner.cell.view(), CellView::Sole(_))
+    }
+
     /// Like [`Self::leadership`], asking a majority when the lease does not hold and waiting for
     /// this leader's first entry to be applied.
     pub fn read_barrier(&self) -> BoxFuture<'_, Result<Leadership, BarrierError>> {

@@ -37,7 +37,7 @@ struct Entry {
     usage: f64,
     round_trips: u64,
     /// As in [`StatementTraffic::commits`].
-    commits: [u64; 4],
+    commits: [u64; 5],
 }
 
 /// A statement, by its role, its database and its fingerprint (`queryid`).
@@ -84,7 +84,7 @@ impl StatementStatsTable {
             statistics,
             usage: 1.0,
             round_trips: 0,
-            commits: [0; 4],
+            commits: [0; 5],
         };
         entries.entry(key).and_modify(add_to).or_insert(entry);
     }
@@ -103,9 +103,10 @@ impl StatementStatsTable {
         let Some(shard) = self.shard(key) else { return };
         if let Some(entry) = shard.lock().get_mut(&key) {
             entry.round_trips += u64::from(traffic.round_trips);
-            let [single_range, asynchronous, two_phase, large] = &mut entry.commits;
+            let [single_range, linked, asynchronous, two_phase, large] = &mut entry.commits;
             match traffic.commit {
                 Some(CommitKind::SingleRange) => *single_range += 1,
+                Some(CommitKind::Linked) => *linked += 1,
                 Some(CommitKind::Async) => *asynchronous += 1,
                 Some(CommitKind::TwoPhase) => *two_phase += 1,
                 Some(CommitKind::Large) => *large += 1,

@@ -9,6 +9,7 @@
 use bytes::Bytes;
 
 use super::choice::Piece;
+use super::links::deliver;
 use super::transactions::Unresolved;
 use crate::error::Error;
 use crate::keys::{self, Span, meta};
@@ -189,11 +190,11 @@ pub(super) fn build(pieces: &[Piece<'_>], to: &dyn Engine) -> Result<BuiltStore,
     for piece in pieces {
         last_commits.push(copy_versions(piece, to, &mut unresolved)?);
     }
-    let mut highest = unresolved.highest();
     for (piece, last_commit) in pieces.iter().zip(&mut last_commits) {
         *last_commit = resolve(piece, to, &unresolved)?.max(*last_commit);
-        highest = highest.max(*last_commit);
     }
+    deliver(pieces, to, &mut last_commits)?;
+    let highest = (last_commits.iter()).fold(unresolved.highest(), |one, other| one.max(*other));
     write_ranges(pieces, to, highest)?;
     Ok(BuiltStore {
         last_commits,

@@ -14,6 +14,7 @@
 
 mod build;
 mod choice;
+mod links;
 mod replay;
 mod run;
 mod survivor;

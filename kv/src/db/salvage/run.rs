@@ -8,6 +8,7 @@ use pontoon_raft::NodeId;
 
 use super::build::{bounds_in, build};
 use super::choice::{Piece, choose};
+use super::links::mark_dependent;
 use super::replay::replay;
 use super::survivor::{Survivor, engine_config, storage_error};
 use crate::db::open::Identity;
@@ -132,7 +133,8 @@ pub(super) fn salvage_into(
     for survivor in survivors {
         replicas.extend(survivor.replicas()?);
     }
-    let pieces = choose(&replicas);
+    let mut pieces = choose(&replicas);
+    mark_dependent(&mut pieces)?;
     check_feasible(&pieces, free_bytes)?;
     let built = build(&pieces, engine)?;
     let mut absent = BTreeSet::new();

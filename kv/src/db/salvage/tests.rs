@@ -20,7 +20,8 @@ use crate::mvcc::{
     self, CommitProtocolMark, Intent, Outcome, PENDING, Record, Replaced, Write, encode_version,
 };
 use crate::range::{
-    Body, Command, Descriptor, Frozen, InitialState, Merge, RangeMachine, RangeState, Split,
+    Body, Command, Descriptor, Frozen, InitialState, LinkChange, Merge, OutboxRecord, RangeMachine,
+    RangeState, Split,
 };
 use crate::storage::{Engine, MemoryEngine, Space, WriteBatch};
 use crate::timestamp::Timestamp;
@@ -308,6 +309,49 @@ async fn an_unresolved_transaction_commits_only_with_proof() {
     assert_eq!(engine.get(Space::Newest, &key("p")).unwrap(), None);
     let window = engine.get(Space::Meta, &meta::window(1)).unwrap().unwrap();
     assert!(u64::from_be_bytes(window[..].try_into().unwrap()) > 70);
+}
+
+#[tokio::test]
+async fn records_of_links_are_delivered_once() {
+    let commits = |name: &str, commit| {
+        LinkChange::commits_of(&[vec![Write {
+            key: key(name),
+            stored: version(Timestamp(commit), commit - 1),
+            replaces: Replaced::Nothing,
+        }]])
+    };
+    let record = |number, name| {
+        let record = OutboxRecord::encode(&key("m"), &commits(name, 20 + number));
+        let link = 9;
+        let change = LinkChange::Record {
+            link,
+            number,
+            record,
+        };
+        (1, 2, Body::Link(change))
+    };
+    let source = [record(1, "p"), record(2, "q"), record(3, "r")];
+    let open = LinkChange::Open {
+        link: 9,
+        source: keys::user_span().start,
+    };
+    // The first record has been delivered, and its row has since been deleted without a trace.
+    let deliver = LinkChange::Deliver {
+        link: 9,
+        after: 0,
+        upto: 1,
+        commits: Bytes::new(),
+        closes: false,
+    };
+    let target = [open, deliver].map(|change| (1, 2, Body::Link(change)));
+    let with_target = |store: TestStore| store.with(descriptor(3, 2, span("m", "")), &target, 2);
+    let one = TestStore::new(1).with(descriptor(2, 2, span("", "m")), &source, 2);
+    let (one, two) = (with_target(one), with_target(TestStore::new(2)));
+    let (engine, report) = try_salvage(&[&one, &two]).unwrap();
+    assert_eq!(names(&engine), "qr");
+    // A majority of the target survives, but none of its source.
+    assert_eq!(sources(&report), [Some((2, 1, false)), Some((3, 1, false))]);
+    assert_eq!(report.spans[2].source.unwrap().last_commit, Timestamp(23));
 }
 
 #[tokio::test]

@@ -24,6 +24,7 @@ use crate::error::Error;
 use crate::keys::{Span, meta};
 use crate::range::contents::snapshot::{self, spaces};
 use crate::range::descriptor::Descriptor;
+use crate::range::link::StoredLinks;
 use crate::range::machine::storage_error;
 use crate::range::state::{
     RangeState, ReplicaEvent, count_records, decode_applied, encode_applied,
@@ -377,7 +378,9 @@ fn reload_state(
     loaded.map_err(storage_error)?;
     let records = count_records(&*state.engine, &descriptor.span).map_err(storage_error)?;
     state.records.store(records, Ordering::Release);
+    let links = StoredLinks::read(&*state.engine, &descriptor.span.start);
     *state.descriptor.write() = descriptor;
+    state.links.set_stored(links.map_err(storage_error)?);
     // The rows have changed, so garbage collection must not skip this range.
     state.applied_batches.fetch_add(1, Ordering::AcqRel);
     // The rows may include cluster metadata (nodes, placement rules): signal its caches and waiters.

@@ -22,20 +22,21 @@ use crate::storage::{Cursor, Space};
 /// A chunk ends with the row that reaches this size.
 const CHUNK_BYTES: usize = 1 << 20;
 // Tags of the rows in a chunk: newest version, older version, intent, transaction record, merge outcome,
-// run of a load.
+// run of a load, row of a link.
 const KV: u8 = 1;
 const HISTORY: u8 = 2;
 const INTENT: u8 = 3;
 const RECORD: u8 = 4;
 const MERGE_OUTCOME: u8 = 5;
 const LOADED_RUN: u8 = 6;
+const LINK: u8 = 7;
 /// Bytes before the descriptor.
 const DESCRIPTOR_OFFSET: usize = 24;
 
 /// A view of a replica at one applied position.
 pub(in crate::range) struct ReplicaView {
     /// The scan of each space, with its tag. A transfer takes too long for an engine snapshot to stay open.
-    scans: [(u8, Box<dyn Cursor>); 6],
+    scans: [(u8, Box<dyn Cursor>); 7],
     descriptor: Descriptor,
     window: u64,
     catalog_changed_at: u64,
@@ -76,7 +77,7 @@ pub(in crate::range) fn open(state: &RangeState) -> Result<ReplicaView, Error> {
 }
 
 /// The engine spans that hold a range's data: keyspace, tag in a chunk, start and end.
-pub(crate) fn spaces(span: &Span) -> [(Space, u8, Vec<u8>, Vec<u8>); 6] {
+pub(crate) fn spaces(span: &Span) -> [(Space, u8, Vec<u8>, Vec<u8>); 7] {
     [
         (Space::Newest, KV, span.start.to_vec(), span.end.to_vec()),
         (
@@ -108,6 +109,12 @@ pub(crate) fn spaces(span: &Span) -> [(Space, u8, Vec<u8>, Vec<u8>); 6] {
             LOADED_RUN,
             meta::loaded_run(&span.start),
             meta::loaded_run(&span.end),
+        ),
+        (
+            Space::Meta,
+            LINK,
+            meta::link_bound(&span.start),
+            meta::link_bound(&span.end),
         ),
     ]
 }
@@ -172,7 +179,7 @@ pub(in crate::range) fn take_row(chunk: &mut Bytes) -> Result<(Space, Bytes, Byt
         KV => Space::Newest,
         HISTORY => Space::History,
         INTENT => Space::Intents,
-        RECORD | MERGE_OUTCOME | LOADED_RUN => Space::Meta,
+        RECORD | MERGE_OUTCOME | LOADED_RUN | LINK => Space::Meta,
         _ => return Err(malformed()),
     };
     let (key_len, value_len) = (chunk.get_u32() as usize, chunk.get_u32() as usize);

@@ -10,6 +10,7 @@ use std::ops::Range;
 use std::vec::IntoIter;
 
 use crate::error::Error;
+use crate::oracle::OracleReading;
 use crate::timestamp::Timestamp;
 use crate::txn::transaction::Txn;
 
@@ -85,7 +86,8 @@ impl Txn {
                 continue;
             }
             let timestamps = &self.txn_context().router.timestamps;
-            let block = |first: Timestamp, count: u32| first.0..first.0 + u64::from(count);
+            let block =
+                |first: OracleReading, count: u32| first.at.0..first.at.0 + u64::from(count);
             if let Some(first) = timestamps.try_block(missing) {
                 found.push(block(first, missing));
                 break;

@@ -93,7 +93,7 @@ pub(crate) fn conflicts(
 /// The view `round_trips` of pontoon_internal, in the form of [`COLUMNS`].
 pub(crate) const ROUND_TRIP_COLUMNS: &str = "c round_trips 15011 v\t\
 userid:oid dbid:oid queryid:int8 query:text calls:int8 round_trips:int8 \
-single_range_commits:int8 async_commits:int8 two_phase_commits:int8 large_commits:int8";
+single_range_commits:int8 linked_commits:int8 async_commits:int8 two_phase_commits:int8 large_commits:int8";
 
 pub(crate) fn round_trips(
     catalog: &CatalogSnapshot,

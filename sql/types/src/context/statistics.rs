@@ -53,8 +53,8 @@ pub struct StatementTraffic {
     pub calls: u64,
     /// The round trips of all runs.
     pub round_trips: u64,
-    /// The commits that have followed it: single-range, async, two-phase and large ones.
-    pub commits: [u64; 4],
+    /// The commits that have followed it: single-range, linked, async, two-phase and large ones.
+    pub commits: [u64; 5],
 }
 
 /// A summary of one or more durations.

@@ -11,6 +11,7 @@ import { type Normalized, STATEMENT_COLUMN, TOTALS_EVERY_MS, normalizedQuery } f
 
 const COMMITS = {
   single_range_commits: "single-range",
+  linked_commits: "linked",
   async_commits: "async",
   two_phase_commits: "two-phase",
   large_commits: "large",
