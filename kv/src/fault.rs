@@ -131,6 +131,8 @@ pub(crate) enum Fault {
     SettlesWithoutFence,
     /// The latches in the target of a link end with the commit, before the delivery.
     ReleasesUndelivered,
+    /// An optimistic statement validates its stale reads only from its read timestamp.
+    TrustsStaleReads,
 }
 
 /// The bug planted in a component, if any.

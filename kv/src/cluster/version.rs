@@ -51,6 +51,7 @@ impl ClusterVersion {
             Feature::StatementTraffic => Self(4),
             Feature::Batches => Self(4),
             Feature::Links => Self(4),
+            Feature::OptimisticStatements => Self(4),
         }
     }
 
@@ -150,6 +151,8 @@ pub enum Feature {
     Batches,
     /// An entry of one range commits writes of another, to which a link delivers them.
     Links,
+    /// A commit checks the locks that its statement has not taken, and its reads from before its start.
+    OptimisticStatements,
 }
 
 impl NodeRow {

@@ -15,6 +15,7 @@ use crate::mvcc::{self, Replaced};
 use crate::oracle::TimestampSource;
 use crate::range::command::Body;
 use crate::range::evaluate::{self, Checked, CommitRequest};
+use crate::range::locking::DeferredLocks;
 use crate::range::proposal::ProposalOutcome;
 use crate::range::queue::{
     CheckedCommit, CheckedWrites, CommitTime, QUEUED_BYTES_MAX, QueuedWork, commit_bytes,
@@ -25,6 +26,26 @@ use crate::timestamp::Timestamp;
 /// Validates reads in other ranges for a commit at a timestamp. It must not wait for long.
 pub(crate) type OutsideValidation<'a> =
     &'a (dyn Fn(Timestamp) -> BoxFuture<'a, Result<(), Refusal>> + Sync);
+
+/// A commit whose writes lie in one range.
+#[derive(Clone, Copy)]
+pub(crate) struct RangeCommit<'a> {
+    pub(crate) request: &'a CommitRequest,
+    /// Locks in this range that have to be free.
+    pub(crate) locks: Option<&'a DeferredLocks>,
+    /// Checks what lies in other ranges.
+    pub(crate) outside: Option<OutsideValidation<'a>>,
+}
+
+impl<'a> From<&'a CommitRequest> for RangeCommit<'a> {
+    fn from(request: &'a CommitRequest) -> Self {
+        Self {
+            request,
+            locks: None,
+            outside: None,
+        }
+    }
+}
 
 /// The result of a commit attempt.
 enum Attempt {
@@ -46,8 +67,8 @@ impl Attempt {
 }
 
 impl Replica {
-    /// Commits a transaction whose writes lie in this range, exactly once. So do the reads of `request`; `outside`
-    /// validates any others. `is_retry` marks a request that may have committed.
+    /// Commits a transaction whose writes lie in this range, exactly once. So do the reads of its request.
+    /// `is_retry` marks a request that may have committed.
     ///
     /// Durability: on `Ok` a quorum has the commit on disk. Until it is applied, its latches block readers of
     /// its writes. An unknown outcome is looked up in the next term, by the start timestamp in the versions;
@@ -55,10 +76,11 @@ impl Replica {
     /// was proposed. Cancellation: dropping the future leaves the outcome unknown.
     pub(crate) async fn commit(
         &self,
-        (request, outside): (&CommitRequest, Option<OutsideValidation<'_>>),
+        commit: RangeCommit<'_>,
         is_retry: bool,
         timestamps: &Arc<dyn TimestampSource>,
     ) -> Result<Timestamp, Refusal> {
+        let request = commit.request;
         // Admit only once, before proposing: a proposal must run to completion, and a retried request may
         // already have committed.
         if !is_retry {
@@ -69,13 +91,11 @@ impl Replica {
         let mut may_have_committed = is_retry;
         for _ in 0..ATTEMPTS_MAX {
             let attempt = if may_have_committed {
-                let again = self.attempt((request, outside), &keys, timestamps, true);
+                let again = self.attempt(commit, &keys, timestamps, true);
                 let again = self.runtime.timeout(self.time_limit, again).boxed().await;
                 again.unwrap_or(Err(Error::Ambiguous.into()))
             } else {
-                self.attempt((request, outside), &keys, timestamps, false)
-                    .boxed()
-                    .await
+                self.attempt(commit, &keys, timestamps, false).boxed().await
             };
             match attempt {
                 Ok(Attempt::Committed(at)) => return Ok(at),
@@ -99,11 +119,12 @@ impl Replica {
     /// have committed.
     async fn attempt(
         &self,
-        (request, outside): (&CommitRequest, Option<OutsideValidation<'_>>),
+        commit: RangeCommit<'_>,
         keys: &Arc<[Bytes]>,
         timestamps: &Arc<dyn TimestampSource>,
         retry: bool,
     ) -> Result<Attempt, Refusal> {
+        let (request, outside) = (commit.request, commit.outside);
         if self.leadership().is_none() {
             self.await_leadership().await?;
         }
@@ -157,6 +178,7 @@ impl Replica {
             Checked::Free(replaced) => replaced,
             Checked::Committed(at) => return Ok(Attempt::Committed(at)),
         };
+        (commit.locks).map_or(Ok(()), |locks| self.check_unlocked(locks))?;
         let latched = (guard, leadership);
         let is_batched = outside.is_none()
             && request.writes.keys().all(|key| keys::is_within_limit(key))

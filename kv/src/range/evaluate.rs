@@ -120,7 +120,9 @@ pub(super) fn check_writes(
         bytes += newest.as_ref().map_or(0, |(_, stored)| stored.len());
         replaced.push(Replaced::new(newest, request.writes.len()));
     }
-    if conflict {
+    // Below the safe point, a conflicting tombstone may have been collected.
+    let safe_point = state.safe_point();
+    if conflict || request.writes.values().any(|write| write.base < safe_point) {
         return Err(Error::Conflict {
             reason: ConflictReason::ConcurrentUpdate,
         });
@@ -184,7 +186,7 @@ pub(super) fn validate(
         }
     }
     for read in uncached {
-        if written_after(state, read)? {
+        if written_after(state, read)? || read.at < state.safe_point() {
             return Err(conflict());
         }
     }

@@ -119,6 +119,13 @@ pub struct PrefetchedRow {
     pub locked: Option<Option<Timestamp>>,
 }
 
+/// The row locks that an optimistic statement has not taken.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DeferredLocks {
+    pub(crate) owner: Owner,
+    pub(crate) rows: Vec<(Bytes, LockStrength)>,
+}
+
 /// The locks that a remote transaction releases.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Unlock {
@@ -310,6 +317,20 @@ impl Replica {
             table.release(txn, [&key]);
         }
         Ok(read.map(|(value, locked)| PrefetchedRow { key, value, locked }))
+    }
+
+    /// Checks that the locks would be granted now.
+    ///
+    /// # Errors
+    /// [`Error::LockNotAvailable`]
+    pub(crate) fn check_unlocked(&self, locks: &DeferredLocks) -> Result<(), Refusal> {
+        for (key, strength) in &locks.rows {
+            let table = self.lock_table_for(key).ok_or(Refusal::NotServed)?;
+            if let LockOutcome::Granted = table.acquire(locks.owner, key, *strength, false)? {
+                table.release(locks.owner.txn, [key]);
+            }
+        }
+        Ok(())
     }
 
     /// Releases locks of a remote transaction.

@@ -21,6 +21,7 @@
 //! * `admission`: admission control by free disk space.
 //! * `Capture`: a view by whose digest replicas compare a span. `first_piece`: chooses that span.
 //! * `closed`: follower reads at closed timestamps. `many`: multi-key reads.
+//! * `stale`: reads of a follower that the leader confirms later.
 //! * `current`: checks that nothing has been committed since a read.
 //! * `push`: determines another transaction's `Status`. `ForeignIntent`: another transaction's intent.
 //! * `DecidedBy`: what makes a multi-range transaction committed: its record, or the presence of all its
@@ -70,6 +71,7 @@ mod queue;
 mod replica;
 mod split_merge;
 mod split_points;
+mod stale;
 mod state;
 mod two_phase;
 mod writes;
@@ -79,6 +81,7 @@ pub(crate) use bulk::{LoadedRun, LoadedRuns};
 pub use command::{AbortMerge, Body, COMMAND_BYTES_MAX, Command, Outcome, VALUE_BYTES_MAX};
 #[cfg(test)]
 pub(crate) use command::{Merge, Split};
+pub(crate) use commit::RangeCommit;
 #[cfg(test)]
 pub(crate) use contents::digest::Capture;
 pub(crate) use contents::digest::first_piece;
@@ -107,7 +110,8 @@ pub use load::RequestSource;
 pub(crate) use load::on_behalf_of;
 pub use local_replicas::LocalReplicas;
 pub use locking::{
-    LockRequest, Locked, PrefetchLock, PrefetchRequest, PrefetchRow, PrefetchedRow, Unlock,
+    DeferredLocks, LockRequest, Locked, PrefetchLock, PrefetchRequest, PrefetchRow, PrefetchedRow,
+    Unlock,
 };
 pub use machine::RangeMachine;
 pub use pontoon_kv_api::StoredBytes;
@@ -116,6 +120,7 @@ pub(crate) use queue::CommitTime;
 pub(crate) use replica::into_error;
 pub use replica::{Refusal, ReplacedLimit, Replica, ReplicaServices};
 pub use split_merge::{FrozenRange, MergeOutcome};
+pub(crate) use stale::StaleRow;
 pub use state::{InitialState, RangeState, ReplicaEvent};
 pub(crate) use state::{REPLICA_EVENTS_MAX, read_applied};
 pub use two_phase::{DecidedBy, PrewriteRequest, Prewritten};

@@ -26,6 +26,7 @@ use crate::range::intents::Intents;
 use crate::range::link::{Links, StoredLinks};
 use crate::range::load::Load;
 use crate::range::queue::ProposalQueue;
+use crate::range::stale::StaleReads;
 use crate::storage::{Engine, Space, WriteBatch};
 use crate::timestamp::Timestamp;
 
@@ -50,6 +51,7 @@ pub struct RangeState {
     pub(crate) intents: Intents,
     pub(crate) links: Links,
     pub(crate) queue: ProposalQueue,
+    pub(crate) stale_reads: StaleReads,
     /// Number of transaction records in the range. Exact, since a record is put only if absent and removed
     /// only if present.
     pub(crate) records: AtomicUsize,
@@ -206,6 +208,7 @@ impl RangeState {
             intents,
             links,
             queue: ProposalQueue::default(),
+            stale_reads: StaleReads::default(),
             records: AtomicUsize::new(records),
             heartbeats: TxnHeartbeats::default(),
             capture: Mutex::default(),

@@ -118,6 +118,14 @@ impl Writes {
         self.0.get(at).map(|(_, write)| write)
     }
 
+    /// Replaces the timestamp from which a written key is checked.
+    pub(crate) fn set_base(&mut self, key: &[u8], base: Timestamp) {
+        let at = self.0.binary_search_by(|(own, _)| own[..].cmp(key));
+        if let Some((_, write)) = at.ok().and_then(|at| self.0.get_mut(at)) {
+            write.base = base;
+        }
+    }
+
     pub(crate) fn contains_key(&self, key: &[u8]) -> bool {
         self.get(key).is_some()
     }

@@ -35,7 +35,7 @@ impl Evaluate for CommitInRange {
             ..
         } = leader;
         let commit = replica
-            .commit((&self.request, None), self.is_retry, timestamps)
+            .commit((&self.request).into(), self.is_retry, timestamps)
             .await?;
         if let Some(locks) = replica.row_locks() {
             locks.release_remote(self.request.start);

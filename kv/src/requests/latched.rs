@@ -8,17 +8,17 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
-use crate::range::{ReadEntry, Refusal, Writes};
+use crate::range::{DeferredLocks, RangeCommit, ReadEntry, Refusal, Writes};
 use crate::requests::{CommitInRange, Evaluate, Leader};
 use crate::timestamp::Timestamp;
 
 /// What such a request needs of the other ranges.
 pub(crate) trait OtherRanges: Sync {
-    /// Validates the reads of the transaction that started at `own`, for its commit at `commit`. It waits for no
-    /// intent, and not for long.
+    /// Validates the reads of the transaction that started at `own`, for its commit at `commit`, and checks its deferred
+    /// locks. It waits for no intent, and not for long.
     fn validate_for<'a>(
         &'a self,
-        reads: &'a [ReadEntry],
+        checked: (&'a [ReadEntry], &'a LockedRanges),
         own: Timestamp,
         commit: Timestamp,
     ) -> BoxFuture<'a, Result<(), Refusal>>;
@@ -39,6 +39,8 @@ pub struct LockedRanges {
     /// The owner of the locks.
     pub(crate) holder: Timestamp,
     pub(crate) ranges: Vec<u64>,
+    /// The locks that it has not taken, and that have to be free.
+    pub(crate) deferred: Option<DeferredLocks>,
 }
 
 /// The reply to a commit.
@@ -61,7 +63,7 @@ impl From<Timestamp> for CommitReceipt {
     }
 }
 
-/// Commits a transaction that writes one range, and has read others.
+/// Commits a transaction that writes one range, and has read others or deferred its locks.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct CommitWithReads {
     pub(crate) commit: CommitInRange,
@@ -75,15 +77,20 @@ impl Evaluate for CommitWithReads {
 
     async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
         let CommitInRange { request, is_retry } = &self.commit;
-        let outside = |commit| {
-            leader
-                .others
-                .validate_for(&self.outside, request.start, commit)
+        let checked = (&self.outside[..], &self.locks);
+        let outside = |commit| leader.others.validate_for(checked, request.start, commit);
+        // The row of a deferred lock is written or validated.
+        let commit = match self.outside.is_empty() {
+            true => RangeCommit {
+                locks: self.locks.deferred.as_ref(),
+                ..request.into()
+            },
+            false => RangeCommit {
+                outside: Some(&outside),
+                ..request.into()
+            },
         };
-        let committed =
-            leader
-                .replica
-                .commit((request, Some(&outside)), *is_retry, leader.timestamps);
+        let committed = leader.replica.commit(commit, *is_retry, leader.timestamps);
         Ok(CommitReceipt {
             timestamp: committed.await?,
             unlocked: leader.others.release(&self.locks),

@@ -5,7 +5,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::concurrency::{LockInfo, Owner};
-use crate::range::{LockRequest, Locked, PrefetchRequest, PrefetchedRow, Refusal, Unlock};
+use crate::range::{
+    DeferredLocks, LockRequest, Locked, PrefetchRequest, PrefetchedRow, Refusal, Unlock,
+};
 use crate::requests::{Evaluate, Leader};
 use crate::timestamp::Timestamp;
 
@@ -22,6 +24,16 @@ impl Evaluate for PrefetchRequest {
 
     async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
         leader.replica.prefetch(&self).await
+    }
+}
+
+/// Needs [`crate::Feature::OptimisticStatements`].
+impl Evaluate for DeferredLocks {
+    type Reply = ();
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        leader.replica.await_leadership().await?;
+        leader.replica.check_unlocked(&self)
     }
 }
 

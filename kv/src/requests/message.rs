@@ -11,9 +11,9 @@ use crate::concurrency::{LockInfo, Owner};
 use crate::mvcc::{Outcome, WrittenPage};
 use crate::oracle::TimestampSource;
 use crate::range::{
-    FrozenRange, LoadRequest, LockRequest, Locked, MergeOutcome, OutboxPage, PrefetchRequest,
-    PrefetchedRow, PrewriteRequest, Prewritten, Probe, Refusal, Replica, SamplePage, Status,
-    StoredBytes,
+    DeferredLocks, FrozenRange, LoadRequest, LockRequest, Locked, MergeOutcome, OutboxPage,
+    PrefetchRequest, PrefetchedRow, PrewriteRequest, Prewritten, Probe, Refusal, Replica,
+    SamplePage, Status, StoredBytes,
 };
 use crate::requests::{
     CheckCurrent, CloseLink, CloseTimestamp, CombinedRead, CombinedReply, CommitInRange,
@@ -88,6 +88,7 @@ pub enum Request {
     CheckCurrent(CheckCurrent),
     CloseLink(CloseLink),
     HasLink(HasLink),
+    CheckLocks(DeferredLocks),
 }
 
 /// Any reply of a range.
@@ -196,6 +197,7 @@ replies! {
     CheckCurrent(CheckCurrent) -> Done,
     CloseLink(CloseLink) -> Outbox,
     HasLink(HasLink) -> HasLink,
+    CheckLocks(DeferredLocks) -> Done,
 }
 
 impl Request {

@@ -4,7 +4,9 @@ use bytes::Bytes;
 use pontoon_raft::LogPosition;
 use serde::{Deserialize, Serialize};
 
+use crate::error::Error;
 use crate::keys::{Span, after};
+use crate::mvcc::VersionScan;
 use crate::mvcc::{WrittenBounds, WrittenPage};
 use crate::range::{ReadEntry, Refusal, SamplePage, StoredBytes};
 use crate::requests::{Evaluate, Leader, Response};
@@ -74,6 +76,24 @@ pub struct RowPage {
 }
 
 impl RowPage {
+    /// The first rows of a scan, up to the one that reaches a limit.
+    pub(crate) fn read(
+        scan: &mut VersionScan,
+        rows_max: u64,
+        bytes_max: usize,
+    ) -> Result<Self, Error> {
+        let (mut page, mut bytes) = (Self::default(), 0);
+        while !page.more
+            && let Some((key, value)) = scan.next()?
+        {
+            bytes += key.len() + value.len();
+            page.rows.push((key, value));
+            page.more = page.rows.len() as u64 >= rows_max || bytes >= bytes_max;
+        }
+        page.saw_newer_version = scan.saw_newer_version();
+        Ok(page)
+    }
+
     /// The part of the scanned `span` that this page covers.
     pub(crate) fn covered(&self, mut span: Span, reverse: bool) -> Span {
         match self.rows.last() {
@@ -104,16 +124,8 @@ impl Evaluate for ScanPage {
             .replica
             .scan(&self.span, self.reverse, self.at)
             .await?;
-        let (mut page, mut bytes) = (RowPage::default(), 0);
-        while !page.more
-            && let Some((key, value)) = scan.next()?
-        {
-            bytes += key.len() + value.len();
-            page.rows.push((key, value));
-            page.more = page.rows.len() as u64 >= self.rows_max || bytes >= self.bytes_max;
-        }
+        let page = RowPage::read(&mut scan, self.rows_max, self.bytes_max)?;
         leader.replica.state().load.note_scanned(page.rows.len());
-        page.saw_newer_version = scan.saw_newer_version();
         Ok(page)
     }
 }

@@ -2,6 +2,9 @@
 //! serve a follower read; otherwise they are sent to the leader. Also sums the storage size of a span over
 //! its ranges.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Either};
@@ -20,6 +23,9 @@ use crate::timestamp::Timestamp;
 
 /// Bytes after which a page ends.
 pub(crate) const PAGE_BYTES: usize = 1 << 20;
+
+/// How long a follower waits in the background for a closed timestamp.
+const CLOSING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The result of a single-range commit.
 pub(crate) struct Committed {
@@ -59,6 +65,26 @@ impl Router {
         if let Ok((upto, entry)) = self.send(route, CloseTimestamp, deadline).await {
             replica.adopt_closed_timestamp(upto, entry).await;
         }
+    }
+
+    /// Requests a closed timestamp for a follower in the background, if its last one is too old for readers at `at`.
+    pub(crate) fn renew_closed_timestamp(&self, follower: &Arc<Replica>, at: Timestamp) {
+        let Some(router) = self
+            .weak_self
+            .upgrade()
+            .filter(|_| follower.begin_closing(at))
+        else {
+            return;
+        };
+        let follower = Arc::clone(follower);
+        self.runtime.spawn(async move {
+            let route = Route::Local(Arc::clone(&follower));
+            let closed = router.send_once(&route, CloseTimestamp, CLOSING_TIMEOUT);
+            if let Some((upto, entry)) = closed.await {
+                follower.adopt_closed_timestamp(upto, entry).await;
+            }
+            follower.state().stale_reads.end_closing();
+        });
     }
 
     /// Sends a read at `at` to the leader. `None` if the leader instead closes `at` for the local follower, which is
@@ -285,7 +311,7 @@ impl Router {
         Box::pin(async move {
             if let Some(replica) = self.local_leader(route, deadline).await? {
                 let timestamp = match replica
-                    .commit((request, None), false, &self.timestamps)
+                    .commit(request.into(), false, &self.timestamps)
                     .await
                 {
                     Err(Refusal::Error(Error::Ambiguous))

@@ -14,8 +14,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, join_all, try_join};
+use futures::{FutureExt, TryFutureExt};
 
 use crate::error::Error;
 use crate::fault::Fault;
@@ -77,6 +77,7 @@ impl Router {
         joint: &JointPrewrite,
     ) -> Result<CommitTime, Refusal> {
         if joint.reads.is_empty() {
+            self.check_locks(joint.locks.deferred.as_ref()).await?;
             return Ok(CommitTime::Batched {
                 timestamps: Arc::clone(&self.timestamps),
                 catalog_at: joint.catalog_at,
@@ -87,7 +88,7 @@ impl Router {
             return Err(Refusal::CatalogChange);
         }
         latched.iter().for_each(|part| part.set_commit(reading.at));
-        self.validate_for(&joint.reads, joint.start, reading.at)
+        self.validate_for((&joint.reads, &joint.locks), joint.start, reading.at)
             .await?;
         Ok(CommitTime::At(reading.at))
     }
@@ -102,7 +103,7 @@ impl Router {
         for part in &mut latched {
             commit = commit.max(part.evaluate(reading)?);
         }
-        self.validate_for(&joint.reads, joint.start, reading.at)
+        self.validate_for((&joint.reads, &joint.locks), joint.start, reading.at)
             .await?;
         let proposed = join_all(latched.into_iter().map(LatchedPrewrite::propose)).await;
         match proposed
@@ -126,7 +127,7 @@ fn or_two_phases(refusal: Refusal) -> Refusal {
 impl OtherRanges for Router {
     fn validate_for<'a>(
         &'a self,
-        reads: &'a [ReadEntry],
+        (reads, locks): (&'a [ReadEntry], &'a LockedRanges),
         own: Timestamp,
         commit: Timestamp,
     ) -> BoxFuture<'a, Result<(), Refusal>> {
@@ -138,6 +139,8 @@ impl OtherRanges for Router {
             let upto = Timestamp(commit.0.saturating_sub(1));
             let (mut left, deadline) = (reads.to_vec(), self.deadline());
             let validated = self.try_validate(&mut left, own, upto, &deadline);
+            let validated = try_join(validated, self.check_locks(locks.deferred.as_ref()));
+            let validated = validated.map_ok(drop);
             let validated = self.runtime.timeout(VALIDATION_TIMEOUT, validated).await;
             validated
                 .unwrap_or(Err(Refusal::NeedsTwoPhases))

@@ -2,11 +2,13 @@
 //!
 //! Invariant: every part of every read is checked in the range that holds it.
 
+use std::collections::BTreeMap;
+
 use futures::future::{BoxFuture, join_all, try_join_all};
 
 use crate::error::Error;
 use crate::keys::Span;
-use crate::range::{ReadEntry, Refusal, into_error};
+use crate::range::{DeferredLocks, ReadEntry, Refusal, into_error};
 use crate::requests::CheckCurrent;
 use crate::routing::{Deadline, PushPolicy, Route, Router};
 use crate::timestamp::Timestamp;
@@ -117,6 +119,32 @@ impl Router {
             }
             Ok(true)
         })
+    }
+
+    /// Checks in all their ranges at once that deferred locks would be granted now.
+    ///
+    /// # Errors
+    /// [`Error::LockNotAvailable`], also if a range has moved.
+    pub(crate) async fn check_locks(&self, locks: Option<&DeferredLocks>) -> Result<(), Refusal> {
+        let Some(DeferredLocks { owner, rows }) = locks else {
+            return Ok(());
+        };
+        let checked = async {
+            let mut parts = BTreeMap::new();
+            for row in rows {
+                let (route, owner, rows) = (self.route(&row.0)?, *owner, Vec::new());
+                let part = parts.entry(route.range());
+                let (_, part) = part.or_insert((route, DeferredLocks { owner, rows }));
+                part.rows.push(row.clone());
+            }
+            let deadline = &self.deadline();
+            let check = |(route, part)| async move { self.send(&route, part, deadline).await };
+            try_join_all(parts.into_values().map(check)).await
+        };
+        match Box::pin(checked).await {
+            Ok(_) => Ok(()),
+            Err(_) => Err(Error::LockNotAvailable.into()),
+        }
     }
 
     /// Takes the reads of some ranges out of `left`: of at least one, or fails.

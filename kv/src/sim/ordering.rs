@@ -18,7 +18,8 @@ use crate::keys::{CATALOG_VERSION, Key, Span, table_prefix};
 use crate::sim::cluster::{Bug, Cluster, Shape};
 use crate::sim::run::{faults, heal, simulate, start_cluster};
 use crate::sim::{
-    FOUR_MOVES, ONE_SPLIT, THREE_LEADER_ROUND_TRIPS, THREE_LOSSY, THREE_SPLIT, seeds_of_shard,
+    FOUR_MOVES, ONE_SPLIT, THREE, THREE_LEADER_ROUND_TRIPS, THREE_LOSSY, THREE_SPLIT,
+    seeds_of_shard,
 };
 use crate::timestamp::Timestamp;
 use crate::traffic::{CommitKind, Traffic};
@@ -57,6 +58,7 @@ struct Record {
     has_failed: bool,
     is_early: bool,
     is_linked: bool,
+    is_optimistic: bool,
 }
 
 /// The path that a run is about.
@@ -66,6 +68,8 @@ enum Mode {
     EarlyStarts,
     /// The leaders of all ranges are brought to one node, again after each fault.
     Links,
+    /// Each transaction may start early, and reads from the followers on its node.
+    Optimism,
 }
 
 /// What the clients share.
@@ -95,7 +99,7 @@ async fn operation(
     let db = clients
         .cluster
         .db(rng.random_range(0..clients.cluster.nodes()));
-    let start_early = clients.mode == Mode::EarlyStarts;
+    let start_early = matches!(clients.mode, Mode::EarlyStarts | Mode::Optimism);
     record.after = Timestamp(clients.ended.load(Ordering::SeqCst));
     let options = TxnOptions {
         may_start_early: start_early,
@@ -110,6 +114,9 @@ async fn operation(
             read(&txn.unvalidated_reader(), CATALOG, false).await?,
         ));
         txn.require_unchanged_catalog();
+    }
+    if clients.mode == Mode::Optimism {
+        txn.allow_optimism();
     }
     for _ in 0..rng.random_range(1..3) {
         let n = rng.random_range(0..KEYS);
@@ -127,7 +134,7 @@ async fn operation(
     }
     if txn.is_early() {
         txn.confirm_start().await?;
-        record.is_early = true;
+        (record.is_early, record.is_optimistic) = (true, txn.is_optimistic());
     }
     // The snapshot of an early write counts only if it commits.
     if !record.is_early || record.writes.is_empty() {
@@ -152,7 +159,9 @@ async fn work(clients: Clients, seed: u64, until: Instant) -> Vec<Record> {
         let ended = timeout(TIMEOUT, operation(&clients, &mut rng, &mut record)).await;
         record.has_failed = matches!(ended, Ok(Err(error)) if !error.is_ambiguous());
         records.push(record);
-        sleep(Duration::from_millis(rng.random_range(1..20))).await;
+        let is_calm = matches!(clients.mode, Mode::Links | Mode::Optimism);
+        let pause_ms = rng.random_range(1..if is_calm { 60 } else { 20 });
+        sleep(Duration::from_millis(pause_ms)).await;
     }
     records
 }
@@ -228,14 +237,23 @@ async fn run(shape: Shape, seed: u64, bug: Bug, mode: Mode) -> Result<usize, Str
         mode,
         ended: Arc::default(),
     };
-    let until = Instant::now() + WORK_TIME;
+    // Links and closed timestamps need some calm, and only reads after the faults show what these have lost.
+    let calm = match mode {
+        Mode::Plain | Mode::EarlyStarts => Duration::ZERO,
+        Mode::Links | Mode::Optimism => WORK_TIME / 4,
+    };
+    let until = Instant::now() + WORK_TIME + calm;
     let clients: Vec<_> = (0..CLIENTS)
         .map(|client| tokio::spawn(work(shared.clone(), seed * CLIENTS + client, until)))
         .collect();
     if mode == Mode::Links {
         tokio::spawn(gather_leaders(cluster.clone(), seed, until));
     }
-    faults(&cluster, seed, until).await;
+    sleep(calm).await;
+    faults(&cluster, seed, until - 3 * calm).await;
+    if !calm.is_zero() {
+        heal(&cluster).await;
+    }
     let mut records = Vec::new();
     for client in clients {
         records.extend(client.await.map_err(|error| error.to_string())?);
@@ -252,6 +270,7 @@ async fn run(shape: Shape, seed: u64, bug: Bug, mode: Mode) -> Result<usize, Str
             Mode::Plain => record.commit.is_some(),
             Mode::EarlyStarts => record.is_early,
             Mode::Links => record.is_linked,
+            Mode::Optimism => record.is_optimistic,
         })
         .count())
 }
@@ -303,6 +322,14 @@ fn the_order_of_timestamps_holds_for_linked_commits() {
     );
 }
 
+#[test]
+fn the_order_of_real_time_holds_for_optimistic_statements() {
+    run_shapes(
+        [THREE, THREE_SPLIT, FOUR_MOVES, THREE_LOSSY],
+        Mode::Optimism,
+    );
+}
+
 fn assert_missed_commit(fault: Fault, known: u64, mode: Mode) {
     let failure = |seed| simulate(run(THREE_SPLIT, seed, Bug::Protocol(fault), mode)).err();
     let found = super::search_from(known).find_map(|seed| Some((seed, failure(seed)?)));
@@ -341,4 +368,9 @@ fn a_settlement_without_a_fence_is_found() {
 #[test]
 fn latches_that_end_before_their_delivery_are_found() {
     assert_missed_commit(Fault::ReleasesUndelivered, 0, Mode::Links);
+}
+
+#[test]
+fn stale_reads_that_are_trusted_are_found() {
+    assert_missed_commit(Fault::TrustsStaleReads, 0, Mode::Optimism);
 }

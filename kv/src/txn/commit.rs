@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys;
-use crate::range::{COMMAND_BYTES_MAX, CommitRequest, ReadEntry, Refusal};
+use crate::range::{COMMAND_BYTES_MAX, CommitRequest, ReadEntry, Refusal, not_current};
 use crate::requests::{CommitInRange, CommitWithReads};
 use crate::routing::{Deadline, PushPolicy, Route, partition_reads};
 use crate::timestamp::Timestamp;
@@ -43,6 +43,7 @@ impl State {
         &mut self,
         base: impl Fn(&[u8]) -> Option<Timestamp>,
     ) -> (Vec<ReadEntry>, Option<CatalogDependencies>) {
+        self.reads.keep(self.optimism.reads().to_vec());
         let mut reads = self.reads.take_for_commit(|key| base(key));
         reads.extend(self.locked_table_reads.take());
         let mut dependencies = self.dependencies.take();
@@ -62,7 +63,8 @@ impl State {
         &mut self,
         start: Timestamp,
     ) -> (CommitRequest, Option<CatalogDependencies>) {
-        let writes = self.writes.take();
+        let mut writes = self.writes.take();
+        self.optimism.lower_bases(&mut writes);
         let (reads, dependencies) = self.take_reads(|key| Some(writes.get(key)?.base));
         let request = CommitRequest {
             start,
@@ -120,10 +122,14 @@ impl Txn {
     /// Also [`Error::SessionLockLost`].
     pub async fn commit_under(&self, fence: &[Arc<SessionLock>]) -> Result<CommitInfo, Error> {
         let mut locks = HeldLocks::none(&self.inner);
-        let committed = self.commit_with_locks(&mut locks, fence).await;
+        let committed = match self.commit_with_locks(&mut locks, fence).await {
+            Err(Error::LockNotAvailable) if locks.deferred.is_some() => Err(not_current()),
+            committed => committed,
+        };
         if let Err(Error::Conflict { .. }) = committed {
             locks.put_into(&mut self.inner.state.lock());
         } else if committed.is_ok() {
+            self.note_optimism(true);
             self.publish_row_changes();
             locks.release_and_wait().await;
         }
@@ -208,7 +214,7 @@ impl Txn {
         deadline: &Deadline,
     ) -> Result<Timestamp, Refusal> {
         let router = &self.inner.txn_context.router;
-        if !holds_reads(route, request)
+        if (!holds_reads(route, request) || locks.deferred.is_some())
             && may_commit_under_latches(self.txn_context(), &request.writes)
         {
             let (reads, outside) = partition_reads(&request.reads, &route.span());
@@ -280,7 +286,9 @@ impl Txn {
             return Err(Error::Finished);
         }
         state.release_savepoints(0);
-        Ok(HeldLocks::take(&self.inner, state))
+        let mut locks = HeldLocks::take(&self.inner, state);
+        locks.deferred = self.deferred_locks(state);
+        Ok(locks)
     }
 
     /// Spills the writes and commits them in batches.

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join};
 use parking_lot::Mutex;
 
 use crate::concurrency::ReadSpan;
@@ -20,7 +20,7 @@ use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys::{Key, Span};
 use crate::oracle::{OracleReading, RequestedReading, SpareReading};
-use crate::range::{ReadEntry, not_current};
+use crate::range::{DeferredLocks, ReadEntry, not_current};
 use crate::timestamp::Timestamp;
 use crate::txn::{Txn, TxnContext, TxnOptions};
 
@@ -85,10 +85,16 @@ impl Txn {
         Some(txn)
     }
 
-    /// Whether it has begun at a spare timestamp.
+    /// Whether it has to be confirmed: it has begun at a spare timestamp, or is [optimistic](Self::allow_optimism).
     #[inline]
     pub fn is_early(&self) -> bool {
-        self.inner.early.is_some()
+        self.inner.early.is_some() || self.is_optimistic()
+    }
+
+    /// Whether it [is early](Self::is_early), or may become so.
+    #[inline]
+    pub fn may_be_early(&self) -> bool {
+        self.is_early() || self.inner.allows_optimism.load(Ordering::Relaxed)
     }
 
     /// Its early start, if `at` is the read timestamp of that.
@@ -96,12 +102,13 @@ impl Txn {
         self.inner.early.as_deref().filter(|early| early.read == at)
     }
 
-    /// Precedes work that depends on a timestamp from after the statement's arrival.
+    /// Precedes work that depends on a timestamp from after the statement's arrival, or on the present rows.
     ///
     /// # Errors
     /// [`Error::Conflict`] after an early start.
     #[inline]
     pub fn require_fresh_start(&self) -> Result<(), Error> {
+        self.end_optimism();
         match self.is_early() {
             true => Err(not_current()),
             false => Ok(()),
@@ -128,9 +135,14 @@ impl Txn {
     /// [`Error::Conflict`] if it may have.
     pub fn confirm_start(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
-            let (txn_context, unchecked) = (self.txn_context(), self.unchecked_reads());
-            if !unchecked.is_empty() && !txn_context.router.are_current(unchecked).await? {
-                return Err(not_current());
+            self.end_optimism();
+            let (router, (reads, locks)) = (&self.txn_context().router, self.unchecked());
+            if !reads.is_empty() {
+                let unlocked = router.check_locks(locks.as_ref());
+                match join(router.are_current(reads), unlocked).await {
+                    (Ok(true), Ok(())) => self.note_optimism(true),
+                    (current, _) => return current.and(Err(not_current())),
+                }
             }
             match self.requested_reading().await? {
                 Some(fresh) if !fresh.catalog_unchanged_since(self.inner.start) => {
@@ -141,25 +153,20 @@ impl Txn {
         })
     }
 
-    /// The reads that are not known to be current, unless a commit or a refresh validates them.
-    fn unchecked_reads(&self) -> Vec<ReadEntry> {
+    /// The reads that are not known to be current and the deferred locks, unless a commit checks them.
+    fn unchecked(&self) -> (Vec<ReadEntry>, Option<DeferredLocks>) {
         let state = self.inner.state.lock();
-        let is_trusting = self
-            .txn_context()
-            .router
-            .planted
-            .has(Fault::TrustsEarlyReads);
-        let Some(early) = self
-            .early_at(state.read)
-            .filter(|_| state.writes.is_empty() && !is_trusting)
-        else {
-            return Vec::new();
-        };
-        let current = early.current.lock();
-        let unchecked = state
-            .reads
-            .entries()
-            .filter(|read| !current.contains(&read.span));
-        unchecked.cloned().collect()
+        if !state.writes.is_empty() {
+            return (Vec::new(), None);
+        }
+        let mut reads = state.optimism.reads().to_vec();
+        let is_trusting = (self.txn_context().router.planted).has(Fault::TrustsEarlyReads);
+        // Otherwise a refresh has validated them.
+        if let Some(early) = self.early_at(state.read).filter(|_| !is_trusting) {
+            let current = early.current.lock();
+            let unchecked = (state.reads.entries()).filter(|read| !current.contains(&read.span));
+            reads.extend(unchecked.cloned());
+        }
+        (reads, self.deferred_locks(&state))
     }
 }

@@ -42,6 +42,7 @@ mod locking;
 mod multi_range;
 #[cfg(test)]
 mod multi_range_tests;
+mod optimistic;
 mod probe;
 mod reading;
 mod references;

@@ -33,8 +33,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use futures::FutureExt;
-use futures::future::{Either, join, select, try_join_all};
+use futures::future::{Either, join, select, try_join, try_join_all};
+use futures::{FutureExt, TryFutureExt};
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 
@@ -280,7 +280,7 @@ impl Commit {
         } = contents;
         let changes_catalog = written.changes_catalog()?;
         let is_catalog_unchanged = self.is_catalog_unchanged(dependencies.as_ref());
-        let validates = !reads.is_empty() || !fence.is_empty();
+        let validates = !reads.is_empty() || !fence.is_empty() || locks.deferred.is_some();
         let async_writes = match !validates && !changes_catalog && is_catalog_unchanged {
             true => written.async_writes(),
             false => None,
@@ -372,8 +372,10 @@ impl Commit {
             self.start < commit && reads.iter().all(|read| read.at < commit),
             "Invariant: a commit timestamp is above everything the transaction has read"
         );
-        let valid = router.validate(reads, self.start, commit, true).await;
-        valid.map_err(unambiguous)?;
+        let valid = router.validate(reads, self.start, commit, true);
+        let unlocked = router.check_locks(locks.deferred.as_ref());
+        let checked = try_join(valid, unlocked.map_err(into_error)).await;
+        checked.map_err(unambiguous)?;
         if let Some(dependencies) = dependencies
             && !reading.catalog_unchanged_since(dependencies.at)
         {

@@ -300,7 +300,11 @@ impl Txn {
             reads.add_range(span.clone(), read);
         }
         let mut spans = reads.take();
-        if !self.are_current(&spans).await? {
+        // An optimistic statement runs again if the commit finds a newer version.
+        let is_left_to_commit =
+            |span: &ReadEntry| self.stale_source(span.span.first_key()).is_some();
+        let is_left = self.is_optimistic() && spans.iter().all(is_left_to_commit);
+        if !is_left && !self.are_current(&spans).await? {
             self.advance().await?;
             let read = self.read_timestamp();
             spans.iter_mut().for_each(|span| span.at = read);

@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 
 use crate::keys::{Key, Value};
 use crate::oracle::OracleReading;
-use crate::range::{ReadEntry, Unlock, WriteEntry};
+use crate::range::{DeferredLocks, ReadEntry, Unlock, WriteEntry};
 use crate::requests::{CommitReceipt, LockedRanges};
 use crate::routing::Route;
 use crate::timestamp::Timestamp;
@@ -25,6 +25,7 @@ use crate::txn::locking::long_wait::WaitObserver;
 use crate::txn::locking::object_locks::LockedTableReads;
 use crate::txn::locking::prefetch::Prefetched;
 use crate::txn::locking::remote_locks::{LockMark, RemoteLocks};
+use crate::txn::optimistic::Optimism;
 use crate::txn::reading::reads::ReadSet;
 use crate::txn::reading::request_stats::RequestCounters;
 use crate::txn::writing::buffer::{WriteBuffer, WriteView};
@@ -87,6 +88,7 @@ pub(super) struct State {
     pub(super) lock_strengths: LockStrengths,
     pub(super) absent_keys: AbsentKeys,
     pub(super) prefetched: Prefetched,
+    pub(super) optimism: Optimism,
     /// Keys referenced by foreign keys, whose rows are locked and whose removal the commit validates.
     pub(super) referenced: BTreeSet<Key>,
     /// The keys of its announcements that have waited for all conflicting ones.
@@ -170,6 +172,10 @@ pub(super) struct Inner {
     pub(super) registered_at: Timestamp,
     /// Set if it has begun at a spare timestamp.
     pub(super) early: Option<Box<EarlyStart>>,
+    /// Reads and locks may use the followers on this node.
+    pub(super) allows_optimism: AtomicBool,
+    /// One has done so.
+    pub(super) is_optimistic: AtomicBool,
     /// Whether all reads are recorded for validation: the transaction is SERIALIZABLE and may write, or has begun early.
     pub(super) validates: bool,
     /// Whether all reads are recorded for another transaction to validate.
@@ -210,6 +216,8 @@ pub(super) struct HeldLocks<'a> {
     keys: Vec<Bytes>,
     has_compressed: bool,
     remote: Vec<Route>,
+    /// The locks that an optimistic statement has left to its commit.
+    pub(super) deferred: Option<DeferredLocks>,
 }
 
 impl<'a> HeldLocks<'a> {
@@ -219,6 +227,7 @@ impl<'a> HeldLocks<'a> {
             keys: Vec::new(),
             has_compressed: false,
             remote: Vec::new(),
+            deferred: None,
         }
     }
 
@@ -229,6 +238,7 @@ impl<'a> HeldLocks<'a> {
             keys: std::mem::take(&mut state.locks),
             has_compressed: std::mem::take(&mut state.has_compressed_locks),
             remote: std::mem::take(&mut state.remote),
+            deferred: None,
         }
     }
 
@@ -245,6 +255,7 @@ impl<'a> HeldLocks<'a> {
         LockedRanges {
             holder: self.inner.holder,
             ranges: self.remote.iter().map(Route::range).collect(),
+            deferred: self.deferred.clone(),
         }
     }
 

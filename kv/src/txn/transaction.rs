@@ -26,6 +26,7 @@ use crate::txn::locking::lock_strengths::LockStrengths;
 use crate::txn::locking::object_locks::LockedTableReads;
 use crate::txn::locking::prefetch::Prefetched;
 use crate::txn::locking::remote_locks::RemoteLocks;
+use crate::txn::optimistic::Optimism;
 use crate::txn::reading::reads::ReadSet;
 use crate::txn::reading::request_stats::RequestCounters;
 use crate::txn::state::{HeldLocks, Inner, SavepointState, State};
@@ -132,6 +133,7 @@ impl Txn {
             may_start_early: false,
             ..self.inner.options.clone()
         };
+        self.note_optimism(false);
         let requested = self.requested_reading().await?;
         let txn = match requested.filter(|reading| reading.at >= self.read_timestamp()) {
             Some(reading) => {
@@ -225,6 +227,7 @@ impl Txn {
             lock_strengths: LockStrengths::default(),
             absent_keys: AbsentKeys::default(),
             prefetched: Prefetched::default(),
+            optimism: Optimism::default(),
             referenced: BTreeSet::new(),
             announced: BTreeSet::new(),
             row_ids: UnusedRowIds::of(start),
@@ -237,6 +240,8 @@ impl Txn {
             holder: start,
             registered_at: start,
             early,
+            allows_optimism: AtomicBool::new(false),
+            is_optimistic: AtomicBool::new(false),
             validates,
             records_for_other: AtomicBool::new(false),
             has_locked_tables: AtomicBool::new(false),

@@ -369,6 +369,14 @@ impl BoundExecutable {
             && self.statement.is_repeatable()
     }
 
+    /// Whether it may be [optimistic](Txn::allow_optimism), and gains by that. A query of one table takes one request
+    /// anyway.
+    pub fn suits_optimism(&self) -> bool {
+        let dependencies = &self.dependencies;
+        self.suits_early_start()
+            && (dependencies.is_write || dependencies.tables().nth(1).is_some())
+    }
+
     /// A statement with what its binder has collected.
     fn new(bound: GuardedStatement, binder: &Binder<'_>) -> Result<Self, SqlError> {
         let (uses, cx) = (binder.uses(), binder.context());

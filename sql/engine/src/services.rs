@@ -248,6 +248,7 @@ impl SequenceAccess for StatementContext {
 
     fn sequence_set(&self, sequence: Oid, last: i64, called: bool) -> Result<i64, SqlError> {
         self.check_writable("setval")?;
+        self.txn.iter().try_for_each(Txn::require_fresh_start)?;
         let (shared, desc) = (
             &self.shared,
             self.lock_sequence(self.sequence(sequence, Privileges::UPDATE)?)?,
@@ -356,6 +357,7 @@ impl ClusterAccess for StatementContext {
                 "permission denied for function pg_stat_statements_reset",
             ));
         }
+        self.txn.iter().try_for_each(Txn::require_fresh_start)?;
         self.shared.before_unrecorded_effect()?;
         let reset = self.shared.statistics(StatisticsRequest {
             reset: Some(filter),
@@ -386,6 +388,7 @@ impl ClusterAccess for StatementContext {
                 }
             }
         }
+        self.txn.iter().try_for_each(Txn::require_fresh_start)?;
         self.shared.before_unrecorded_effect()?;
         let signalled = self.shared.signal(backend, signal, wait_max);
         let is_done = wait_blocking(self.interrupts.run(signalled.map(Ok)))?;

@@ -225,7 +225,7 @@ pub(crate) fn summed_traffic(all: impl Iterator<Item = StatementTraffic>) -> Vec
             });
         entry.or_insert(one);
     }
-    sums.retain(|_, sum| sum.round_trips > 0 || sum.commits != [0; 4]);
+    sums.retain(|_, sum| sum.round_trips > 0 || sum.commits != [0; 5]);
     sums.into_values().collect()
 }
 

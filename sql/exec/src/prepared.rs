@@ -150,7 +150,7 @@ impl Executable {
                 None => self.cached_plan(source, &wanted, env),
             }
         })?;
-        if cx.txn.is_early() && (plan.starts_datafusion() || is_long(&plan)) {
+        if cx.txn.may_be_early() && (plan.starts_datafusion() || is_long(&plan)) {
             // Its rows would stream before the start is confirmed, and a second run costs more than a timestamp.
             cx.txn.require_fresh_start()?;
         }

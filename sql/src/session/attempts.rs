@@ -175,6 +175,7 @@ impl Session {
         params: Arc<[Datum]>,
         is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
+        let may_be_optimistic = self.starts_early;
         let (txn, mut catalog) = self.begin_kv_statement().await?;
         let (mut runner, known) = (self.runner(txn), self.shared.last_catalog_change());
         if self
@@ -189,7 +190,7 @@ impl Session {
         .await?;
         let interrupts = runner.interrupts.clone();
         let mut bound = work.bound(&runner, &catalog)?;
-        if runner.txn.is_early() && !bound.suits_early_start() {
+        if runner.txn.may_be_early() && !bound.suits_early_start() {
             runner.txn.require_fresh_start()?;
         }
         if bound.is_long && scheduling::is_on_session_thread() {
@@ -222,6 +223,9 @@ impl Session {
         {
             return Err(exec::rerun());
         }
+        if may_be_optimistic && bound.suits_optimism() {
+            runner.txn.allow_optimism();
+        }
         let outcome = self
             .execute_bound(
                 (work, &bound, before),
@@ -230,6 +234,9 @@ impl Session {
                 is_whole_txn,
             )
             .await;
+        if runner.txn.is_optimistic() && outcome.is_err() {
+            self.shared.note_start(&runner.txn);
+        }
         Ok(match outcome? {
             Outcome::Rows {
                 columns,
@@ -307,6 +314,9 @@ impl Session {
         } else if runner.txn.is_early() {
             let confirmed = runner.txn.confirm_start().map_err(SqlError::from);
             runner.interrupts.run(confirmed).await?;
+        } else {
+            // Rows that are read later are not confirmed.
+            runner.txn.require_fresh_start()?;
         }
 
         let may_write =

@@ -69,6 +69,8 @@ impl Txn {
         conflicts: &(dyn Fn(&[u8]) -> bool + Sync),
         wait: LockWait,
     ) -> Result<bool, Error> {
+        // Other transactions have to see the lock.
+        self.end_optimism();
         let own = self.announcement(group, value);
         let count = match &self.inner.state.lock().announced {
             announced if announced.contains(&own) => return Ok(true),
@@ -129,6 +131,7 @@ impl Txn {
 
     /// Locks groups, so that the transactions that validate them commit in turn.
     pub async fn lock_groups(&self, groups: &[Key], wait: LockWait) -> Result<(), Error> {
+        self.end_optimism();
         self.acquire(groups, LockStrength::Update, wait)
             .await
             .map(drop)

@@ -52,7 +52,7 @@ pub(in crate::txn) enum NewestVersion {
 
 impl NewestVersion {
     /// The result of a lookup that succeeded.
-    fn found(written: Option<Timestamp>) -> Self {
+    pub(in crate::txn) fn found(written: Option<Timestamp>) -> Self {
         written.map_or(Self::Absent, Self::At)
     }
 }
@@ -286,6 +286,7 @@ impl Txn {
             left = match prefetched
                 .map(Ok)
                 .or_else(|| self.try_lock_local(first, strength))
+                .or_else(|| self.defer_lock(first, strength).map(Ok))
             {
                 Some(Ok(newest)) => {
                     held.push((first.clone(), newest));

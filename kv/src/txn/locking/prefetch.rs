@@ -195,6 +195,7 @@ impl Txn {
         let route = txn_context.router.route(&first.key).ok()?;
         if txn_context.router.led_by(&route) == Some(txn_context.router.id())
             || self.is_known(&first.key)
+            || self.stale_source(&first.key).is_some()
         {
             return None;
         }
@@ -227,6 +228,7 @@ impl Txn {
             let state = self.inner.state.lock();
             rows.retain(|row| self.lacks_lock(&state, row));
         }
+        rows.retain(|row| self.stale_source(&row.key).is_none());
         let router = &self.txn_context().router;
         let (mut parts, mut remote_end) = (Vec::<RangePrefetch>::new(), 0);
         for (position, row) in rows.into_iter().enumerate() {

@@ -148,7 +148,8 @@ impl Txn {
             Some(value) => value,
             None => last
                 .insert(self.inner.txn_context.router.ranges.at(key)?)
-                .try_get(key, read)?,
+                .try_get(key, read)
+                .or_else(|| Some(Ok(self.stale_row(key)?.value)))?,
         };
         if self.inner.request_stats.is_enabled() {
             self.note_request(key, |_| Vec::new());
@@ -406,6 +407,9 @@ impl Txn {
         let at = request.at;
         if self.inner.state.lock().finished {
             return Err(Error::Finished);
+        }
+        if let Some(stale) = self.stale_page(&request) {
+            return Ok(stale);
         }
         let txn_context = &self.inner.txn_context;
         let deadline = &txn_context.router.deadline();

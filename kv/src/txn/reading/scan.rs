@@ -224,6 +224,7 @@ impl Scan {
                 && let Ok((route, part)) = router.route_part(&scan.rest, scan.reverse)
                 && scan.txn.preferred_node(&route) != Some(router.id())
                 && !route.is_closed(scan.at)
+                && scan.txn.stale_source(&part.start).is_none()
                 && scan.txn.supports(Feature::BatchedReads)
             {
                 match groups

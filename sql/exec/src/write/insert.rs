@@ -7,12 +7,12 @@ use futures::FutureExt;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::interrupt::InterruptCounter;
 use pontoon_base::memory_limit;
-use pontoon_bind::tree::{BoundInsert, Column, ConflictUpdate, Expr, OnConflict};
+use pontoon_bind::tree::{BoundInsert, Column, ConflictUpdate, Expr, OnConflict, Rel};
 use pontoon_catalog::desc::{IndexDesc, TableDesc};
 use pontoon_catalog::table::key;
 use pontoon_kv::{Key, LockStrength, PrefetchLock, PrefetchRow, Value};
 use pontoon_plan::eval::eval;
-use pontoon_types::Datum;
+use pontoon_types::{Datum, Oid};
 
 use super::batches::{BatchedWrite, Batching};
 use super::change::{RowChange, apply_all, await_removals, lock};
@@ -128,12 +128,70 @@ pub(super) async fn changes_of(
         rows.push(row);
     }
     match &insert.on_conflict {
-        None => Ok(rows.into_iter().map(RowChange::insert).collect()),
+        None => {
+            if cx.txn.may_prefetch(rows.len()) {
+                assume_generated_keys(insert, &rows, cx)?;
+            }
+            Ok(rows.into_iter().map(RowChange::insert).collect())
+        }
         Some(conflict) => {
             let arbiter = Arbiter::new(insert, conflict, &rows, cx).await?;
             arbiter.decide(rows, earlier, &rules, &completer).await
         }
     }
+}
+
+/// Whether an expression gives a value that it has not given before.
+fn is_generated(expr: &Expr) -> bool {
+    match expr {
+        Expr::Call { function, .. } => {
+            matches!(
+                function.name,
+                "nextval" | "gen_random_uuid" | "uuid_generate_v4"
+            )
+        }
+        Expr::Cast { arg, ty, .. } => {
+            matches!(ty.oid, Oid::INT2 | Oid::INT4 | Oid::INT8) && is_generated(arg)
+        }
+        _ => false,
+    }
+}
+
+/// Spares the requests that would lock and look up the unique keys with a generated column.
+fn assume_generated_keys(
+    insert: &BoundInsert,
+    rows: &[Vec<Datum>],
+    cx: &ExecContext,
+) -> Result<(), SqlError> {
+    let Rel::Values {
+        rows: values,
+        columns,
+    } = &insert.source
+    else {
+        return Ok(());
+    };
+    let is_generated_at = |position: usize| {
+        let column = insert.columns.iter().find(|(own, _)| *own == position);
+        let at = column.and_then(|(_, own)| columns.iter().position(|other| other.id == own.id));
+        at.is_some_and(|at| {
+            values
+                .iter()
+                .all(|row| row.get(at).is_some_and(is_generated))
+        })
+    };
+    let (table, mut keys) = (&insert.table, Vec::new());
+    for index in &table.indexes {
+        let columns = index.columns.iter().filter(|key| key.expression.is_none());
+        let mut positions = columns.map(|key| key.column);
+        if index.is_unique_not_deferrable() && positions.any(is_generated_at) {
+            let index = Some(&**index).filter(|index| !key::is_primary(index));
+            for row in rows {
+                keys.extend(arbiter_key(table, index, row, cx)?);
+            }
+        }
+    }
+    cx.txn.assume_new_keys(&keys);
+    Ok(())
 }
 
 /// Evaluates RETURNING on the written rows.
