@@ -218,11 +218,13 @@ impl Connection {
         let bytes = request.entries.iter().map(|entry| entry.payload.bytes());
         let ttl = self.append_timeout + transfer_time(bytes.sum());
         let last = request.entries.last().map(|entry| entry.position);
-        let body = Request::Append(request);
+        let (body, sent_at) = (Request::Append(request), runtime_now());
         match self.call(body, RPCTypes::AppendEntries, ttl).await? {
             Reply::Append(AppendReply::Stored) => {
                 if let Some(last) = last {
                     self.pacer.note_stored(self.to.replica, last.index);
+                    let elapsed = runtime_now() - sent_at;
+                    self.pacer.note_round_trip(self.to.replica, elapsed);
                     self.acknowledged.note(term, self.to.replica, last);
                 }
                 Ok(Ok(last.or(previous).map(convert::log_id)))

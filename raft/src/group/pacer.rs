@@ -7,6 +7,8 @@
 //! * **Appends to followers outside the quorum are batched.** With three members a commit needs one follower.
 //!   The slower one receives its entries up to [`BATCH_DELAY`] later, many per request. If the faster
 //!   follower stops responding, the other overtakes it with its next response and is no longer delayed.
+//! * **A busy peer gets fewer requests.** Both delays grow with the time that its responses take beyond the
+//!   shortest seen, which is time spent in queues.
 //!
 //! Invariant (no false acknowledgements): a superseded request gets no response. openraft learns the peer's
 //! state from the response to a later request.
@@ -30,6 +32,10 @@ use crate::membership::Membership;
 const COMMIT_ONLY_DELAY: Duration = Duration::from_millis(10);
 /// Delay between a response and the next request for a peer that the quorum does not need.
 const BATCH_DELAY: Duration = Duration::from_millis(4);
+/// Both delays grow by this multiple of a peer's queueing time.
+const QUEUEING_FACTOR: u32 = 4;
+/// The most that they grow.
+const EXTRA_DELAY_MAX: Duration = Duration::from_millis(40);
 /// A request with this many entries indicates a backlog, so the next one is not delayed.
 const MANY_ENTRIES: usize = 64;
 /// The same for bytes of commands.
@@ -49,6 +55,14 @@ struct PacerState {
     configs: Vec<BTreeSet<ReplicaId>>,
     /// The last index that each peer has acknowledged as durable.
     stored: BTreeMap<ReplicaId, u64>,
+    round_trips: BTreeMap<ReplicaId, RoundTrips>,
+}
+
+/// How long a peer takes to store entries.
+#[derive(Debug)]
+struct RoundTrips {
+    shortest: Duration,
+    average: Duration,
 }
 
 impl AppendPacer {
@@ -66,7 +80,27 @@ impl AppendPacer {
 
     /// Clears a peer's progress.
     pub(super) fn forget(&self, peer: ReplicaId) {
-        self.state.lock().stored.remove(&peer);
+        let mut state = self.state.lock();
+        state.stored.remove(&peer);
+        state.round_trips.remove(&peer);
+    }
+
+    /// A peer has taken `elapsed` to store entries.
+    pub(super) fn note_round_trip(&self, peer: ReplicaId, elapsed: Duration) {
+        let mut state = self.state.lock();
+        let trips = state.round_trips.entry(peer).or_insert(RoundTrips {
+            shortest: elapsed,
+            average: elapsed,
+        });
+        trips.shortest = trips.shortest.min(elapsed);
+        trips.average = (trips.average * 7 + elapsed) / 8;
+    }
+
+    /// What a peer's load adds to the delay of a request that no commit waits for.
+    fn extra_delay(&self, peer: ReplicaId) -> Duration {
+        let queueing = |trips: &RoundTrips| trips.average.saturating_sub(trips.shortest);
+        let queueing = self.state.lock().round_trips.get(&peer).map(queueing);
+        (queueing.unwrap_or_default() * QUEUEING_FACTOR).min(EXTRA_DELAY_MAX)
     }
 
     /// A peer has entries up to `index` on disk.
@@ -77,7 +111,9 @@ impl AppendPacer {
     /// Whether the leader and the voters ahead of `peer` form a quorum without it. Of two peers at the same
     /// index, the one with the higher id counts as ahead.
     pub(super) fn can_wait(&self, peer: ReplicaId) -> bool {
-        let PacerState { configs, stored } = &*self.state.lock();
+        let PacerState {
+            configs, stored, ..
+        } = &*self.state.lock();
         let rank = |replica| stored.get(&replica).map(|index| (*index, replica));
         let voters_ahead = |config: &BTreeSet<ReplicaId>| {
             let others = config.iter().filter(|other| **other != peer);
@@ -106,13 +142,14 @@ where
         move |(mut requests, is_urgent)| {
             let pacer = Arc::clone(&pacer);
             async move {
+                let extra = pacer.extra_delay(peer);
                 if !is_urgent && pacer.can_wait(peer) {
                     // Sleep before pulling the request, so that it includes entries appended meanwhile.
-                    tokio::time::sleep(BATCH_DELAY).await;
+                    tokio::time::sleep(BATCH_DELAY + extra).await;
                 }
                 let first = requests.next().await?;
                 let request = if first.entries.is_empty() {
-                    coalesce_commit_only(first, &mut requests).await
+                    coalesce_commit_only(first, &mut requests, COMMIT_ONLY_DELAY + extra).await
                 } else {
                     first
                 };
@@ -138,12 +175,13 @@ fn suggests_backlog(request: &RaftAppendRequest) -> bool {
 async fn coalesce_commit_only<S>(
     commit_only: RaftAppendRequest,
     requests: &mut Fuse<S>,
+    delay: Duration,
 ) -> RaftAppendRequest
 where
     S: Stream<Item = RaftAppendRequest> + Unpin,
 {
     let mut request = commit_only;
-    let mut delay = pin!(tokio::time::sleep(COMMIT_ONLY_DELAY));
+    let mut delay = pin!(tokio::time::sleep(delay));
     while request.entries.is_empty() {
         let later = tokio::select! {
             biased;
@@ -208,6 +246,19 @@ mod tests {
             requests.recv().await.map(|request| (request, requests))
         };
         paced(unfold(requests, next).boxed(), Arc::clone(pacer), PEER)
+    }
+
+    #[test]
+    fn delays_grow_with_queueing_and_not_with_distance() {
+        let (pacer, ms) = (AppendPacer::default(), Duration::from_millis);
+        (0..50).for_each(|_| pacer.note_round_trip(PEER, ms(80)));
+        assert_eq!(pacer.extra_delay(PEER), Duration::ZERO);
+        pacer.note_round_trip(PEER, ms(88));
+        assert_eq!(pacer.extra_delay(PEER), ms(4));
+        (0..50).for_each(|_| pacer.note_round_trip(PEER, ms(500)));
+        assert_eq!(pacer.extra_delay(PEER), EXTRA_DELAY_MAX);
+        pacer.forget(PEER);
+        assert_eq!(pacer.extra_delay(PEER), Duration::ZERO);
     }
 
     #[test]
