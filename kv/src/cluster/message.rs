@@ -488,6 +488,9 @@ pub struct RangeReport {
     /// The cost per second of its requests, in reads by key; 0 if unknown. Only [`Call::HeartbeatChanges`] carries it.
     #[serde(skip)]
     pub cost: u64,
+    /// The lower range in which most of its commits begin. It travels as the cost does.
+    #[serde(skip)]
+    pub anchor: Option<u64>,
 }
 
 impl RangeReport {

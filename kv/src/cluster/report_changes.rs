@@ -23,8 +23,8 @@ pub struct ReportChanges {
     pub base: Option<Receipt>,
     /// The later report, with only the replicas and led ranges that differ.
     pub changed: Report,
-    /// The [`RangeReport::cost`] of each of those ranges.
-    costs: Vec<u64>,
+    /// The [`RangeReport::cost`] and the anchor of each of those ranges.
+    costs: Vec<(u64, Option<u64>)>,
     /// The ranges of which the node has no replica any more.
     closed: Vec<u64>,
     /// The ranges that it no longer leads.
@@ -87,6 +87,7 @@ fn is_urgent(before: &RangeReport, after: &RangeReport) -> bool {
     let mut members = after.membership.members.keys();
     facts(before) != facts(after)
         || before.descriptor != after.descriptor
+        || before.anchor != after.anchor
         || before.membership != after.membership
         || members.any(|member| before.has_caught_up(*member) != after.has_caught_up(*member))
         || before.load().abs_diff(after.load()) > URGENT_LOAD_MIN.max(before.load() / 4)
@@ -140,17 +141,21 @@ impl ReportChanges {
     fn of(base: Option<Receipt>, changed: Report) -> Self {
         Self {
             base,
-            costs: changed.leads.iter().map(|range| range.cost).collect(),
+            costs: changed
+                .leads
+                .iter()
+                .map(|range| (range.cost, range.anchor))
+                .collect(),
             changed,
             closed: Vec::new(),
             unled: Vec::new(),
         }
     }
 
-    /// [`Self::changed`] with the costs, which its encoding lacks.
+    /// [`Self::changed`] with the costs and anchors, which its encoding lacks.
     pub(crate) fn into_report(mut self) -> Report {
         for (range, cost) in self.changed.leads.iter_mut().zip(self.costs) {
-            range.cost = cost;
+            (range.cost, range.anchor) = cost;
         }
         self.changed
     }

@@ -31,6 +31,7 @@ struct LoadSample {
     /// Requests per second.
     requests: u64,
     cost: u64,
+    anchor: Option<u64>,
     top_source: Option<RequestSource>,
 }
 
@@ -47,6 +48,7 @@ impl LoadHistory {
                 since: now,
                 requests: 0,
                 cost: 0,
+                anchor: None,
                 top_source: None,
             });
             if sample.leader != leader {
@@ -56,8 +58,10 @@ impl LoadHistory {
             if leader_age < MEASURED_AFTER {
                 range.requests = range.requests.max(sample.requests);
                 range.cost = range.cost.max(sample.cost);
+                range.anchor = range.anchor.or(sample.anchor);
             } else {
                 (sample.requests, sample.cost) = (range.requests, range.cost);
+                sample.anchor = range.anchor;
             }
             let total_requests = range.top_source.map_or(0, |source| source.total_requests);
             if total_requests < SOURCE_REQUESTS_MIN && leader_age < FORGOTTEN_AFTER {
@@ -108,6 +112,7 @@ pub(super) mod tests {
             }),
             term: 1,
             cost: 0,
+            anchor: None,
         }
     }
 

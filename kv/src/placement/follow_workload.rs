@@ -27,6 +27,10 @@ const REQUESTS_TO_COPY: u64 = 2_000;
 /// A large range needs one request for this many of its bytes.
 const COPIED_BYTES_PER_REQUEST: u64 = 64 << 10;
 
+/// A request count that moves any range.
+pub(super) const DECISIVE_REQUESTS: u64 = 1 << 32;
+
+const REASON_ANCHOR: &str = "that node leads the range with which it commits";
 const REASON: &str = "that node sends most of its requests";
 
 /// The node that sends at least half of the range's requests, and enough to keep the leader.
@@ -61,14 +65,15 @@ impl PlanningState<'_> {
         if !dominates || range.descriptor.range == SYSTEM_RANGE {
             return None;
         }
+        let reason = range.anchor.map_or(REASON, |_| REASON_ANCHOR);
         let Some(to) = voter(range, source.node) else {
             let requests_min = REQUESTS_TO_COPY.max(range.bytes / COPIED_BYTES_PER_REQUEST);
             let is_copied = source.requests >= requests_min && self.can_follow(range, source.node);
-            return is_copied.then_some((ChangeKind::Add(source.node), REASON));
+            return is_copied.then_some((ChangeKind::Add(source.node), reason));
         };
         let has_no_learner = range.membership.learners().is_empty();
-        let successors = self.successors(range, &self.leader_candidates(range));
-        (has_no_learner && successors.contains(&to)).then_some((ChangeKind::Lead(to), REASON))
+        let successors = self.successors(range, &self.preferred_voters(range));
+        (has_no_learner && successors.contains(&to)).then_some((ChangeKind::Lead(to), reason))
     }
 
     /// Whether `node` can take a replica that would stay and lead.

@@ -450,3 +450,41 @@ proptest! {
         prop_assert!(steps <= 30, "{steps} steps");
     }
 }
+
+/// Each tenant has a range in each of three tables, whose commits begin in the first.
+#[test]
+fn ranges_that_commit_together_spread_as_groups() {
+    for (nodes, tenants) in [(3, 3), (3, 6), (4, 8), (6, 6), (6, 12)] {
+        let mut model = Model::new(3, 1 + 3 * tenants);
+        model.settle();
+        for (range, n) in model.planner_input.ranges.iter_mut().skip(1).zip(0..) {
+            range.requests = 2_000;
+            range.anchor = (n >= tenants).then_some(2 + n % tenants);
+        }
+        model.planner_input.nodes.extend((4..=nodes).map(node));
+        let steps = model.settle();
+        let ranges = &model.planner_input.ranges;
+        let leader = |range: &RangeReport| range.leader.node_store.node;
+        for range in ranges {
+            let anchor = range.anchor.map_or(range, |id| &ranges[id as usize - 1]);
+            assert_eq!(leader(range), leader(anchor), "{nodes} nodes: {range:?}");
+        }
+        let (loads, share) = (model.loads(), 6_000 * tenants / nodes);
+        assert!(loads.values().all(|load| *load == share), "{loads:?}");
+        assert!(steps <= 30 * tenants as usize, "{steps} steps");
+    }
+}
+
+/// Every commit writes the first range, such as a journal, and one of the others.
+#[test]
+fn a_group_with_the_load_of_many_nodes_parts() {
+    let mut model = Model::new(8, 17);
+    model.settle();
+    for range in model.planner_input.ranges.iter_mut().skip(1) {
+        range.requests = 5_000;
+        range.anchor = (range.descriptor.range > 2).then_some(2);
+    }
+    model.settle();
+    let loads = model.loads();
+    assert!(loads.values().all(|load| *load <= 15_000), "{loads:?}");
+}

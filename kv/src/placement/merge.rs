@@ -25,6 +25,7 @@ pub(super) fn pairs<'r>(
         let range_id = &range.descriptor.range;
         let age = planner_input.bounds_age.get(range_id);
         *range_id != SYSTEM_RANGE
+            && range.anchor.is_none()
             && !planner_input.requested_moves.contains_key(range_id)
             && age.is_some_and(|age| *age >= placement_config.merge_after)
             && plan.rule_split_key(range).is_none()

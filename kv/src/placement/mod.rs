@@ -26,6 +26,7 @@
 //!
 //! * *Repairs* are the changes that a range needs regardless of balance, such as replacing a lost replica.
 //! * `rules`: applies placement rules in the planner. `voters`: promotes learners and removes surplus voters.
+//! * `groups`: keeps the leaders of ranges together that commit together.
 //! * `hypothetical`: simulated range states, to check that the planner would not undo a move.
 //! * `objection`: the reason to reject an admin request.
 //! * `stuck`: explains an under-replicated range for which no node can take a replica.
@@ -39,6 +40,7 @@ mod colocate;
 mod colocate_tests;
 mod follow_workload;
 mod full;
+mod groups;
 mod hypothetical;
 mod interleave;
 mod load;

@@ -14,6 +14,7 @@ use crate::placement::balance::BALANCING_MAX;
 use crate::placement::colocate::{self, Colocation};
 use crate::placement::follow_workload::top_requester;
 use crate::placement::full::{AVOIDED_FOR, FULL_FOR};
+use crate::placement::groups;
 use crate::placement::merge::{self, Pair};
 use crate::placement::movable::Movable;
 use crate::placement::operator;
@@ -176,6 +177,7 @@ pub(super) struct PlanningState<'a> {
 
 /// The next steps: repairs and requested moves in the order of the input, then merges and rebalancing.
 pub fn plan(planner_input: &PlannerInput, placement_config: &PlacementConfig) -> Vec<Step> {
+    let planner_input = &*groups::folded(planner_input);
     let mut plan = PlanningState::new(planner_input, placement_config);
     let pairs = merge::pairs(&plan, planner_input);
     let colocation = colocate::next(&plan, planner_input, &pairs);
@@ -309,6 +311,11 @@ impl Members {
     }
 }
 
+/// What a range counts in the balance of leaders. A group counts once, at its root.
+fn leaderships(range: &RangeReport) -> usize {
+    usize::from(range.anchor.is_none())
+}
+
 /// The largest odd number up to `n`, but at least 1.
 fn round_down_to_odd(n: usize) -> usize {
     n.saturating_sub(1 - n % 2).max(1)
@@ -356,6 +363,7 @@ impl<'a> PlanningState<'a> {
         // Range 1 is not counted: it is small, and counting it would push other leaders off its leader's
         // node, where they get timestamps from the oracle without a round trip.
         let counted = planner_input.ranges.iter();
+        let mut unreported = planner_input.next_leaders.clone();
         for range in counted.filter(|range| range.descriptor.range != SYSTEM_RANGE) {
             plan.voter_count += colocate::voter_count(range);
             for node_store in range.membership.members.values() {
@@ -364,16 +372,19 @@ impl<'a> PlanningState<'a> {
                 }
             }
             if let Some(node_state) = plan.node_states.get_mut(&range.leader.node_store.node) {
-                let is_in_transfer = planner_input
-                    .next_leaders
-                    .contains_key(&range.descriptor.range);
-                node_state.leaders += usize::from(!is_in_transfer);
                 node_state.load += range.load();
             }
+            let next_leader = planner_input.next_leaders.get(&range.descriptor.range);
+            let leader = next_leader.unwrap_or(&range.leader.node_store.node);
+            if let Some(node_state) = plan.node_states.get_mut(leader) {
+                node_state.leaders += leaderships(range);
+            }
+            unreported.remove(&range.descriptor.range);
         }
-        for (range, node) in &planner_input.next_leaders {
+        unreported.remove(&SYSTEM_RANGE);
+        for node in unreported.values() {
             if let Some(node_state) = plan.node_states.get_mut(node) {
-                node_state.leaders += usize::from(*range != SYSTEM_RANGE);
+                node_state.leaders += 1;
             }
         }
         plan
@@ -413,14 +424,14 @@ impl<'a> PlanningState<'a> {
             }
             ChangeKind::Lead(to) => {
                 if let Some(node_state) = self.node_states.get_mut(&range.leader.node_store.node) {
-                    node_state.leaders = node_state.leaders.saturating_sub(1);
+                    node_state.leaders = node_state.leaders.saturating_sub(leaderships(range));
                     node_state.load = node_state.load.saturating_sub(range.load());
                 }
                 let node_store = range.membership.members.get(to);
                 if let Some(node_state) =
                     node_store.and_then(|node_store| self.node_states.get_mut(&node_store.node))
                 {
-                    node_state.leaders += 1;
+                    node_state.leaders += leaderships(range);
                     node_state.load += range.load();
                 }
             }

@@ -111,11 +111,16 @@ impl<'a> PlanningState<'a> {
     }
 
     /// The voters that rebalancing may make the leader: only the current leader if its node sends most of the
-    /// requests, else only those that match the leader preference if the current leader does.
+    /// requests or the range follows an anchor, else only those that match the leader preference if the current leader does.
     pub(super) fn leader_candidates(&self, range: &RangeReport) -> BTreeSet<ReplicaId> {
-        if is_led_by_top_requester(range) {
+        if is_led_by_top_requester(range) || range.anchor.is_some() {
             return BTreeSet::from([range.leader.replica]);
         }
+        self.preferred_voters(range)
+    }
+
+    /// The voters, or only those that match the leader preference if the current leader does.
+    pub(super) fn preferred_voters(&self, range: &RangeReport) -> BTreeSet<ReplicaId> {
         let mut voters = range.membership.voters();
         if self.is_preferred(range, range.leader.replica) {
             voters.retain(|replica| self.is_preferred(range, *replica));

@@ -75,6 +75,7 @@ impl Model {
             top_source: None,
             term: 1,
             cost: 0,
+            anchor: None,
         };
         Self {
             planner_input: PlannerInput {

@@ -60,7 +60,7 @@ impl Replica {
     ) -> Result<LatchedPrewrite<'a>, Refusal> {
         self.admit(&request.writes, request.bytes())?;
         let keys: Arc<[Bytes]> = request.writes.keys().cloned().collect();
-        self.state().load.note_prewrite(&keys);
+        request.note_load(self, &keys);
         let guard = self.latched(write_latches(keys)).await;
         let rows_epoch = self.rows_epoch();
         let (Some(guard), Some(leadership)) = (guard, self.leadership()) else {

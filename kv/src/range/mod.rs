@@ -35,7 +35,6 @@
 //! * `link`: commits in several ranges with one entry.
 //! * `heartbeats`: transaction heartbeats, which detect abandoned transactions.
 //! * `load`: a range's requests and their cost. `RequestSource`: the node that sends it the most requests.
-//! * `split_points`: where a busy range should split.
 //! * `Prefetch...`: reads, and optionally locks, the rows of a transaction's next statements in one request.
 //! * `Locked`: the result of locking one row. `Prewritten`: the result of a *prewrite*, which writes intents.
 //! * `holds_bytes`: whether the stored versions of a span reach a given size.
@@ -70,7 +69,6 @@ mod push;
 mod queue;
 mod replica;
 mod split_merge;
-mod split_points;
 mod stale;
 mod state;
 mod two_phase;

@@ -101,6 +101,15 @@ impl PrewriteRequest {
         self.writes.intent_bytes(&self.primary)
     }
 
+    /// Counts it in the load of its range. `keys` are those of its writes.
+    pub(super) fn note_load(&self, replica: &Replica, keys: &[Bytes]) {
+        let others = match &self.by {
+            DecidedBy::AllIntents { others, .. } => Some(&others[..]),
+            DecidedBy::Record | DecidedBy::RecordLater => None,
+        };
+        (replica.state().load).note_prewrite(keys, &self.primary, others);
+    }
+
     /// The commit protocol as the primary intent stores it, for a prewrite at `now`.
     fn mark(&self, now: Timestamp) -> CommitProtocolMark {
         match &self.by {
@@ -233,7 +242,7 @@ impl Replica {
     ) -> Result<Prewritten, Refusal> {
         self.admit(&request.writes, request.bytes())?;
         let keys: Arc<[Bytes]> = request.writes.keys().cloned().collect();
-        self.state().load.note_prewrite(&keys);
+        request.note_load(self, &keys);
         let is_async = matches!(request.by, DecidedBy::AllIntents { .. });
         let timestamps = is_async.then_some(timestamps);
         let evaluate = |reading| self.evaluate_prewrite(request, reading);

@@ -118,5 +118,6 @@ pub(crate) fn report_of(replica: &Replica) -> RangeReport {
         top_source: replica.state().load.top_source(),
         term: status.term,
         cost: replica.state().load.lasting_cost(),
+        anchor: replica.state().load.anchor(),
     }
 }

@@ -62,6 +62,11 @@ pub(super) async fn split_ranges(store: Weak<Store>) {
             if has_one_data_node {
                 continue;
             }
+            let start = replica.state().descriptor().span.start;
+            load.review_anchor(|key| {
+                let is_lower = (keys::USER_MIN..&start[..]).contains(&key);
+                Some(strong.router.route(key).ok().filter(|_| is_lower)?.range())
+            });
             let mut result = strong.split_if_needed(&replica).await;
             if scanned_bytes < strong.router.config.split_bytes / SMALL_RANGE_DIVISOR {
                 result = result.and(strong.measure_size(&replica, &mut scanned_bytes).await);
@@ -136,23 +141,29 @@ impl Store {
     }
 
     /// Splits a busy range that this node leads between the keys of different nodes' clients. Without such keys, an
-    /// overloaded one is split in the middle of its load.
+    /// overloaded one is split in the middle of its load, together with the other tables of its tenants.
     async fn split_by_load(&self, replica: &Replica, is_overloaded: bool) -> Result<(), Error> {
         let descriptor = replica.state().descriptor();
         let is_system = keys::system_span().contains(&descriptor.span.start);
         let may_split = !is_system && replica.is_presumed_leader();
         let points = replica.state().load.split_points(may_split);
-        let (keys, reason) = match points.middle {
-            Some(middle) if is_overloaded && points.boundaries.is_empty() => {
-                (vec![middle], "it is overloaded")
+        let (mut keys, reason) = match points.middle {
+            _ if !points.boundaries.is_empty() || !is_overloaded => {
+                (points.boundaries, "different nodes use its parts")
             }
-            _ => (points.boundaries, "different nodes use its parts"),
+            _ if !points.tenants.is_empty() => (
+                points.tenants,
+                "it is overloaded, and its tables share their first column",
+            ),
+            // The parts of a range with an anchor would follow it to one node again.
+            middle => {
+                let middle = middle.filter(|_| replica.state().load.anchor().is_none());
+                (Vec::from_iter(middle), "it is overloaded")
+            }
         };
-        let is_valid_split_key = |key: &&Bytes| {
-            descriptor.serves(key) && descriptor.span.start < **key && keys::is_within_limit(key)
-        };
+        keys.retain(|key| descriptor.span.start < *key && keys::is_within_limit(key));
         // From the top, so that each split is one of this range, which has a leader already.
-        for key in keys.iter().rev().filter(is_valid_split_key) {
+        for key in keys.iter().rev() {
             tracing::info!("splitting range {}: {reason}", descriptor.range);
             self.split_at(key).await?;
         }

@@ -331,6 +331,7 @@ pub(crate) mod tests {
             bytes: 4_096,
             requests: 7,
             top_source: None,
+            anchor: None,
             term: 1,
             cost: 0,
         }

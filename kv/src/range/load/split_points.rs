@@ -5,6 +5,7 @@
 //!
 //! There are two kinds of keys. A *boundary* separates the keys of different nodes' clients, so that each part can
 //! be led there. The *middle* divides the load, whichever nodes send it, and cuts through few commits.
+//! Where the tables of a commit share their first column, each has such a key ([`super::tenants`]).
 //! A boundary may separate the tables of a commit: each is divided by node, and their parts meet again on one leader.
 
 use std::collections::BTreeMap;
@@ -12,6 +13,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use pontoon_raft::NodeId;
 
+use super::tenants::{self, TenantSample};
 use crate::keys::INDEX_PREFIX_LEN;
 
 /// The samples in a set.
@@ -31,8 +33,10 @@ pub(super) struct KeySample {
     /// The first and the last of its keys in one table or index.
     first: Bytes,
     last: Bytes,
-    /// The first and the last of all its keys.
+    /// The first and the last of its keys in this range, unless it writes other ranges too.
     ends: [Bytes; 2],
+    /// All its keys, if it begins in this range.
+    tenant: Option<TenantSample>,
     /// The node that sent it; `None` for this one.
     pub(super) source: Option<NodeId>,
 }
@@ -42,6 +46,7 @@ impl KeySample {
         // A copy does not keep a message's buffer alive.
         let key = Bytes::copy_from_slice(key);
         Self {
+            tenant: TenantSample::of([&key[..]].into_iter()),
             first: key.clone(),
             last: key.clone(),
             ends: [key.clone(), key],
@@ -59,7 +64,21 @@ impl KeySample {
             first: copy(in_index.clone().next()?),
             last: copy(in_index.next_back()?),
             ends: [copy(keys.first()?), copy(keys.last()?)],
+            tenant: TenantSample::of(keys.iter().map(|key| &key[..])),
             source: None,
+        })
+    }
+
+    /// A range's part of a commit, which stands for the key that `draw` chooses. `all` are the keys of a commit that
+    /// begins here.
+    pub(super) fn of_part<'k>(
+        keys: &[Bytes],
+        all: impl Iterator<Item = &'k Bytes>,
+        draw: usize,
+    ) -> Option<Self> {
+        Some(Self {
+            tenant: TenantSample::of(all.map(|key| &key[..])),
+            ..Self::of_key(keys.get(draw.checked_rem(keys.len())?)?)
         })
     }
 
@@ -74,6 +93,8 @@ pub(crate) struct SplitPoints {
     /// In ascending order.
     pub(crate) boundaries: Vec<Bytes>,
     pub(crate) middle: Option<Bytes>,
+    /// The keys of a split by tenant, in ascending order. They may lie in other ranges.
+    pub(crate) tenants: Vec<Bytes>,
 }
 
 /// The current set of samples, and the candidates of the previous one.
@@ -81,6 +102,7 @@ pub(crate) struct SplitPoints {
 pub(super) struct KeySamples {
     samples: Vec<KeySample>,
     candidates: SplitPoints,
+    tenant_candidate: Option<Bytes>,
 }
 
 impl KeySamples {
@@ -100,12 +122,20 @@ impl KeySamples {
         let mut next = SplitPoints {
             boundaries: Vec::new(),
             middle: (samples.get(SET_SAMPLES / 2)).map(|sample| sample.first.clone()),
+            tenants: Vec::new(),
         };
         find_boundaries(&samples, &mut next.boundaries);
-        let SplitPoints { boundaries, middle } = std::mem::replace(&mut self.candidates, next);
+        let proposed = std::mem::replace(&mut self.candidates, next);
+        let mut of_tenants = Vec::from_iter(samples.iter().flat_map(|sample| &sample.tenant));
+        let value = std::mem::replace(
+            &mut self.tenant_candidate,
+            tenants::propose(&mut of_tenants),
+        );
+        let value = value.filter(|_| 2 * of_tenants.len() >= samples.len());
         SplitPoints {
-            boundaries: confirmed_boundaries(&samples, &boundaries),
-            middle: middle.filter(|key| divides_load(&samples, key)),
+            boundaries: confirmed_boundaries(&samples, &proposed.boundaries),
+            middle: proposed.middle.filter(|key| divides_load(&samples, key)),
+            tenants: value.map_or_else(Vec::new, |value| tenants::split_keys(&of_tenants, &value)),
         }
     }
 }
@@ -171,7 +201,7 @@ fn find_boundaries(samples: &[KeySample], boundaries: &mut Vec<Bytes>) {
 }
 
 /// The shortest key above `lower` and up to `upper`. Between two tenants, that is the start of the second.
-fn separator(lower: &Bytes, upper: &Bytes) -> Bytes {
+pub(super) fn separator(lower: &Bytes, upper: &Bytes) -> Bytes {
     let shared = lower.iter().zip(upper).take_while(|(a, b)| a == b).count();
     upper.slice(..upper.len().min(shared + 1))
 }
@@ -328,5 +358,30 @@ mod tests {
         let expected = expected.map(|(table, tenant, len)| key_in(table, tenant, 0).slice(..len));
         assert_eq!(found[1].boundaries, expected);
         assert_eq!(found[1].middle, None);
+    }
+
+    #[test]
+    fn tables_that_share_their_first_column_are_divided_between_two_tenants() {
+        let found = |is_shared: bool| {
+            let mut found = results(2, |_, random| {
+                let tenant = random(12);
+                let other = if is_shared { tenant } else { random(12) };
+                let keys = [
+                    key_in(1, tenant, random(20_000)),
+                    key_in(2, other, random(1 << 30)),
+                ];
+                commit(&keys, random(2), random(3))
+            });
+            found.remove(1)
+        };
+        assert_eq!(found(false), SplitPoints::default());
+        let SplitPoints { tenants, .. } = found(true);
+        let tenant = u64::from(*tenants[0].last().unwrap());
+        assert!((5..=7).contains(&tenant));
+        let expected = [(1, 17), (2, 9), (2, 17)];
+        assert_eq!(
+            tenants,
+            expected.map(|(table, len)| key_in(table, tenant, 0).slice(..len))
+        );
     }
 }

@@ -14,7 +14,8 @@ use parking_lot::Mutex;
 use pontoon_raft::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::range::split_points::{KeySample, KeySamples, SET_SAMPLES, SplitPoints};
+use super::anchor::AnchorVotes;
+use super::split_points::{KeySample, KeySamples, SET_SAMPLES, SplitPoints};
 
 /// The cost of a log entry with writes.
 const ENTRY_COST: u64 = 8;
@@ -24,6 +25,9 @@ const WRITTEN_KEYS_PER_READ: u64 = 2;
 const SCANNED_ROWS_PER_READ: u64 = 32;
 /// The reported load is the median of this many updates, so that a single scan or load moves nothing.
 const MEDIAN_UPDATES: usize = 9;
+
+/// A range has no anchor if its whole cost exceeds that of its writes so many times.
+const COST_PER_ANCHORED_WRITE: u64 = 8;
 
 /// The cost per second from which a range samples its keys.
 const SAMPLED_COST_MIN: f64 = 1_000.0;
@@ -74,6 +78,7 @@ pub(crate) struct Load {
     /// The probability that a read is sampled, as a share of `u64::MAX`.
     sampled_share: AtomicU64,
     samples: Mutex<KeySamples>,
+    anchor_votes: Mutex<AnchorVotes>,
 }
 
 #[derive(Debug, Default)]
@@ -85,6 +90,8 @@ struct RequestRates {
     rate: f64,
     /// Their cost per second without scanned rows, smoothed.
     cost: f64,
+    /// The part of that which writes cause.
+    write_cost: f64,
     /// The whole cost per second at the last updates.
     recent_costs: VecDeque<u64>,
     /// Decaying request count per node.
@@ -105,14 +112,38 @@ impl Load {
 
     /// Counts a commit of sorted keys in this range alone, which a split between them would make more expensive.
     pub(crate) fn note_commit(&self, keys: &[Bytes]) {
+        if let Some(first) = keys.first() {
+            self.anchor_votes.lock().add(first);
+        }
         self.note_write(keys, |draw| KeySample::of_commit(keys, draw));
     }
 
-    /// Counts this range's part of a commit in several.
-    pub(crate) fn note_prewrite(&self, keys: &[Bytes]) {
+    /// Counts this range's part of a commit in several, whose other keys are sorted. Only an async commit names them all.
+    pub(crate) fn note_prewrite(&self, keys: &[Bytes], primary: &Bytes, others: Option<&[Bytes]>) {
+        let all = || others.into_iter().flatten().chain([primary]);
+        let first = others
+            .and_then(<[Bytes]>::first)
+            .map_or(primary, |other| other.min(primary));
+        let begins_here = keys.first().is_none_or(|own| own <= first);
+        if others.is_some() || !begins_here {
+            self.anchor_votes.lock().add(first);
+        }
+        let is_whole = begins_here && others.is_some();
         self.note_write(keys, |draw| {
-            Some(KeySample::of_key(keys.get(draw.checked_rem(keys.len())?)?))
+            KeySample::of_part(keys, all().filter(|_| is_whole), draw)
         });
+    }
+
+    /// Reviews the anchor, once for each [`Self::update`]. `lower_range` finds the range of a key below this one.
+    pub(crate) fn review_anchor(&self, lower_range: impl Fn(&[u8]) -> Option<u64>) {
+        self.anchor_votes.lock().review(lower_range);
+    }
+
+    /// The lower range in which most commits of this one begin, unless its load is nearly all reads.
+    pub(crate) fn anchor(&self) -> Option<u64> {
+        let anchor = self.anchor_votes.lock().anchor?;
+        let write_cost = self.rates.lock().write_cost as u64;
+        (write_cost * COST_PER_ANCHORED_WRITE >= self.lasting_cost()).then_some(anchor)
     }
 
     fn note_write(&self, keys: &[Bytes], sampled: impl FnOnce(usize) -> Option<KeySample>) {
@@ -145,7 +176,9 @@ impl Load {
         let seconds = elapsed.as_secs_f64().max(0.001);
         let mut rates = self.rates.lock();
         let new = requests.saturating_sub(std::mem::replace(&mut rates.requests, requests));
-        let cost = new + self.write_cost.swap(0, Ordering::Relaxed);
+        let write_cost = self.write_cost.swap(0, Ordering::Relaxed);
+        let cost = new + write_cost;
+        rates.write_cost = (rates.write_cost + write_cost as f64 / seconds) / 2.0;
         let scan_cost = self.scanned_rows.swap(0, Ordering::Relaxed) / SCANNED_ROWS_PER_READ;
         rates.rate = (rates.rate + new as f64 / seconds) / 2.0;
         rates.cost = (rates.cost + cost as f64 / seconds) / 2.0;
