@@ -9,6 +9,10 @@
 
 #[cfg(test)]
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::time::Duration;
+
+/// How long a task stalls within the race of a planted bug, so that a short search finds it.
+pub(crate) const PLANTED_STALL: Duration = Duration::from_millis(100);
 
 /// An injected bug.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -133,6 +137,8 @@ pub(crate) enum Fault {
     ReleasesUndelivered,
     /// An optimistic statement validates its stale reads only from its read timestamp.
     TrustsStaleReads,
+    /// A prewrite requests the commit timestamp of two phases before it has its latches.
+    TimesBeforeLatches,
 }
 
 /// The bug planted in a component, if any.
@@ -180,6 +186,9 @@ impl Planted {
 
     /// Whether commits under latches are turned off for the same reason.
     pub(crate) fn needs_two_phases(&self) -> bool {
-        self.needs_txn_record() || self.has(Fault::EarlyTimestamps) || self.has(Fault::DecidesEarly)
+        self.needs_txn_record()
+            || self.has(Fault::EarlyTimestamps)
+            || self.has(Fault::DecidesEarly)
+            || self.has(Fault::TimesBeforeLatches)
     }
 }

@@ -52,6 +52,7 @@ impl ClusterVersion {
             Feature::Batches => Self(4),
             Feature::Links => Self(4),
             Feature::OptimisticStatements => Self(4),
+            Feature::TimedPrewrites => Self(4),
         }
     }
 
@@ -153,6 +154,8 @@ pub enum Feature {
     Links,
     /// A commit checks the locks that its statement has not taken, and its reads from before its start.
     OptimisticStatements,
+    /// The prewrites of a two-phase commit bring its timestamp.
+    TimedPrewrites,
 }
 
 impl NodeRow {

@@ -59,7 +59,7 @@ pub struct OracleReading {
 
 impl OracleReading {
     /// A timestamp without information about catalog changes: it reports the last one at `Timestamp::MAX`.
-    pub fn with_unknown_catalog(at: Timestamp) -> Self {
+    pub const fn with_unknown_catalog(at: Timestamp) -> Self {
         let catalog_changed_at = Timestamp::MAX;
         Self {
             at,

@@ -19,11 +19,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::maybe_done;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::concurrency::{LatchRequest, ReadSpan};
 use crate::error::{ConflictReason, Error};
-use crate::fault::Fault;
+use crate::fault::{Fault, PLANTED_STALL};
 use crate::keys::{Packer, Span, after, meta};
 use crate::mvcc::{self, CommitProtocolMark, Outcome, Record, Replaced, Write, encode_version};
 use crate::oracle::{OracleReading, TimestampSource};
@@ -39,6 +42,9 @@ use crate::timestamp::Timestamp;
 pub(super) const RESOLVED_MAX: usize = if cfg!(test) { 2 } else { 4_096 };
 /// Bytes of versions at which an entry that resolves intents is full.
 const RESOLVED_BYTES: usize = 1 << 20;
+
+/// Stands for the timestamp of a request that takes none.
+const NO_READING: OracleReading = OracleReading::with_unknown_catalog(Timestamp::ZERO);
 
 /// The part of a transaction that lies in one range.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -213,7 +219,7 @@ impl Replica {
         // Invariant: the timestamp is taken in the term of the entry. Another leader could serve reads above it.
         let reading = match timestamps {
             Some(timestamps) => timestamps.next_reading().await?,
-            None => OracleReading::with_unknown_catalog(Timestamp::ZERO),
+            None => NO_READING,
         };
         let evaluated = evaluate(reading);
         if epoch != self.rows_epoch() {
@@ -248,6 +254,43 @@ impl Replica {
         let evaluate = |reading| self.evaluate_prewrite(request, reading);
         self.under_latches_at(&write_latches(keys), timestamps, evaluate)
             .await
+    }
+
+    /// [`Self::prewrite`] for a commit that its record decides. It also requests a timestamp, beside the consensus.
+    ///
+    /// Invariant: from before that is issued, the keys are latched in the term of the entry or have the intents.
+    pub(crate) async fn prewrite_with_timestamp(
+        &self,
+        request: &PrewriteRequest,
+        timestamps: &dyn TimestampSource,
+    ) -> Result<(Prewritten, Option<OracleReading>), Refusal> {
+        self.admit(&request.writes, request.bytes())?;
+        let keys: Arc<[Bytes]> = request.writes.keys().cloned().collect();
+        request.note_load(self, &keys);
+        let start_request = || {
+            let mut requested = Box::pin(maybe_done(timestamps.reading()));
+            requested.as_mut().now_or_never();
+            requested
+        };
+        let is_early = self.state().planted.has(Fault::TimesBeforeLatches);
+        let requested = Mutex::new(is_early.then(start_request));
+        if is_early {
+            self.runtime.sleep(PLANTED_STALL).await;
+        }
+        let evaluate = || {
+            let evaluated = self.evaluate_prewrite(request, NO_READING)?;
+            if !is_early {
+                *requested.lock() = Some(start_request());
+            }
+            Ok(evaluated)
+        };
+        let prewritten = self.under_latches(&keys, evaluate).await?;
+        let Some(mut requested) = requested.into_inner() else {
+            return Ok((prewritten, None));
+        };
+        requested.as_mut().await;
+        let reading = requested.as_mut().take_output().and_then(Result::ok);
+        Ok((prewritten, reading))
     }
 
     pub(super) fn evaluate_prewrite(

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::keys::Span;
 use crate::mvcc::Outcome;
+use crate::oracle::OracleReading;
 use crate::range::{
     CommitRequest, LoadRequest, PrewriteRequest, Prewritten, Probe, Push, Refusal, Status,
 };
@@ -49,6 +50,20 @@ impl Evaluate for PrewriteRequest {
 
     async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
         leader.replica.prewrite(&self, &**leader.timestamps).await
+    }
+}
+
+/// A prewrite of a two-phase commit that also replies with a timestamp from after its latches, if it gets one. Needs
+/// [`crate::Feature::TimedPrewrites`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct TimedPrewrite(pub(crate) PrewriteRequest);
+
+impl Evaluate for TimedPrewrite {
+    type Reply = (Prewritten, Option<OracleReading>);
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        let timestamps = &**leader.timestamps;
+        Box::pin(leader.replica.prewrite_with_timestamp(&self.0, timestamps)).await
     }
 }
 

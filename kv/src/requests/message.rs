@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::concurrency::{LockInfo, Owner};
 use crate::mvcc::{Outcome, WrittenPage};
-use crate::oracle::TimestampSource;
+use crate::oracle::{OracleReading, TimestampSource};
 use crate::range::{
     DeferredLocks, FrozenRange, LoadRequest, LockRequest, Locked, MergeOutcome, OutboxPage,
     PrefetchRequest, PrefetchedRow, PrewriteRequest, Prewritten, Probe, Refusal, Replica,
@@ -21,7 +21,7 @@ use crate::requests::{
     GetWriter, HasLink, HeartbeatTxn, JointPrewrite, LastWritten, ListBlockers, ListWriters,
     ListWritten, MeasureSpan, OtherRanges, ProbeKey, PushTxn, RaiseMinCommit, ReadOrClose,
     ReleaseLocks, RemoveRecord, ResolveIntents, RowPage, SampleSpan, ScanPage, ScanPages,
-    SplitRange, Unfreeze, Validate,
+    SplitRange, TimedPrewrite, Unfreeze, Validate,
 };
 use crate::timestamp::Timestamp;
 
@@ -89,6 +89,7 @@ pub enum Request {
     CloseLink(CloseLink),
     HasLink(HasLink),
     CheckLocks(DeferredLocks),
+    TimedPrewrite(TimedPrewrite),
 }
 
 /// Any reply of a range.
@@ -127,6 +128,7 @@ pub enum Response {
     Combined(CombinedReply),
     Outbox(OutboxPage),
     HasLink(bool),
+    TimedPrewritten((Prewritten, Option<OracleReading>)),
 }
 
 /// Pairs each variant of [`Request`] with the variant of [`Response`] that carries its reply.
@@ -198,6 +200,7 @@ replies! {
     CloseLink(CloseLink) -> Outbox,
     HasLink(HasLink) -> HasLink,
     CheckLocks(DeferredLocks) -> Done,
+    TimedPrewrite(TimedPrewrite) -> TimedPrewritten,
 }
 
 impl Request {
@@ -215,7 +218,9 @@ impl Request {
                 commit.request.bytes()
             }
             Self::JointPrewrite(request) => request.writes.intent_bytes(&request.primary),
-            Self::Prewrite(request) => request.bytes(),
+            Self::Prewrite(request) | Self::TimedPrewrite(TimedPrewrite(request)) => {
+                request.bytes()
+            }
             Self::Load(request) => request.rows.packed.len() as u64,
             _ => 0,
         }

@@ -33,7 +33,7 @@ pub(crate) use combined::ReadExtras;
 pub use combined::{CheckCurrent, CombinedRead, CombinedReply};
 pub use commit::{
     CommitInRange, Decide, FinishPrewrites, HeartbeatTxn, ProbeKey, PushTxn, RaiseMinCommit,
-    RemoveRecord, ResolveIntents,
+    RemoveRecord, ResolveIntents, TimedPrewrite,
 };
 pub(crate) use latched::OtherRanges;
 pub use latched::{CommitReceipt, CommitWithReads, JointPrewrite, LockedRanges};

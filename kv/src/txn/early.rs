@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use crate::concurrency::ReadSpan;
 use crate::error::Error;
 use crate::fault::Fault;
-use crate::keys::{Key, Span};
+use crate::keys::{CATALOG_VERSION, Key, Span};
 use crate::oracle::{OracleReading, RequestedReading, SpareReading};
 use crate::range::{DeferredLocks, ReadEntry, not_current};
 use crate::timestamp::Timestamp;
@@ -143,6 +143,18 @@ impl Txn {
                     (Ok(true), Ok(())) => self.note_optimism(true),
                     (current, _) => return current.and(Err(not_current())),
                 }
+            }
+            let has_writes = !self.inner.state.lock().writes.is_empty();
+            let requested = self
+                .inner
+                .early
+                .as_ref()
+                .and_then(|early| early.fresh.as_ref());
+            if has_writes && requested.is_some() {
+                // The commit's timestamp reports a change as well, and without a wait.
+                let version = [Key::from_static(CATALOG_VERSION)];
+                self.require_unchanged(&version, self.inner.start);
+                return Ok(());
             }
             match self.requested_reading().await? {
                 Some(fresh) if !fresh.catalog_unchanged_since(self.inner.start) => {

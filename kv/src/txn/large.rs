@@ -27,7 +27,7 @@ use crate::requests::FinishPrewrites;
 use crate::routing::unambiguous;
 use crate::timestamp::Timestamp;
 use crate::txn::TxnContext;
-use crate::txn::multi_range::Commit;
+use crate::txn::multi_range::{Commit, PrewriteMode};
 use crate::txn::writing::backlog::wait_for_compaction;
 use crate::txn::writing::buffer::WriteBuffer;
 
@@ -294,7 +294,7 @@ impl Commit {
             let parts = self.txn_context.router.group_by_range(&piece)?;
             self.record_spans(&parts);
             for part in &parts {
-                self.prewrite(part, &DecidedBy::RecordLater, deadline)
+                self.prewrite(part, PrewriteMode::Plain(&DecidedBy::RecordLater), deadline)
                     .await?;
             }
             Ok(())

@@ -4,7 +4,7 @@
 //!
 //! ```text
 //!  1 prewrite   intents in all written ranges, in parallel, each naming the primary key
-//!  2 timestamp  take the commit timestamp c once all intents are written
+//!  2 timestamp  take the commit timestamp c once all intents are written or latched
 //!  3 validate   no read span has a newer version up to c, or another transaction's intent
 //!               and the session's advisory locks, its *fence*, are still held at c
 //!  4 decide     write the record at the primary key; that range's intents become versions at c
@@ -43,11 +43,12 @@ use crate::error::{ConflictReason, Error};
 use crate::fault::Fault;
 use crate::keys::{self, Span};
 use crate::mvcc::Outcome;
+use crate::oracle::OracleReading;
 use crate::range::{
     DecidedBy, HEARTBEAT_INTERVAL, PrewriteRequest, Prewritten, Push, ReadEntry, Refusal, Status,
     Writes, commit_reading, into_error,
 };
-use crate::requests::{CommitReceipt, HeartbeatTxn, JointPrewrite};
+use crate::requests::{CommitReceipt, HeartbeatTxn, JointPrewrite, TimedPrewrite};
 use crate::routing::{Deadline, PushPolicy, RangeWrites, Router, unambiguous};
 use crate::timestamp::Timestamp;
 use crate::traffic::{CommitKind, Traffic};
@@ -125,6 +126,14 @@ impl WriteSet {
             Self::Large(writes) => writes.get(keys::CATALOG_VERSION)?.is_some(),
         })
     }
+}
+
+/// The request that writes intents.
+#[derive(Clone, Copy)]
+pub(super) enum PrewriteMode<'a> {
+    Plain(&'a DecidedBy),
+    /// A [`TimedPrewrite`]. The latest of their timestamps is from after the latches of all.
+    Timed,
 }
 
 /// A multi-range commit in progress. Dropping it cleans up its intents and record in the background.
@@ -333,7 +342,8 @@ impl Commit {
     ) -> Result<Outcome, Error> {
         let catalog_at = dependencies.map(|dependencies| dependencies.at);
         let by = DecidedBy::all_intents(writes, &self.primary, catalog_at);
-        self.prewrite_all(writes, &by).await.map(Outcome::Committed)
+        let latest = self.prewrite_all(writes, PrewriteMode::Plain(&by)).await?;
+        Ok(Outcome::Committed(latest.ok_or(Error::Ambiguous)?.at))
     }
 
     /// Steps 1 to 4 of a commit that its record decides. The `planted` faults are bugs that tests inject.
@@ -355,17 +365,11 @@ impl Commit {
             false => None,
         };
         // No error before the decision is ambiguous: the transaction can still be rolled back.
-        let prewritten = match written {
-            WriteSet::Small(writes) if !self.goes_in_pieces(writes) => self
-                .prewrite_all(writes, &DecidedBy::Record)
-                .await
-                .map(drop),
-            WriteSet::Small(writes) => self.prewrite_in_pieces(in_order(Arc::clone(writes))).await,
-            WriteSet::Large(writes) => self.prewrite_in_pieces(Box::new(writes.in_order())).await,
+        let reading = self.prewrite_for_record(contents).await;
+        let reading = match reading.map_err(unambiguous)? {
+            Some(reading) => reading,
+            None => commit_reading(written.changes_catalog()?, &*router.timestamps).await?,
         };
-        prewritten.map_err(unambiguous)?;
-        // Invariant: the commit timestamp is taken only after all intents are written.
-        let reading = commit_reading(written.changes_catalog()?, &*router.timestamps).await?;
         let commit = reading.at;
         let commit = early.unwrap_or(commit);
         debug_assert!(
@@ -401,8 +405,37 @@ impl Commit {
         join(decided, locks.release_remote()).await.0
     }
 
-    /// Writes all intents. For an async commit, returns the largest of their timestamps.
-    async fn prewrite_all(&self, writes: &Arc<Writes>, by: &DecidedBy) -> Result<Timestamp, Error> {
+    /// Writes the intents of a commit that its record decides. Returns its timestamp, if the leaders have taken that.
+    async fn prewrite_for_record(
+        &self,
+        contents: &CommitContents<'_>,
+    ) -> Result<Option<OracleReading>, Error> {
+        let (router, written) = (&self.txn_context.router, &contents.written);
+        let pieces = match written {
+            WriteSet::Small(writes) if !self.goes_in_pieces(writes) => {
+                // A fence needs a timestamp of the gateway, and a catalog change an announced one.
+                let saves_a_wait = router.check_coordinator().is_err()
+                    && contents.fence.is_empty()
+                    && !written.changes_catalog()?
+                    && (router.view_cache.cluster_version()).supports(Feature::TimedPrewrites);
+                if saves_a_wait {
+                    return self.prewrite_all(writes, PrewriteMode::Timed).await;
+                }
+                let mode = PrewriteMode::Plain(&DecidedBy::Record);
+                return self.prewrite_all(writes, mode).await.map(|_| None);
+            }
+            WriteSet::Small(writes) => in_order(Arc::clone(writes)),
+            WriteSet::Large(writes) => Box::new(writes.in_order()),
+        };
+        self.prewrite_in_pieces(pieces).await.map(|()| None)
+    }
+
+    /// Writes all intents. Returns the latest timestamp that their ranges have taken, if each has taken one.
+    async fn prewrite_all(
+        &self,
+        writes: &Arc<Writes>,
+        by: PrewriteMode<'_>,
+    ) -> Result<Option<OracleReading>, Error> {
         let router = &self.txn_context.router;
         let deadline = &router.deadline();
         let attempt = || self.try_prewrite_all(writes, by, deadline);
@@ -415,9 +448,9 @@ impl Commit {
     async fn try_prewrite_all(
         &self,
         writes: &Arc<Writes>,
-        by: &DecidedBy,
+        by: PrewriteMode<'_>,
         deadline: &Deadline,
-    ) -> Result<Timestamp, Refusal> {
+    ) -> Result<Option<OracleReading>, Refusal> {
         let mut parts = self.txn_context.router.group_by_range(writes)?;
         self.note_parts(&parts)?;
         if self.txn_context.router.planted.has(Fault::DecidesEarly) {
@@ -426,8 +459,8 @@ impl Commit {
         let prewrites = parts
             .iter()
             .map(|part| self.prewrite(part, by, deadline).boxed());
-        let timestamps = try_join_all(prewrites).await?;
-        Ok(timestamps.into_iter().max().unwrap_or_default())
+        let readings = Option::<Vec<_>>::from_iter(try_join_all(prewrites).await?);
+        Ok(readings.and_then(|all| all.into_iter().max_by_key(|reading| reading.at)))
     }
 
     /// Notes all parts of the writes for the cleanup, and returns that of the primary key.
@@ -462,28 +495,35 @@ impl Commit {
         self.spans.lock().values().cloned().collect()
     }
 
-    /// Writes the intents of one range, waiting for older transactions and rolling back younger ones. For an
-    /// async commit, returns the timestamp that the range took.
+    /// Writes the intents of one range, waiting for older transactions and rolling back younger ones. Returns the
+    /// timestamp that the range has taken for an async commit or a timed prewrite.
     pub(super) async fn prewrite(
         &self,
         part: &RangeWrites,
-        by: &DecidedBy,
+        by: PrewriteMode<'_>,
         deadline: &Deadline,
-    ) -> Result<Timestamp, Refusal> {
+    ) -> Result<Option<OracleReading>, Refusal> {
         let request = PrewriteRequest {
             start: self.start,
             primary: self.primary.clone(),
             writes: Arc::clone(&part.writes),
-            by: by.clone(),
+            by: match by {
+                PrewriteMode::Plain(by) => by.clone(),
+                PrewriteMode::Timed => DecidedBy::Record,
+            },
         };
+        let (router, route) = (&self.txn_context.router, &part.route);
         loop {
-            match self
-                .txn_context
-                .router
-                .send(&part.route, request.clone(), deadline)
-                .await?
-            {
-                Prewritten::Written(at) => return Ok(at),
+            let request = request.clone();
+            let (prewritten, reading) = match by {
+                PrewriteMode::Plain(_) => (router.send(route, request, deadline).await?, None),
+                PrewriteMode::Timed => router.send(route, TimedPrewrite(request), deadline).await?,
+            };
+            match prewritten {
+                Prewritten::Written(Timestamp::ZERO) => return Ok(reading),
+                Prewritten::Written(at) => {
+                    return Ok(Some(OracleReading::with_unknown_catalog(at)));
+                }
                 Prewritten::Blocked(foreign) => {
                     let policy = PushPolicy {
                         upto: Timestamp::MAX,
