@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -432,7 +433,7 @@ pub enum CallAnswer {
     /// To [`Call::Digest`]; `None` if the rows are being erased.
     Digest(Option<u128>),
     /// To [`Call::NowWithLease`] if the lease is granted; otherwise the answer is [`Self::Now`].
-    Leased(OracleReading),
+    Leased(OracleReading, Duration),
     /// To [`Call::HeartbeatChanges`].
     Heard(View, Receipt),
     /// To [`Call::HeartbeatChanges`] if the coordinator lacks the earlier report.

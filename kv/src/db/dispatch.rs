@@ -58,8 +58,8 @@ impl Node {
                 self.router.check_coordinator()?;
                 Ok(
                     match self.store.oracle.next_block_with_lease(count).await? {
-                        (now, true) => CallAnswer::Leased(now),
-                        (now, false) => CallAnswer::Now(now),
+                        (now, Some(lease)) => CallAnswer::Leased(now, lease),
+                        (now, None) => CallAnswer::Now(now),
                     },
                 )
             }

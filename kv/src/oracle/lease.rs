@@ -14,8 +14,12 @@ use parking_lot::Mutex;
 use super::OracleReading;
 use crate::timestamp::Timestamp;
 
-/// How long a node relies on a lease. Longer in tests, so that a simulated catalog change fits into one.
-const LEASE: Duration = Duration::from_millis(if cfg!(test) { 60 } else { 10 });
+/// How long a node relies on a lease.
+const LEASE: Duration = Duration::from_millis(60);
+/// The same soon after a catalog change, so that a series of changes is fast.
+const SHORT_LEASE: Duration = Duration::from_millis(10);
+/// How long after a catalog change leases are short. Brief in tests, so that simulated changes meet long leases.
+const SHORT_LEASES_FOR: Duration = Duration::from_millis(if cfg!(test) { 50 } else { 2_000 });
 /// The spares that a node requests with each batch of timestamps.
 pub(crate) const SPARES: u32 = 512;
 /// The age after which a spare is not used.
@@ -26,6 +30,7 @@ struct Granted {
     /// Catalog changes that wait for their timestamps.
     changes: u32,
     end: Duration,
+    short_until: Duration,
 }
 
 /// The oracle's side of the leases. All times are those of its monotonic clock.
@@ -42,13 +47,17 @@ impl Drop for LeasePause<'_> {
 }
 
 impl GrantedLeases {
-    /// Grants a lease unless a catalog change waits. The reading that it covers must be taken afterwards.
-    pub(crate) fn grant(&self, now: Duration) -> bool {
+    /// Grants a lease of the returned length, unless a catalog change waits. The reading that it covers must be taken
+    /// afterwards.
+    pub(crate) fn grant(&self, now: Duration) -> Option<Duration> {
         let mut granted = self.0.lock();
-        if granted.changes == 0 {
-            granted.end = granted.end.max(now + LEASE * 3 / 2);
-        }
-        granted.changes == 0
+        let lease = match (granted.changes, now < granted.short_until) {
+            (0, true) => SHORT_LEASE,
+            (0, false) => LEASE,
+            _ => return None,
+        };
+        granted.end = granted.end.max(now + lease * 3 / 2);
+        Some(lease)
     }
 
     /// Accounts for the leases of earlier terms.
@@ -58,8 +67,10 @@ impl GrantedLeases {
     }
 
     /// Stops granting leases.
-    pub(crate) fn pause(&self) -> LeasePause<'_> {
-        self.0.lock().changes += 1;
+    pub(crate) fn pause(&self, now: Duration) -> LeasePause<'_> {
+        let mut granted = self.0.lock();
+        granted.changes += 1;
+        granted.short_until = granted.end.max(now) + SHORT_LEASES_FOR;
         LeasePause(self)
     }
 
@@ -84,17 +95,23 @@ pub(crate) struct Spares {
     unused: Range<u64>,
     catalog_changed_at: Timestamp,
     requested_at: Duration,
+    lease: Duration,
     lease_end: Duration,
 }
 
 impl Spares {
     /// Takes the spares from `first` on. Answers must arrive in the order of their timestamps, so that an earlier lease
     /// covers the time since this one.
-    pub(crate) fn refill(&mut self, first: OracleReading, requested_at: Duration, is_leased: bool) {
+    pub(crate) fn refill(
+        &mut self,
+        first: OracleReading,
+        requested_at: Duration,
+        lease: Option<Duration>,
+    ) {
         self.unused = first.at.0..first.at.0 + u64::from(SPARES);
         (self.catalog_changed_at, self.requested_at) = (first.catalog_changed_at, requested_at);
-        if is_leased {
-            self.lease_end = requested_at + LEASE;
+        if let Some(lease) = lease {
+            (self.lease, self.lease_end) = (lease, requested_at + lease);
         }
     }
 
@@ -110,7 +127,7 @@ impl Spares {
         }
         let lease = match self.lease_end.saturating_sub(now) {
             Duration::ZERO => LeaseState::Ended,
-            left if left < LEASE / 2 => LeaseState::Ending,
+            left if left < self.lease / 2 => LeaseState::Ending,
             _ => LeaseState::Valid,
         };
         Some((
@@ -138,11 +155,10 @@ mod tests {
     #[test]
     fn a_lease_ends_on_its_node_before_a_catalog_change_may_follow() {
         let (oracle, mut node, sent) = (GrantedLeases::default(), Spares::default(), LEASE);
-        assert!(oracle.grant(sent));
-        node.refill(reading(100, 7), sent, true);
-        let pause = oracle.pause();
-        assert!(!oracle.grant(sent + LEASE));
-        node.refill(reading(1_000, 7), sent + LEASE / 2, false);
+        node.refill(reading(100, 7), sent, oracle.grant(sent));
+        let pause = oracle.pause(sent);
+        assert_eq!(oracle.grant(sent + LEASE), None);
+        node.refill(reading(1_000, 7), sent + LEASE / 2, None);
         let mut at = |now| {
             node.take(now, Timestamp(7))
                 .map(|(spare, lease)| (spare.at.0, lease))
@@ -152,16 +168,18 @@ mod tests {
         assert_eq!(at(sent + LEASE), Some((1_002, LeaseState::Ended)));
         assert_eq!(oracle.remaining(sent + LEASE), LEASE / 2);
         drop(pause);
-        assert!(oracle.grant(sent + LEASE));
+        assert_eq!(oracle.grant(sent + LEASE), Some(SHORT_LEASE));
+        let later = sent + LEASE * 2 + SHORT_LEASES_FOR;
+        assert_eq!(oracle.grant(later), Some(LEASE));
     }
 
     #[test]
     fn a_spare_is_recent_and_knows_its_catalog() {
         let (mut node, now) = (Spares::default(), Duration::ZERO);
         assert_eq!(node.take(now, Timestamp::ZERO), None);
-        node.refill(reading(100, u64::MAX), now, true);
+        node.refill(reading(100, u64::MAX), now, Some(LEASE));
         assert_eq!(node.take(now, Timestamp::ZERO), None);
-        node.refill(reading(1_000, 7), now, false);
+        node.refill(reading(1_000, 7), now, None);
         assert_eq!(node.take(now, Timestamp(5_000)), None);
         assert_eq!(node.take(SPARE_AGE_MAX * 2, Timestamp::ZERO), None);
         let left = std::iter::from_fn(|| node.take(now, Timestamp::ZERO));

@@ -131,14 +131,14 @@ impl TimestampSource for ClusterTimestamps {
 struct OracleAnswer {
     /// The first of its timestamps.
     reading: OracleReading,
-    is_leased: bool,
+    lease: Option<Duration>,
 }
 
 impl From<OracleReading> for OracleAnswer {
     fn from(reading: OracleReading) -> Self {
         Self {
             reading,
-            is_leased: false,
+            lease: None,
         }
     }
 }
@@ -199,11 +199,11 @@ impl OracleClient {
             true => OracleRequest::LeasedBlock(count + SPARES),
             false => OracleRequest::Block(count + SPARES),
         };
-        let OracleAnswer { reading, is_leased } = self.ask(request).await?;
+        let OracleAnswer { reading, lease } = self.ask(request).await?;
         let at = Timestamp(reading.at.0 + u64::from(count));
         self.spares
             .lock()
-            .refill(OracleReading { at, ..reading }, requested_at, is_leased);
+            .refill(OracleReading { at, ..reading }, requested_at, lease);
         Ok(reading)
     }
 
@@ -305,12 +305,15 @@ impl OracleClient {
         };
         let response = self.peers.call(recipient.clone(), call);
         let reason = match self.runtime.timeout(RPC_TIMEOUT, response).await {
-            Some(Ok(ref answer @ (CallAnswer::Now(reading) | CallAnswer::Leased(reading)))) => {
+            Some(Ok(ref answer @ (CallAnswer::Now(reading) | CallAnswer::Leased(reading, _)))) => {
                 if let Recipient::Node(node) = recipient {
                     self.coordinator_hint.found(node);
                 }
-                let is_leased = matches!(answer, CallAnswer::Leased(_));
-                return Ok(OracleAnswer { reading, is_leased });
+                let lease = match answer {
+                    CallAnswer::Leased(_, lease) => Some(*lease),
+                    _ => None,
+                };
+                return Ok(OracleAnswer { reading, lease });
             }
             Some(Err(PeerError::Refused(Refusal::NotLeader(peer)))) => {
                 let leader_node = peer.map(|peer| peer.node_store.node);

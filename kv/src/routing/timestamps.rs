@@ -16,7 +16,7 @@ use tokio::sync::{Mutex, Notify};
 
 use crate::cluster::{Feature, ViewCache};
 use crate::error::Error;
-use crate::fault::{Fault, Planted};
+use crate::fault::{Fault, PLANTED_STALL, Planted};
 use crate::oracle::{
     ClockStatus, ClusterClock, GrantedLeases, OracleReading, TimestampSource, Window, millis_of,
 };
@@ -189,21 +189,16 @@ impl OracleService {
         self.take_or_refill(|| self.take_block(count)).await
     }
 
-    /// [`Self::next_block`], and whether the caller has a lease on the catalog.
+    /// [`Self::next_block`], and the length of the caller's lease on the catalog, if it gets one.
     pub(crate) async fn next_block_with_lease(
         &self,
         count: u32,
-    ) -> Result<(OracleReading, bool), Error> {
-        let is_leased = self.leases.grant(self.runtime.monotonic());
-        Ok((self.next_block(count).await?, is_leased))
-    }
-
-    /// The time for which a catalog change has to wait.
-    fn lease_wait(&self) -> Duration {
-        match self.planted.has(Fault::IgnoresLeases) {
-            true => Duration::ZERO,
-            false => self.leases.remaining(self.runtime.monotonic()),
-        }
+    ) -> Result<(OracleReading, Option<Duration>), Error> {
+        let lease = match self.planted.has(Fault::IgnoresLeases) {
+            true => Some(5 * PLANTED_STALL),
+            false => self.leases.grant(self.runtime.monotonic()),
+        };
+        Ok((self.next_block(count).await?, lease))
     }
 
     /// Allocates a commit timestamp for a catalog change, and announces it with every later timestamp.
@@ -214,11 +209,11 @@ impl OracleService {
         if self.planted.has(Fault::UnreportedCatalogChange) {
             return Ok(self.next_block(1).await?.at);
         }
-        let _pause = self.leases.pause();
+        let _pause = self.leases.pause(self.runtime.monotonic());
         // The window opens after the leases of earlier terms are accounted for.
         let for_catalog_change = |window: &Window, term, wall_ms| match window
             .is_open_in(term)
-            .then(|| self.lease_wait())?
+            .then(|| self.leases.remaining(self.runtime.monotonic()))?
         {
             Duration::ZERO => Some(Ok((term, window.for_catalog_change(term, wall_ms)?))),
             wait => Some(Err(wait)),
