@@ -116,6 +116,8 @@ struct Request {
     term: Option<u64>,
     /// Success has been acknowledged to the client.
     acknowledged: bool,
+    /// Its entry may add a record to a link.
+    is_linked: bool,
     /// Signalled when another request or a reader begins to wait for it.
     on_wait: Option<Arc<Notify>>,
 }
@@ -408,6 +410,7 @@ impl Latches {
             commit: None,
             term: None,
             acknowledged: false,
+            is_linked: false,
             on_wait: None,
         };
         table.requests.insert(id, entry);
@@ -514,9 +517,9 @@ impl Latches {
         }
     }
 
-    /// Waits for the end of the present requests that have a commit timestamp. The others may be waiting for latches in
-    /// other ranges.
-    pub(crate) async fn wait_for_present_commits(&self) {
+    /// Waits for the end of the present requests that are [linked](LatchGuard::mark_linked). The others may be waiting for
+    /// the target of a link.
+    pub(crate) async fn wait_for_linked_commits(&self) {
         let last = self.table.lock().last_id;
         let next = || {
             let mut table = self.table.lock();
@@ -524,9 +527,7 @@ impl Latches {
                 .requests
                 .range_mut(..=last)
                 .map(|(_, request)| request);
-            let timed = present.find(|own| own.commit.is_some_and(|at| at < Timestamp::MAX))?;
-            timed.note_waiter();
-            Some(timed.add_reader())
+            Some(present.find(|own| own.is_linked)?.add_reader())
         };
         while let Some(signal) = next() {
             let _ = signal.await;
@@ -654,6 +655,14 @@ impl LatchGuard {
         let mut table = self.latches.table.lock();
         if let Some(request) = table.requests.get_mut(&self.id) {
             request.acknowledged = true;
+        }
+    }
+
+    /// Records that the request is about to add records to links, and waits for nothing but its entry from now on.
+    pub(crate) fn mark_linked(&self) {
+        let mut table = self.latches.table.lock();
+        if let Some(request) = table.requests.get_mut(&self.id) {
+            request.is_linked = true;
         }
     }
 

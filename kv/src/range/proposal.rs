@@ -63,6 +63,17 @@ impl Replica {
         self.runtime.run_to_completion(replicated).await
     }
 
+    /// Delays one batch before it reaches the log, if a test asks for that.
+    #[cfg(test)]
+    pub(super) async fn delay_batch(&self) {
+        let delay_ms = &self.state().next_batch_delay_ms;
+        let delay_ms = delay_ms.swap(0, std::sync::atomic::Ordering::Relaxed);
+        if delay_ms > 0 {
+            let delay = std::time::Duration::from_millis(delay_ms);
+            self.runtime.sleep(delay).await;
+        }
+    }
+
     /// Delays every fourth proposal before it reaches the log, if the simulator enables that.
     #[cfg(test)]
     pub(super) async fn delay_proposal(&self) {

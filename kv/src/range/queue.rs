@@ -5,7 +5,7 @@
 //!  evaluate under latches --> queue --> take all --> timestamps --> one entry --> answer all
 //! ```
 //!
-//! There is no timer. The first caller serves its own batch, and a task serves those that follow at once.
+//! There is no timer. The first caller proposes its own batch, and a task serves those that follow at once.
 //!
 //! Invariant: a commit is taken from the queue, under its latches, before its timestamp is requested.
 //! Invariant: a commit whose caller is gone when the timestamp arrives has no effect, as if it had taken it itself.
@@ -15,13 +15,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use parking_lot::Mutex;
 use pontoon_raft::Leadership;
 use tokio::sync::oneshot;
 
 use crate::concurrency::LatchGuard;
 use crate::error::Error;
-use crate::fault::Fault;
+use crate::fault::{Fault, PLANTED_STALL};
 use crate::mvcc::Replaced;
 use crate::oracle::{OracleReading, TimestampSource};
 use crate::range::command::{Body, Command};
@@ -211,8 +212,10 @@ impl Batch {
             QueuedWork::Commit(commit) => {
                 let is_open = |part: &LinkedWrites| part.link.is_open();
                 let at = commit_timestamp(&commit.time, reading);
-                // Before the links are checked, so that a settlement which closes one afterwards waits for the commit.
-                at.iter().for_each(|at| guard.set_commit(*at));
+                if !commit.linked.is_empty() {
+                    // Before the links are checked, so that a settlement which closes one afterwards waits for the commit.
+                    guard.mark_linked();
+                }
                 let at = match at {
                     Ok(at) if commit.linked.iter().all(is_open) && !answer.is_closed() => at,
                     refused => {
@@ -220,6 +223,7 @@ impl Batch {
                         return;
                     }
                 };
+                guard.set_commit(at);
                 guard.release_reads();
                 (self.versions(commit, at), at)
             }
@@ -301,7 +305,8 @@ impl Replica {
         if is_first {
             let replica = self.clone();
             let serve = async move { Turn(replica).0.serve_batch().await };
-            self.runtime.run_to_completion(serve).await;
+            // A task takes over at the first wait, since the caller's thread may have a low priority.
+            self.runtime.run_to_completion(serve).now_or_never();
         }
         // The batch was dropped, perhaps after its proposal.
         (answered.await).unwrap_or(Ok((ProposalOutcome::Unknown, Timestamp::ZERO)))
@@ -324,6 +329,7 @@ impl Replica {
             None => timestamps.block(count).await,
         };
         if admits_late {
+            self.runtime.sleep(PLANTED_STALL).await;
             queued.extend(self.state().queue.take_batch());
         }
         (queued, first)
@@ -357,6 +363,8 @@ impl Replica {
         let Some(command) = batch.take_command() else {
             return;
         };
+        #[cfg(test)]
+        self.delay_batch().await;
         let outcome = replicate(self.group(), &mut batch.guards, command).await;
         for link in links {
             match outcome {

@@ -68,6 +68,9 @@ pub struct RangeState {
     /// For tests: counts all proposals while delays are enabled, to select the delayed ones.
     #[cfg(test)]
     pub(crate) delayed_proposals: AtomicU64,
+    /// For tests: how long the next batch waits between its timestamps and its proposal.
+    #[cfg(test)]
+    pub(crate) next_batch_delay_ms: AtomicU64,
     /// Notifies the node, which opens split-off ranges and updates its index of replicas.
     events: Sender<ReplicaEvent>,
     /// For an uninitialized replica: the descriptor with which it was added to its range, or a later one. Its
@@ -218,6 +221,8 @@ impl RangeState {
             planted: Planted::default(),
             #[cfg(test)]
             delayed_proposals: AtomicU64::default(),
+            #[cfg(test)]
+            next_batch_delay_ms: AtomicU64::default(),
             events,
             awaited: Mutex::new(awaited),
             reconfiguration_lock: tokio::sync::Mutex::default(),

@@ -18,7 +18,7 @@ use futures::future::{BoxFuture, join_all, try_join};
 use futures::{FutureExt, TryFutureExt};
 
 use crate::error::Error;
-use crate::fault::Fault;
+use crate::fault::{Fault, PLANTED_STALL};
 use crate::range::{
     CommitTime, DecidedBy, LatchedPrewrite, LinkCheck, PrewriteRequest, ReadEntry, Refusal,
 };
@@ -77,7 +77,10 @@ impl Router {
         joint: &JointPrewrite,
     ) -> Result<CommitTime, Refusal> {
         if joint.reads.is_empty() {
-            self.check_locks(joint.locks.deferred.as_ref()).await?;
+            // The row of a deferred lock is written or validated, so these are all written.
+            let checked = self.check_locks(joint.locks.deferred.as_ref());
+            let checked = self.runtime.timeout(VALIDATION_TIMEOUT, checked).await;
+            checked.ok_or(Refusal::NeedsTwoPhases)??;
             return Ok(CommitTime::Batched {
                 timestamps: Arc::clone(&self.timestamps),
                 catalog_at: joint.catalog_at,
@@ -99,6 +102,9 @@ impl Router {
         joint: &JointPrewrite,
     ) -> Result<Timestamp, Refusal> {
         let reading = self.timestamps.next_reading().await?;
+        if self.planted.has(Fault::AdmitsLateReaders) {
+            self.runtime.sleep(PLANTED_STALL).await;
+        }
         let mut commit = Timestamp::ZERO;
         for part in &mut latched {
             commit = commit.max(part.evaluate(reading)?);

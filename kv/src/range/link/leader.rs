@@ -100,8 +100,8 @@ impl Replica {
 
     /// Closes a link from the range that began at `first_key`, and returns its records after the number `after`.
     ///
-    /// Invariant: no record is added afterwards. The link admits none in this term, a commit that has found it open has a
-    /// timestamp and latches here until it is applied, and a leader has applied all entries of earlier terms.
+    /// Invariant: no record is added afterwards. The link admits none in this term, a commit that has found it open has
+    /// marked latches here until it is applied, and a leader has applied all entries of earlier terms.
     pub(crate) async fn close_outbound_link(
         &self,
         first_key: &Bytes,
@@ -112,7 +112,7 @@ impl Replica {
         let span = state.descriptor().span;
         if !state.planted.has(Fault::SettlesWithoutFence) {
             state.links.close_outbound(link);
-            let applied = self.while_leading(state.latches.wait_for_present_commits());
+            let applied = self.while_leading(state.latches.wait_for_linked_commits());
             applied.await.ok_or(Refusal::NotServed)?;
         }
         if self.leadership() != Some(leadership) || !state.contains(first_key) {
