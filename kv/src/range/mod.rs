@@ -118,7 +118,7 @@ pub(crate) use queue::CommitTime;
 pub(crate) use replica::into_error;
 pub use replica::{Refusal, ReplacedLimit, Replica, ReplicaServices};
 pub use split_merge::{FrozenRange, MergeOutcome};
-pub(crate) use stale::StaleRow;
+pub(crate) use stale::{CLOSED_AGE_MAX_MS, StaleRow};
 pub use state::{InitialState, RangeState, ReplicaEvent};
 pub(crate) use state::{REPLICA_EVENTS_MAX, read_applied};
 pub use two_phase::{DecidedBy, PrewriteRequest, Prewritten};

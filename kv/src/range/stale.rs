@@ -19,8 +19,8 @@ use crate::timestamp::Timestamp;
 
 /// A follower whose closed timestamp is older asks for a new one.
 const CLOSED_AGE_DUE_MS: u64 = 1_000;
-/// With an older one it serves no stale reads. Every retention is longer.
-const CLOSED_AGE_MAX_MS: u64 = 60_000;
+/// With an older one it serves no stale reads.
+pub(crate) const CLOSED_AGE_MAX_MS: u64 = 60_000;
 /// A statement that has to run again costs about as much as this many save.
 const FAILURE_COST: u32 = 8;
 /// From this excess of failures on, the range serves no stale reads for [`PAUSE`].

@@ -79,8 +79,10 @@ impl Evaluate for CommitWithReads {
         let CommitInRange { request, is_retry } = &self.commit;
         let checked = (&self.outside[..], &self.locks);
         let outside = |commit| leader.others.validate_for(checked, request.start, commit);
-        // The row of a deferred lock is written or validated.
-        let commit = match self.outside.is_empty() {
+        // Whoever locks a written row waits for the commit. The lock of another row is checked after the timestamp.
+        let mut locked = self.locks.deferred.iter().flat_map(|locks| &locks.rows);
+        let are_written = locked.all(|(key, _)| request.writes.contains_key(key));
+        let commit = match self.outside.is_empty() && are_written {
             true => RangeCommit {
                 locks: self.locks.deferred.as_ref(),
                 ..request.into()

@@ -23,7 +23,7 @@ use crate::fault::Fault;
 use crate::keys::{self, Span};
 use crate::mvcc;
 use crate::oracle::SKEW_MAX_MS;
-use crate::range::{Body, RangeState, Replica, into_error};
+use crate::range::{Body, CLOSED_AGE_MAX_MS, RangeState, Replica, into_error};
 use crate::store::Store;
 use crate::timestamp::Timestamp;
 
@@ -254,7 +254,15 @@ impl Store {
             let limit = self
                 .oracle
                 .aged(now, retention_ms.saturating_add(HELD_MS_MAX));
-            let oldest = oldest.unwrap_or(now).min(oldest_remote_read).max(limit);
+            let oldest = oldest.unwrap_or(now).min(oldest_remote_read);
+            // The stale reads of a transaction lie before its start. Only tests have a retention that this exceeds.
+            let oldest = match retention_ms > CLOSED_AGE_MAX_MS && self.router.has_peers() {
+                true => {
+                    Timestamp::from_millis(oldest.millis().saturating_sub(CLOSED_AGE_MAX_MS + 1))
+                }
+                false => oldest,
+            };
+            let oldest = oldest.max(limit);
             let safe_point = self.oracle.aged(now, retention_ms).min(oldest);
             if safe_point > replica.state().safe_point() {
                 let proposed = replica.propose(Body::SafePoint(safe_point)).await;

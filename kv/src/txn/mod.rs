@@ -12,7 +12,7 @@
 //! caller declares ([`Txn::require_unchanged`], [`Txn::validate_reads_of`], [`references`]).
 //!
 //! * `reading`, `writing`, `locking`: what a transaction does before its commit. `probe`: health checks.
-//! * `early`: transactions that begin without waiting for a timestamp.
+//! * `early`: transactions that begin without waiting for a timestamp. `optimistic`: statements that read followers.
 //! * `close_parked_scans`: the task that closes the snapshots of long scans, which hold memory.
 //! * `ForeignKeyMarkerPrefixes`, `ParentLookup`: enforce foreign keys between concurrent transactions.
 //! * `SpanGuard`: spans that a constraint check reads; they are validated at commit, not locked.

@@ -4,8 +4,8 @@
 //!
 //! Invariant: each [stale read](crate::range::StaleRow) is validated from its own timestamp, at every isolation level.
 //! So the statement has the results that the leaders would have given at its read timestamp.
-//! Invariant: a *deferred lock* is checked while the transaction's writes are latched or have intents. A transaction
-//! that takes the lock later waits for these writes.
+//! Invariant: a *deferred lock* is checked while the transaction's writes are latched or have intents, and after its
+//! timestamp is taken unless the row is among them. A transaction that takes the lock later then reads these writes.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -176,11 +176,22 @@ impl Txn {
         }
     }
 
+    /// Whether [`Self::assume_new_keys`] has an effect in the next statement.
+    #[inline]
+    pub fn allow_assumed_keys(&self, is_allowed: bool) {
+        (self.inner.allows_assumed_keys).store(is_allowed, Ordering::Relaxed);
+    }
+
     /// Takes keys with a new value of a sequence, or a random one, for locked and absent if the local follower has no
-    /// version of them. The commit then fails if another transaction has written one.
+    /// version of them. The commit then fails if another transaction has written one. That would be too late for a
+    /// savepoint, so a transaction with one assumes nothing.
     pub fn assume_new_keys(&self, keys: &[Key]) {
         let at = self.read_timestamp();
-        if !self.may_prefetch(keys.len()) || !self.supports(Feature::OptimisticStatements) {
+        if !self.inner.allows_assumed_keys.load(Ordering::Relaxed)
+            || !self.may_prefetch(keys.len())
+            || !self.supports(Feature::OptimisticStatements)
+            || !self.inner.state.lock().savepoints.is_empty()
+        {
             return;
         }
         for key in keys {

@@ -174,6 +174,8 @@ pub(super) struct Inner {
     pub(super) early: Option<Box<EarlyStart>>,
     /// Reads and locks may use the followers on this node.
     pub(super) allows_optimism: AtomicBool,
+    /// See [`super::Txn::allow_assumed_keys`].
+    pub(super) allows_assumed_keys: AtomicBool,
     /// One has done so.
     pub(super) is_optimistic: AtomicBool,
     /// Whether all reads are recorded for validation: the transaction is SERIALIZABLE and may write, or has begun early.

@@ -241,6 +241,7 @@ impl Txn {
             registered_at: start,
             early,
             allows_optimism: AtomicBool::new(false),
+            allows_assumed_keys: AtomicBool::new(false),
             is_optimistic: AtomicBool::new(false),
             validates,
             records_for_other: AtomicBool::new(false),

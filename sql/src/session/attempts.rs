@@ -226,6 +226,7 @@ impl Session {
         if may_be_optimistic && bound.suits_optimism() {
             runner.txn.allow_optimism();
         }
+        (runner.txn).allow_assumed_keys(!is_whole_txn && self.caller.nesting.depth == 0);
         let outcome = self
             .execute_bound(
                 (work, &bound, before),
