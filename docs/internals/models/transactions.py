@@ -6,11 +6,13 @@ usage: transactions.py SEEDS [BUG]    runs seeds until one fails, and then exits
 
 Each seed is a small cluster: a few keys in a few ranges, some transactions of random reads and writes, and its own
 mix of faults. Every `yield` is a point where other processes may run. Read `client` first, then `serve`. The terms
-are those of transactions.md, large-transactions.md, locks.md and routing.md in docs/internals.
+are those of transactions.md, large-transactions.md, links.md, early-starts.md, locks.md and routing.md in
+docs/internals.
 
-Modelled: single-range and multi-range commits (two-phase, async, joint and large); row locks; leader changes between any two
-steps; splits and merges; lost responses, delayed and duplicated requests; gateway crashes; garbage collection, which
-may pass the start timestamp of an open transaction, but not that of a committing one unless it is large.
+Modelled: single-range and multi-range commits (two-phase, async, joint, linked and large); early starts and stale
+reads; row locks; leader changes between any two steps; splits and merges; lost responses, delayed and duplicated
+requests; gateway crashes; garbage collection, which may pass the start timestamp of an open transaction, but not that
+of a committing one unless it is large.
 Not modelled: Raft (an entry takes effect or does not), the oracle (timestamps increase), scans, weaker isolation
 levels, the catalog, follower reads, deposed leaders that still act as leaders.
 
@@ -50,6 +52,11 @@ BUGS = {
     'outside_reads': 'a commit under latches does not validate its reads in other ranges',
     'late_readers': 'readers pass a commit under latches until it has its timestamp',
     'mixed_protocols': 'two phases follow a joint prewrite that may have written intents',
+    'serves_unsettled': 'a new leader serves before it has fetched the undelivered records of its links',
+    'no_fence': 'a source adds a record after it has listed its records for a settlement',
+    'ends_latches': 'the latches in the target of a link end with the commit, before the delivery',
+    'unchecked_early': 'a transaction that has started early and writes nothing does not check that its reads are current',
+    'trusts_stale': 'a stale read is validated only from the read timestamp',
 }
 
 Version = namedtuple('Version', 'commit start value')  # the value: the writer's id, or None for a deletion
@@ -66,13 +73,21 @@ class Transaction:
     """A client's operations and their results. The only kind of process that can crash."""
     def __init__(self, world):
         self.steps, self.since = world.client(self), FOREVER
-        self.start = self.read = self.began = -1
-        self.reads, self.writes = {}, {}  # key -> value; key -> (value, read timestamp when it was first written)
+        self.start = self.read = self.began = self.issued = -1
+        self.reads, self.writes = {}, {}  # key -> value; key -> (value, timestamp from which it is checked)
+        self.stale, self.early = {}, False  # key -> the timestamp of its stale read
         self.answer, self.answered = UNKNOWN, FOREVER
 
     def unchecked(self):
         """The keys that need validation: read but not written."""
         return self.reads.keys() - self.writes.keys()
+
+    @property
+    def oldest(self): return min([self.start, *self.stale.values()])
+
+    def seen(self, key):
+        """The timestamp from which a read must hold."""
+        return self.stale.get(key, self.read)
 
 
 class Range:
@@ -85,6 +100,14 @@ class Range:
         return all(self.first <= key < self.end for key in keys)
 
 
+class Link:
+    """Its target stores that it exists, and its source the records. The rest is in the memory of their one leader."""
+    def __init__(self, source, target):
+        self.source, self.target = source, target
+        self.open, self.inherited = True, False  # inherited: the target has changed its leader
+        self.records = []  # undelivered: (latch in the target, function that writes the versions)
+
+
 class Store:
     """The replicated state, which every leader has, and the running processes."""
     def __init__(self, seed, bug):
@@ -93,6 +116,7 @@ class Store:
         self.versions = [[Version(0, 0, 0)] for _ in range(KEYS)]
         self.history = [[Version(0, 0, 0)] for _ in range(KEYS)]  # includes garbage-collected versions
         self.intents, self.records = {}, {}  # records: (key, start) -> (outcome, all keys)
+        self.links = []
 
     def now(self):
         self.timestamp += 1
@@ -102,6 +126,9 @@ class Store:
     def home(self, keys): return next((home for home in self.ranges if home.holds(keys)), None)
     def changed(self, key, since): return self.versions[key] and self.versions[key][-1].commit > since
     def committed(self, key, start): return next((was.commit for was in self.versions[key] if was.start == start), None)
+
+    def unsettled(self, home):
+        return any(link.target is home and link.inherited for link in self.links) and self.bug != 'serves_unsettled'
 
     def own(self, key, start):
         return self.intents[key] if key in self.intents and self.intents[key].start == start else None
@@ -142,12 +169,12 @@ class Leaders(Store):
         if done and self.bug != 'applied_twice':
             return done
         met = self.foreign(t.writes, t.start, FOREVER) or self.foreign(latch.reads, t.start, latch.at)
-        if met or t.start < latch.home.safe:
+        if met or t.oldest < latch.home.safe:
             # An earlier attempt may still succeed.
             return UNKNOWN if latch.again else met or ROLLED_BACK
         if any(self.changed(key, base) for key, (_, base) in t.writes.items()) and not done:
             return ROLLED_BACK
-        if any(self.changed(key, t.read) for key in latch.reads) and self.bug != 'no_validation':
+        if any(self.changed(key, t.seen(key)) for key in latch.reads) and self.bug != 'no_validation':
             return ROLLED_BACK
         return Entry(latch.at, latch.at, lambda: [
             self.write(key, Version(latch.at, t.start, value)) for key, (value, _) in t.writes.items()])
@@ -159,7 +186,7 @@ class Leaders(Store):
         blocked = any((key, t.start) in self.records for key in guarded)
         if blocked and self.bug != ('late_async' if mark == 'async' else 'late_prewrite'):
             return ROLLED_BACK
-        if t.start < latch.home.safe and (guarded or self.bug != 'old_prewrite'):
+        if t.oldest < latch.home.safe and (guarded or self.bug != 'old_prewrite'):
             return ROLLED_BACK
         met = self.foreign(keys, t.start, FOREVER)
         missing = [key for key in keys if not self.own(key, t.start)]
@@ -228,7 +255,7 @@ class Leaders(Store):
                 reply.append(UNKNOWN if again else MOVED)
                 return
             met = any(other.writes & (writes | reads) or other.reads & writes for other in home.latches)
-            if met and self.bug != 'no_latches':
+            if met and self.bug != 'no_latches' or self.unsettled(home):
                 yield
                 continue
             # `apply` is set once the entry is proposed, `sure` once it is committed and cannot be lost.
@@ -262,7 +289,7 @@ class Leaders(Store):
         while left:
             home = self.home(left[:1])
             part = {key for key in left if home.holds([key])}
-            if not any((other.writes | other.reads) & part for other in home.latches):
+            if not any((other.writes | other.reads) & part for other in home.latches) and not self.unsettled(home):
                 latches.append(SimpleNamespace(home=home, writes=part, reads=set(), again=again, visible=FOREVER,
                                                apply=None, sure=False, over=False))
                 home.latches.append(latches[-1])
@@ -273,10 +300,13 @@ class Leaders(Store):
         """Returns a refusal, or None if the reads are unchanged below `at`. It waits for no intent."""
         for key in sorted(t.unchecked()) if self.bug != 'outside_reads' else []:
             while any(key in latch.writes and latch.visible < at for latch in self.home([key]).latches):
+                if self.chance(.01):  # The wait has a limit.
+                    return TWO_PHASES
                 yield
-            if self.foreign([key], t.start, at) or t.read < self.home([key]).safe:
+            home = self.home([key])
+            if self.foreign([key], t.start, at) or t.seen(key) < home.safe or self.unsettled(home):
                 return TWO_PHASES
-            if self.changed(key, t.read):
+            if self.changed(key, t.seen(key)):
                 return ROLLED_BACK
             yield
         return None
@@ -301,12 +331,59 @@ class Leaders(Store):
         refusal = (yield from self.validate_latched(t, at)) if refusal is None else refusal
         if refusal is not None:
             return UNKNOWN if again and (joint or refusal != ROLLED_BACK) else refusal
+        links = [self.link(latches[0].home, latch.home) for latch in latches[1:]]
+        if joint and links and all(links) and not any(key in self.intents for key in t.writes):
+            return (yield from self.commit_linked(latches, links, again, t))
         for latch, own in zip(latches, found):
             latch.apply = own.apply if isinstance(own, Entry) else None
         yield
         for latch in latches:
             latch.sure = True
         return UNKNOWN if any(latch.over for latch in latches) else max(answers)
+
+    def link(self, source, target):
+        """Returns the open link between two ranges. If there is none, one may open, for this commit or later ones."""
+        found = [link for link in self.links if (link.source, link.target) == (source, target) and link.open]
+        if not found and source in self.ranges and target in self.ranges and not self.unsettled(target):
+            self.links.append(Link(source, target))
+            found = self.links[-1:] if self.chance(.5) else []
+        return found[0] if found else None
+
+    def commit_linked(self, latches, links, again, t):
+        """Commits with one entry of the first range. The latches of the others pass to the records of their links."""
+        def versions(latch):
+            return lambda: [self.write(key, Version(latch.at, t.start, t.writes[key][0])) for key in latch.writes]
+        yield
+        (source, *targets), is_open = latches, all(link.open for link in links) or self.bug == 'no_fence'
+        if any(latch.over for latch in latches) and self.bug != 'no_fence' or source.over or not is_open:
+            return UNKNOWN if again else TWO_PHASES
+        records = [(link, (latch, versions(latch))) for link, latch in zip(links, targets)]
+        source.apply = lambda: [versions(source)(), *(link.records.append(record) for link, record in records)]
+        if self.bug != 'ends_latches':
+            del latches[1:]
+            for link, latch in zip(links, targets):
+                latch.link = link
+        yield
+        source.sure = True
+        return UNKNOWN if source.over else source.at
+
+    def deliver(self, link):
+        """Writes the versions of the first record, and ends its latch."""
+        latch, write = link.records.pop(0)
+        write()
+        link.target.latches = [other for other in link.target.latches if other is not latch]
+
+    def settle(self, link):
+        """Closes a link, waits for the commits of its source, and delivers the remaining records."""
+        link.open = False
+        present = [latch for latch in link.source.latches if latch.apply] if self.bug != 'no_fence' else []
+        while any(other is latch for other in link.source.latches for latch in present):
+            yield
+        while link.records:
+            self.deliver(link)
+            yield
+        self.links = [other for other in self.links if other is not link]
+        link.target.latches = [latch for latch in link.target.latches if getattr(latch, 'link', None) is not link]
 
     def serve_latched(self, reply, again, t, joint):
         """Serves such a commit. Each of its ranges may lose its leader alone."""
@@ -378,11 +455,11 @@ class World(Leaders):
         """Waits until all commits to a key up to `upto` are applied. `force` aborts younger transactions."""
         while True:
             home, met = self.home([key]), self.foreign([key], t.start, upto)
-            if any(key in latch.writes and latch.visible <= upto for latch in home.latches):
+            if any(key in latch.writes and latch.visible <= upto for latch in home.latches) or self.unsettled(home):
                 yield
             elif met:
                 yield from self.wait_or_resolve(met, upto, force and t.start < met.start)
-            elif t.read < home.safe:
+            elif t.seen(key) < home.safe:
                 raise Failed
             else:
                 return
@@ -390,10 +467,26 @@ class World(Leaders):
     def validate(self, t, keys, upto, force):
         for key in keys:
             yield from self.wait_for_key(t, key, upto, force)
-            if self.changed(key, t.read):
+            if self.changed(key, t.seen(key)):
                 raise Failed
 
+    def confirm(self, t):
+        """Checks that the reads of a transaction without writes are current. It waits for nothing."""
+        for key in sorted(t.reads) if self.bug != 'unchecked_early' else t.stale:
+            home = self.home([key])
+            is_busy = any(key in latch.writes for latch in home.latches) or key in self.intents or self.unsettled(home)
+            if is_busy or self.changed(key, t.seen(key)) or t.seen(key) < home.safe:
+                raise Failed
+            yield
+
     def read(self, t, key):
+        if t.early and self.chance(.5):
+            # A follower has the state of some earlier timestamp, and has waited for the commits up to that.
+            at = self.rng.randint(max(t.read - 12, 0), t.read)
+            yield from self.wait_for_key(t, key, at)
+            t.reads[key] = next(version.value for version in reversed(self.history[key]) if version.commit <= at)
+            t.stale[key] = at if self.bug != 'trusts_stale' else t.read
+            return
         yield from self.wait_for_key(t, key, t.read)
         versions = (version.value for version in reversed(self.versions[key]) if version.commit <= t.read)
         t.reads[key] = next(versions, None)
@@ -412,7 +505,7 @@ class World(Leaders):
             yield from self.validate(t, t.reads if self.bug != 'blind_refresh' else [], now, False)
             t.read = now
         # A key that is written again keeps the read timestamp of its first write.
-        t.writes[key] = None if self.chance(.5) else t.start, t.writes.get(key, (0, t.read))[1]
+        t.writes[key] = None if self.chance(.5) else t.start, t.writes.get(key, (0, t.seen(key)))[1]
 
     def prewrite_all(self, t, mark):
         """Writes all intents, range by range; those of a large transaction in order, the primary one first."""
@@ -460,7 +553,7 @@ class World(Leaders):
                 t.answer = found
                 return
         joint, found = not self.home(t.writes), TWO_PHASES
-        if t.unchecked() and self.chance(.5):
+        if self.chance(.5 if t.unchecked() else .2 * joint):
             found = yield from self.send(lambda reply, again: self.serve_latched(reply, again, t, joint), False)
         if joint and found == UNKNOWN:
             mixes = self.bug == 'mixed_protocols'
@@ -474,8 +567,10 @@ class World(Leaders):
 
     def client(self, t):
         """Runs one transaction from start to end."""
-        t.began, t.start = self.step, self.now()
-        t.read = t.start
+        t.early, t.start = self.chance(.25), self.now()
+        for _ in range(self.rng.randrange(60) if t.early else 0):  # It starts at a spare timestamp.
+            yield
+        t.began, t.issued, t.read = self.step, self.timestamp, t.start
         yield
         try:
             for _ in range(self.rng.randint(1, 4)):
@@ -490,7 +585,9 @@ class World(Leaders):
                 t.since = self.timestamp
                 yield from self.commit(t)
             else:
-                t.answer = t.read
+                if t.early:
+                    yield from self.confirm(t)
+                t.answer = t.read = max(t.read, t.issued)
         except Failed:
             t.answer = ROLLED_BACK
         t.answered = min(t.answered, self.step)
@@ -502,6 +599,9 @@ class World(Leaders):
             if latch.apply and (latch.sure or self.chance(.5)):
                 latch.apply()
         home.latches, home.locks, home.passed = [], {}, {}
+        for link in self.links:
+            link.open &= home not in (link.source, link.target)
+            link.inherited |= home is link.target
 
     def split_or_merge(self, home):
         """Splits a range, or merges it with the next one, if neither has latches."""
@@ -509,7 +609,8 @@ class World(Leaders):
         after = self.ranges[index:index + 1]
         if any(near.latches for near in [home, *after]) and self.bug != 'hasty_split':
             return
-        if after and self.chance(.5):
+        is_linked = any(near in (link.source, link.target) for link in self.links for near in after)
+        if after and self.chance(.5) and not is_linked:
             home.end, home.safe = after[0].end, max(home.safe, after[0].safe)
             del self.ranges[index]
         elif home.end - home.first > 1:
@@ -536,6 +637,15 @@ class World(Leaders):
                 self.rng.choice(list(self.intents.values())), FOREVER, not self.live)
             self.live.append(Process(left, self.timestamp))
 
+    def run_link(self):
+        """Delivers a record of some link, or settles one that is closed or idle."""
+        link = self.rng.choice(self.links)
+        if link.open and link.records:
+            self.deliver(link)
+        elif not hasattr(link, 'settling') and (not link.open or self.chance(.02)):
+            link.settling = True
+            self.live.append(Process(self.settle(link), FOREVER))
+
     def die(self, _):
         self.live = [running for running in self.live if isinstance(running, Process) or self.chance(.9)]
 
@@ -543,11 +653,13 @@ class World(Leaders):
         """Runs everything to its end; returns the transactions."""
         transactions, events = [], [self.change_leader, self.split_or_merge, self.collect, self.clear, self.die]
         mixture = [self.rng.choice([1, 2, 12]) for _ in events]
-        while self.live or self.intents or len(transactions) < TRANSACTIONS:
+        while self.live or self.intents or self.links or len(transactions) < TRANSACTIONS:
             self.step += 1
             assert self.step < STEPS_MAX, 'no progress within the step limit'
             if self.chance(.04):
                 self.rng.choices(events, mixture)[0](self.rng.choice(self.ranges))
+            if self.links and self.chance(.05):
+                self.run_link()
             if len(transactions) < TRANSACTIONS and len(self.live) < BUSY and self.chance(.1):
                 transactions.append(Transaction(self))
                 self.live.append(transactions[-1])
@@ -568,12 +680,14 @@ def check(history, transactions):
         told = [t.answer] if t.answer > ROLLED_BACK else []
         assert made[:1] == told or t.answer == UNKNOWN or not t.writes, f'{t.start} was told {told}, found at {made}'
         t.point = made[0] if made else t.read
-        for key, seen in t.reads.items():
-            for point in (t.read, t.point):
+        # An early start reveals nothing unless it is confirmed or commits.
+        for key, seen in t.reads.items() if not t.early or made or t.answer > ROLLED_BACK else []:
+            for point in (t.point,) if t.early else (t.read, t.point):
                 known = (v.value for v in reversed(history[key]) if v.commit <= point and v.start != t.start)
                 assert next(known) == seen, f'{t.start} read {seen} of key {key}, which is wrong at {point}'
     for first in [t for t in transactions if t.answer > ROLLED_BACK]:
-        late = [t.start for t in transactions if first.answered < t.began and first.point >= t.point]
+        late = [t.start for t in transactions
+                if first.answered < t.began and first.point > t.point and (t.answer > ROLLED_BACK or not t.early)]
         assert not late, f'{late} began after {first.start} was acknowledged, but are ordered before it'
 
 

@@ -131,6 +131,8 @@ async fn hang_and_thaw(cluster: &Cluster, seed: u64) -> Result<(), String> {
     assert!(refused.contains("hangs"), "{refused}");
 
     cluster.set_hanging(node, false);
+    // A request would make a replica that is still withdrawn campaign, and it can win a quiescent range.
+    sleep(Duration::from_secs(2)).await;
     let served = until_ok(async || write(&hanging, &written).await);
     let served = timeout(RESUMES_WITHIN, served).await;
     served.map_err(|_| "the node does not serve again")?;

@@ -334,20 +334,22 @@ fn assert_missed_commit(fault: Fault, known: u64, mode: Mode) {
     let failure = |seed| simulate(run(THREE_SPLIT, seed, Bug::Protocol(fault), mode)).err();
     let found = super::search_from(known).find_map(|seed| Some((seed, failure(seed)?)));
     println!("{fault:?}: {found:?}");
-    assert!(found.is_some_and(|(_, what)| what.starts_with("a read misses")));
+    // A write that misses the commit trips an assertion of its range.
+    let is_missed = |what: &str| what.starts_with("a read misses") || what.contains("Invariant: ");
+    assert!(found.is_some_and(|(_, what)| is_missed(&what)));
 }
 
 #[test]
 fn faults_of_commits_under_latches_are_found() {
     assert_missed_commit(Fault::SkipsOutsideReads, 0, Mode::Plain);
-    assert_missed_commit(Fault::AdmitsLateReaders, 295, Mode::Plain);
+    assert_missed_commit(Fault::AdmitsLateReaders, 1, Mode::Plain);
 }
 
 #[test]
 fn faults_of_early_starts_are_found() {
-    assert_missed_commit(Fault::TrustsEarlyReads, 9, Mode::EarlyStarts);
-    assert_missed_commit(Fault::OverlooksCommitsInFlight, 26, Mode::EarlyStarts);
-    assert_missed_commit(Fault::IgnoresLeases, 329, Mode::EarlyStarts);
+    assert_missed_commit(Fault::TrustsEarlyReads, 3, Mode::EarlyStarts);
+    assert_missed_commit(Fault::OverlooksCommitsInFlight, 89, Mode::EarlyStarts);
+    assert_missed_commit(Fault::IgnoresLeases, 2, Mode::EarlyStarts);
 }
 
 #[test]
@@ -357,12 +359,12 @@ fn a_commit_that_joins_a_timed_batch_is_found() {
 
 #[test]
 fn a_target_that_serves_before_its_settlement_is_found() {
-    assert_missed_commit(Fault::ServesUnsettled, 0, Mode::Links);
+    assert_missed_commit(Fault::ServesUnsettled, 5, Mode::Links);
 }
 
 #[test]
 fn a_settlement_without_a_fence_is_found() {
-    assert_missed_commit(Fault::SettlesWithoutFence, 0, Mode::Links);
+    assert_missed_commit(Fault::SettlesWithoutFence, 1, Mode::Links);
 }
 
 #[test]
@@ -372,5 +374,10 @@ fn latches_that_end_before_their_delivery_are_found() {
 
 #[test]
 fn stale_reads_that_are_trusted_are_found() {
-    assert_missed_commit(Fault::TrustsStaleReads, 0, Mode::Optimism);
+    assert_missed_commit(Fault::TrustsStaleReads, 1, Mode::Optimism);
+}
+
+#[test]
+fn a_prewrite_that_is_timed_before_its_latches_is_found() {
+    assert_missed_commit(Fault::TimesBeforeLatches, 1, Mode::Optimism);
 }

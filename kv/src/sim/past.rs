@@ -98,10 +98,7 @@ fn read_during_a_commit(fault: Option<Fault>, age_ms: u64) -> [Option<Value>; 2]
         if let Some(fault) = fault {
             state.planted.plant(fault);
         }
-        // A proposal's delay is a hash of `delayed_proposals` modulo `proposal_delay_ms`. These values delay
-        // the next proposal by 308 ms, after its commit has taken a timestamp.
-        state.proposal_delay_ms.store(400, Ordering::Relaxed);
-        state.delayed_proposals.store(4, Ordering::Relaxed);
+        state.next_batch_delay_ms.store(300, Ordering::Relaxed);
         let follower = &dbs[(leader + 1) % 3];
         let reading = async {
             tokio::time::sleep(Duration::from_millis(80)).await;
