@@ -32,6 +32,8 @@ mod handover;
 mod joins;
 #[path = "cluster/kills.rs"]
 mod kills;
+#[path = "cluster/links.rs"]
+mod links;
 #[path = "cluster/migrations.rs"]
 mod migrations;
 #[path = "cluster/notifications.rs"]

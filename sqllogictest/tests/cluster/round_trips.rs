@@ -13,19 +13,24 @@ const SCHEMA: &str = "
     INSERT INTO users SELECT n, 'u' || n, 0 FROM generate_series(1, 2000) n;
     INSERT INTO orders SELECT n, n FROM generate_series(1, 2000) n; ANALYZE";
 
-fn text(client: &mut Client, sql: &str) -> String {
+pub(super) fn text(client: &mut Client, sql: &str) -> String {
     let rows = client.query(sql).unwrap().rows.into_iter();
     Vec::from_iter(rows.flatten().flatten()).join(" ")
 }
 
 /// The first node is the coordinator.
-fn cluster_apart() -> Cluster {
+pub(super) fn cluster_in_zones() -> Cluster {
     let folder = tempfile::tempdir().unwrap();
     let first = PontoonNode::start_with(&folder.path().join("n1"), &["--locality", "zone=a"]);
     let nodes = vec![first.unwrap()];
     let mut cluster = Cluster { nodes, folder };
     cluster.join_with_flags(2, &["--locality", "zone=b"]);
     cluster.join_with_flags(3, &["--locality", "zone=c"]);
+    cluster
+}
+
+fn cluster_apart() -> Cluster {
+    let cluster = cluster_in_zones();
     let mut client = cluster.client(0);
     client.query_all(SCHEMA).unwrap();
     cluster.wait_for_replicas();
@@ -48,19 +53,19 @@ fn statements_report_their_round_trips_and_commits() {
         ),
         (
             "UPDATE users SET visits = 1 WHERE id = #",
-            [2, 2],
+            [1, 1],
             Some("single-range"),
             "1 0 0",
         ),
         (
             "INSERT INTO users VALUES (-#, 'new#')",
-            [2, 2],
+            [1, 1],
             Some("single-range"),
             "1 0 0",
         ),
         (
             "INSERT INTO orders VALUES (-#, #)",
-            [3, 4],
+            [2, 2],
             Some("single-range"),
             "1 0 0",
         ),
@@ -162,4 +167,87 @@ fn a_lock_that_a_two_phase_commit_releases_still_protects_its_writes() {
     });
     let totals = "SELECT stock, (SELECT max(id) FROM orders) FROM products WHERE id = 1";
     assert_eq!(text(&mut cluster.client(1), totals), "40 2040");
+}
+
+#[test]
+fn an_optimistic_statement_waits_for_a_lock_and_sees_its_holders_write() {
+    let cluster = cluster_apart();
+    let (mut holder, mut client) = (cluster.client(0), cluster.client(2));
+    let visit = "UPDATE users SET visits = visits + 1 WHERE id = 1 RETURNING visits";
+    (0..3).for_each(|_| drop(text(&mut client, visit)));
+    let lock = "BEGIN; SELECT FROM users WHERE id = 1 FOR SHARE";
+    holder.query_all(lock).unwrap();
+    let visited = std::thread::spawn(move || text(&mut client, visit));
+    let mut watcher = cluster.client(1);
+    let waits = "SELECT bool_or(NOT granted) FROM pg_locks";
+    wait_for("t", || text(&mut watcher, waits));
+    let write = "UPDATE users SET visits = 10 WHERE id = 1; COMMIT";
+    holder.query_all(write).unwrap();
+    assert_eq!(visited.join().unwrap(), "11");
+}
+
+#[test]
+fn a_generated_key_that_another_client_has_used_is_a_duplicate() {
+    let cluster = cluster_apart();
+    let (mut other, mut client) = (cluster.client(0), cluster.client(2));
+    let table = "CREATE TABLE notes (id serial PRIMARY KEY, author text) WITH (leaders = 'zone=a')";
+    other.query_all(table).unwrap();
+    let note = "INSERT INTO notes (author) VALUES ('client') RETURNING id";
+    for _ in 0..10 {
+        let last: u64 = text(&mut client, note).parse().unwrap();
+        let next = format!("INSERT INTO notes VALUES ({}, 'other')", last + 1);
+        other.query_all(&next).unwrap();
+        let refused = client.query_all(&format!("BEGIN; {note}; COMMIT"));
+        let refused = refused.unwrap_err();
+        assert!(
+            matches!(refused.code(), Some("23505" | "40001")),
+            "{refused}"
+        );
+        client.query_all("ROLLBACK").unwrap();
+    }
+    for begin in ["SELECT", "BEGIN; SAVEPOINT s"] {
+        let last: u64 = text(&mut client, note).parse().unwrap();
+        let next = format!("INSERT INTO notes VALUES ({}, 'own')", last + 1);
+        client.query_all(&next).unwrap();
+        client.query_all(begin).unwrap();
+        assert_eq!(client.query(note).unwrap_err().code(), Some("23505"));
+    }
+    client.query_all("ROLLBACK").unwrap();
+    let others = "SELECT count(*) FROM notes WHERE author = 'other'";
+    assert_eq!(text(&mut client, others), "10");
+}
+
+#[test]
+fn no_child_arrives_while_its_parent_is_locked() {
+    let cluster = cluster_in_zones();
+    let mut holder = cluster.client(0);
+    let tables = "CREATE TABLE parents (id int PRIMARY KEY); INSERT INTO parents VALUES (1);
+                  CREATE TABLE children (id serial PRIMARY KEY, parent int REFERENCES parents)";
+    holder.query_all(tables).unwrap();
+    cluster.wait_for_replicas();
+    let count = "SELECT count(*) FROM children";
+    std::thread::scope(|scope| {
+        let insert = |mut client: Client| {
+            text(
+                &mut client,
+                "SET default_transaction_isolation = 'read committed'",
+            );
+            (0..60).for_each(|_| {
+                drop(text(
+                    &mut client,
+                    "INSERT INTO children (parent) VALUES (1)",
+                ))
+            });
+        };
+        let clients = [1, 2, 1, 2].map(|node| cluster.client(node));
+        let writers = clients.map(|client| scope.spawn(move || insert(client)));
+        while !writers.iter().all(|writer| writer.is_finished()) {
+            let lock = "BEGIN ISOLATION LEVEL READ COMMITTED; SELECT FROM parents FOR UPDATE";
+            holder.query_all(lock).unwrap();
+            let counts = [0; 3].map(|_| text(&mut holder, count));
+            holder.query_all("COMMIT").unwrap();
+            assert_eq!(counts[0], counts[2]);
+        }
+    });
+    assert_eq!(text(&mut holder, count), "240");
 }
