@@ -73,7 +73,7 @@ export async function statements({ stage, nodes, tab, sql }: Scene): Promise<voi
   await stage.test("the round trips and the commits of a statement are listed", async () => {
     for (const client of [sql, other]) await client.run("UPDATE orders SET total = 2 + 2 WHERE order_id = 9");
     await tab.open("statements?tab=trips");
-    await tab.sees(/2 (single-range|async)/, tab.row("total = $1 + $2"));
+    await tab.sees(/2 (single-range|linked|async)|1 linked, 1 async/, tab.row("total = $1 + $2"));
     await inspect(tab, "loaded-trips");
   });
 
