@@ -686,8 +686,9 @@ def check(history, transactions):
                 known = (v.value for v in reversed(history[key]) if v.commit <= point and v.start != t.start)
                 assert next(known) == seen, f'{t.start} read {seen} of key {key}, which is wrong at {point}'
     for first in [t for t in transactions if t.answer > ROLLED_BACK]:
-        late = [t.start for t in transactions
-                if first.answered < t.began and first.point > t.point and (t.answer > ROLLED_BACK or not t.early)]
+        # Only an early start can share its point with an earlier transaction.
+        late = [t.start for t in transactions if first.answered < t.began
+                and (first.point > t.point and t.answer > ROLLED_BACK if t.early else first.point >= t.point)]
         assert not late, f'{late} began after {first.start} was acknowledged, but are ordered before it'
 
 

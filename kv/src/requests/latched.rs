@@ -79,7 +79,7 @@ impl Evaluate for CommitWithReads {
         let CommitInRange { request, is_retry } = &self.commit;
         let checked = (&self.outside[..], &self.locks);
         let outside = |commit| leader.others.validate_for(checked, request.start, commit);
-        // Whoever locks a written row waits for the commit. The lock of another row is checked after the timestamp.
+        // A lock request for a written row waits for the commit. Other locks are checked after the timestamp.
         let mut locked = self.locks.deferred.iter().flat_map(|locks| &locks.rows);
         let are_written = locked.all(|(key, _)| request.writes.contains_key(key));
         let commit = match self.outside.is_empty() && are_written {

@@ -334,8 +334,14 @@ fn assert_missed_commit(fault: Fault, known: u64, mode: Mode) {
     let failure = |seed| simulate(run(THREE_SPLIT, seed, Bug::Protocol(fault), mode)).err();
     let found = super::search_from(known).find_map(|seed| Some((seed, failure(seed)?)));
     println!("{fault:?}: {found:?}");
-    // A write that misses the commit trips an assertion of its range.
-    let is_missed = |what: &str| what.starts_with("a read misses") || what.contains("Invariant: ");
+    // With these faults a write can miss the commit first, which trips an assertion of its range.
+    let may_trip = matches!(
+        fault,
+        Fault::JoinsTimedBatch | Fault::ServesUnsettled | Fault::ReleasesUndelivered
+    );
+    let is_missed = |what: &str| {
+        what.starts_with("a read misses") || (may_trip && what.contains("Invariant: "))
+    };
     assert!(found.is_some_and(|(_, what)| is_missed(&what)));
 }
 

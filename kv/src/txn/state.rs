@@ -176,7 +176,7 @@ pub(super) struct Inner {
     pub(super) allows_optimism: AtomicBool,
     /// See [`super::Txn::allow_assumed_keys`].
     pub(super) allows_assumed_keys: AtomicBool,
-    /// One has done so.
+    /// A read or a lock has used a follower.
     pub(super) is_optimistic: AtomicBool,
     /// Whether all reads are recorded for validation: the transaction is SERIALIZABLE and may write, or has begun early.
     pub(super) validates: bool,
