@@ -137,6 +137,12 @@ fn stages_answer_as_one_node_does_and_leave_nothing() {
     spread(&nodes.all[1], &mut client, "high", "(4000), (5000)");
     text(&mut client, "ANALYZE; SET pontoon.broadcast_max = 0");
     check_exchanges(&mut client);
+    // Two of the join's tasks have no left row, and release their right input unread.
+    stages(
+        &mut client,
+        "SELECT count(*) FROM t a LEFT JOIN t b ON a.r = b.r + 0 WHERE a.g = 7 AND a.id + 0 = 7",
+    );
+    nodes.wait_until_idle();
     check_snapshots_and_policies(&mut client, &mut connect(&nodes.all[2]));
     let endless =
         "SELECT count(*) FROM t a JOIN t b USING (n) JOIN t c USING (n) JOIN t d ON d.g = c.g";

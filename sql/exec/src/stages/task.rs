@@ -6,10 +6,12 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use arrow::datatypes::SchemaRef;
 use datafusion::common::Result as DfResult;
+use datafusion::execution::SendableRecordBatchStream;
 use datafusion::prelude::SessionConfig;
 use datafusion_distributed::{
     ExecuteTaskRequest, MaybeEncoded, ProducerHead, SetPlanRequest, TaskKey,
@@ -256,6 +258,7 @@ impl Task {
         };
         self.wanted.get_or_init(|| demand.keys);
         let is_broadcast = stage.exchange == Exchange::Broadcast;
+        let is_shuffle = demand.partitioning.is_some();
         let request = ExecuteTaskRequest {
             task_key,
             target_partition_start: 0,
@@ -278,6 +281,7 @@ impl Task {
                     .map(|_| Arc::clone(&store).stream())
                     .collect()
             }
+            None if is_shuffle => join_all(outputs.into_iter().map(claimed)).await,
             None => outputs.into_iter().map(StreamExt::boxed).collect(),
         })
     }
@@ -351,6 +355,16 @@ impl Task {
         stats.first.get_or_insert_with(|| self.registered.elapsed());
         stats.last = (*ended == self.pages.len()).then(|| self.registered.elapsed());
         Ok(page)
+    }
+}
+
+/// Polls an output once, which moves its buffer from the shuffle's operator to the stream. The library's cache drops
+/// the operator only during some later query, so an output that no reader asks for would keep its rows until then.
+async fn claimed(mut output: SendableRecordBatchStream) -> Batches {
+    match futures::poll!(output.next()) {
+        Poll::Ready(None) => stream::empty().boxed(),
+        Poll::Ready(Some(first)) => stream::iter([first]).chain(output).boxed(),
+        Poll::Pending => output.boxed(),
     }
 }
 
