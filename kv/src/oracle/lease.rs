@@ -100,16 +100,17 @@ pub(crate) struct Spares {
 }
 
 impl Spares {
-    /// Takes the spares from `first` on. Answers must arrive in the order of their timestamps, so that an earlier lease
-    /// covers the time since this one.
+    /// Takes the spares from `first` on, unless it has later ones. So no spare lies below the reading of its lease.
     pub(crate) fn refill(
         &mut self,
         first: OracleReading,
         requested_at: Duration,
         lease: Option<Duration>,
     ) {
-        self.unused = first.at.0..first.at.0 + u64::from(SPARES);
-        (self.catalog_changed_at, self.requested_at) = (first.catalog_changed_at, requested_at);
+        if first.at.0 >= self.unused.end {
+            self.unused = first.at.0..first.at.0 + u64::from(SPARES);
+            (self.catalog_changed_at, self.requested_at) = (first.catalog_changed_at, requested_at);
+        }
         if let Some(lease) = lease {
             (self.lease, self.lease_end) = (lease, requested_at + lease);
         }
@@ -171,6 +172,15 @@ mod tests {
         assert_eq!(oracle.grant(sent + LEASE), Some(SHORT_LEASE));
         let later = sent + LEASE * 2 + SHORT_LEASES_FOR;
         assert_eq!(oracle.grant(later), Some(LEASE));
+    }
+
+    #[test]
+    fn a_late_answer_brings_no_spares_from_before_the_lease() {
+        let (mut node, now) = (Spares::default(), Duration::ZERO);
+        node.refill(reading(1_000, 900), now, Some(LEASE));
+        node.refill(reading(100, 7), now, None);
+        let spare = node.take(now, Timestamp(7));
+        assert_eq!(spare, Some((reading(1_000, 900), LeaseState::Valid)));
     }
 
     #[test]

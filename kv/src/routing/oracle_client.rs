@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use pontoon_raft::NodeId;
 use tokio::sync::oneshot;
 
@@ -41,7 +41,9 @@ struct OracleClient {
     me: NodeId,
     runtime: Runtime,
     time_limit: Duration,
-    queue: Mutex<Queue>,
+    /// Requests with a lease have a queue of their own: a commit must not wait for one that its start has sent.
+    plain: Mutex<Queue>,
+    leased: Mutex<Queue>,
     spares: Mutex<Spares>,
 }
 
@@ -52,8 +54,6 @@ struct Queue {
     waiting: Vec<(u32, oneshot::Sender<Result<OracleReading, Error>>)>,
     /// A task is serving the queue.
     is_served: bool,
-    /// The next request asks for a lease.
-    wants_lease: bool,
 }
 
 impl ClusterTimestamps {
@@ -73,7 +73,8 @@ impl ClusterTimestamps {
             me,
             runtime,
             time_limit,
-            queue: Mutex::default(),
+            plain: Mutex::default(),
+            leased: Mutex::default(),
             spares: Mutex::default(),
         };
         Self {
@@ -118,7 +119,7 @@ impl TimestampSource for ClusterTimestamps {
         }
         let now = client.runtime.monotonic();
         let (spare, lease) = client.spares.lock().take(now, known_change)?;
-        if lease == LeaseState::Ending && !client.queue.lock().is_served {
+        if lease == LeaseState::Ending && !client.leased.lock().is_served {
             drop(client.enqueue(1, true));
         }
         let fresh = (lease == LeaseState::Ended).then(|| client.enqueue(1, true).boxed().shared());
@@ -161,6 +162,13 @@ fn no_coordinator(reason: &str) -> Error {
 }
 
 impl OracleClient {
+    fn queue(&self, wants_lease: bool) -> MutexGuard<'_, Queue> {
+        match wants_lease {
+            true => self.leased.lock(),
+            false => self.plain.lock(),
+        }
+    }
+
     /// Joins the next batch for `count` timestamps, whether or not the result is awaited.
     fn enqueue(
         self: &Arc<Self>,
@@ -169,14 +177,13 @@ impl OracleClient {
     ) -> impl Future<Output = Result<OracleReading, Error>> + use<> {
         let (sender, receiver) = oneshot::channel();
         let is_first = {
-            let mut queue = self.queue.lock();
+            let mut queue = self.queue(wants_lease);
             queue.waiting.push((count, sender));
-            queue.wants_lease |= wants_lease;
             !std::mem::replace(&mut queue.is_served, true)
         };
         if is_first {
             // A separate task, so that cancelling this caller does not affect the other waiters.
-            self.runtime.spawn(Arc::clone(self).serve_all());
+            self.runtime.spawn(Arc::clone(self).serve_all(wants_lease));
         }
         let trip = (!self.local.leads()).then(RoundTrip::begin);
         receiver.map(|answer| {
@@ -207,12 +214,12 @@ impl OracleClient {
         Ok(reading)
     }
 
-    /// Serves the queue until it is empty, one request at a time. A request serves only callers
+    /// Serves a queue until it is empty, one request at a time. A request serves only callers
     /// that arrived before it was sent, so each gets a timestamp above all issued before its call.
-    async fn serve_all(self: Arc<Self>) {
+    async fn serve_all(self: Arc<Self>, wants_lease: bool) {
         loop {
-            let (waiting, wants_lease) = {
-                let mut queue = self.queue.lock();
+            let waiting = {
+                let mut queue = self.queue(wants_lease);
                 if queue.waiting.is_empty() {
                     queue.is_served = false;
                     return;
@@ -225,8 +232,7 @@ impl OracleClient {
                 });
                 let batch_len = batch.count();
                 let later = queue.waiting.split_off(batch_len);
-                let waiting = std::mem::replace(&mut queue.waiting, later);
-                (waiting, std::mem::take(&mut queue.wants_lease))
+                std::mem::replace(&mut queue.waiting, later)
             };
             let count = waiting.iter().map(|(count, _)| count).sum();
             let mut next = self.ask_for_batch(count, wants_lease).await;

@@ -99,14 +99,26 @@ impl Txn {
         Some((self.usable_follower(key, at)?, at))
     }
 
-    fn note_stale_read(&self, state: &mut State, follower: Arc<Replica>, read: ReadEntry) {
+    /// Whether the statement assumes that a span at this key is current. The caller has the commit validate it.
+    pub(super) fn leave_to_commit(&self, key: &[u8]) -> bool {
+        let Some((follower, _)) = self.stale_source(key) else {
+            return false;
+        };
+        self.rely_on(&mut self.inner.state.lock(), follower);
+        true
+    }
+
+    fn rely_on(&self, state: &mut State, follower: Arc<Replica>) {
         self.inner.is_optimistic.store(true, Ordering::Relaxed);
-        let Optimism {
-            reads, followers, ..
-        } = &mut state.optimism;
+        let followers = &mut state.optimism.followers;
         if !followers.iter().any(|known| Arc::ptr_eq(known, &follower)) {
             followers.push(follower);
         }
+    }
+
+    fn note_stale_read(&self, state: &mut State, follower: Arc<Replica>, read: ReadEntry) {
+        self.rely_on(state, follower);
+        let reads = &mut state.optimism.reads;
         let is_trusted = (self.txn_context().router.planted).has(Fault::TrustsStaleReads);
         if !is_trusted && !reads.contains(&read) {
             reads.push(read);

@@ -301,10 +301,9 @@ impl Txn {
         }
         let mut spans = reads.take();
         // An optimistic statement runs again if the commit finds a newer version.
-        let is_left_to_commit =
-            |span: &ReadEntry| self.stale_source(span.span.first_key()).is_some();
-        let is_left = self.is_optimistic() && spans.iter().all(is_left_to_commit);
-        if !is_left && !self.are_current(&spans).await? {
+        let mut checked = spans.clone();
+        checked.retain(|read| !self.leave_to_commit(read.span.first_key()));
+        if !checked.is_empty() && !self.are_current(&checked).await? {
             self.advance().await?;
             let read = self.read_timestamp();
             spans.iter_mut().for_each(|span| span.at = read);

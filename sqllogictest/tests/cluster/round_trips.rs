@@ -9,9 +9,12 @@ const SCHEMA: &str = "
     CREATE TABLE users (id int PRIMARY KEY, email text UNIQUE, visits int) WITH (leaders = 'zone=b');
     CREATE TABLE orders (id int PRIMARY KEY, user_id int REFERENCES users) WITH (leaders = 'zone=c');
     CREATE INDEX ON orders (user_id);
+    CREATE TABLE lines (order_id int REFERENCES orders ON DELETE CASCADE, n int, PRIMARY KEY (order_id, n))
+        WITH (leaders = 'zone=b');
     INSERT INTO products SELECT n, 100 FROM generate_series(1, 2000) n;
     INSERT INTO users SELECT n, 'u' || n, 0 FROM generate_series(1, 2000) n;
-    INSERT INTO orders SELECT n, n FROM generate_series(1, 2000) n; ANALYZE";
+    INSERT INTO orders SELECT n, n FROM generate_series(1, 2000) n;
+    INSERT INTO lines SELECT n, 1 FROM generate_series(1, 2000) n; ANALYZE";
 
 pub(super) fn text(client: &mut Client, sql: &str) -> String {
     let rows = client.query(sql).unwrap().rows.into_iter();
@@ -35,7 +38,9 @@ fn cluster_apart() -> Cluster {
     client.query_all(SCHEMA).unwrap();
     cluster.wait_for_replicas();
     let leaders = "SELECT string_agg(table_name || leader_node, ' ' ORDER BY table_name) FROM pontoon_internal.ranges";
-    wait_for("orders3 products1 users2", || text(&mut client, leaders));
+    wait_for("lines2 orders3 products1 users2", || {
+        text(&mut client, leaders)
+    });
     cluster
 }
 
@@ -68,6 +73,12 @@ fn statements_report_their_round_trips_and_commits() {
             [2, 2],
             Some("single-range"),
             "1 0 0",
+        ),
+        (
+            "DELETE FROM orders WHERE id = 1000 + #",
+            [3, 2],
+            Some("two-phase"),
+            "0 0 1",
         ),
         (
             "WITH sold AS (UPDATE products SET stock = 0 WHERE id = #) UPDATE users SET visits = 2 WHERE id = #",
