@@ -53,6 +53,8 @@ impl ClusterVersion {
             Feature::Links => Self(4),
             Feature::OptimisticStatements => Self(4),
             Feature::TimedPrewrites => Self(4),
+            Feature::CleanupBatches => Self(4),
+            Feature::TenantGroups => Self(4),
         }
     }
 
@@ -156,6 +158,10 @@ pub enum Feature {
     OptimisticStatements,
     /// The prewrites of a two-phase commit bring its timestamp.
     TimedPrewrites,
+    /// One request cleans up after many commits.
+    CleanupBatches,
+    /// A placement rule names the tenant group of its table.
+    TenantGroups,
 }
 
 impl NodeRow {

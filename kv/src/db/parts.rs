@@ -192,6 +192,7 @@ impl NodeParts {
             peers: self.peers.clone(),
             ranges,
             range_cache: RangeCache::default(),
+            cleanup_lanes: crate::routing::CleanupLanes::default(),
             view_cache: Arc::clone(&self.view_cache),
             coordinator_hint,
             timestamps,

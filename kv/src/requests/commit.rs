@@ -202,6 +202,11 @@ pub struct ResolveIntents {
     pub(crate) entries: usize,
 }
 
+impl ResolveIntents {
+    /// The most log entries that one request proposes.
+    pub(crate) const ENTRIES_MAX: usize = 16;
+}
+
 impl Evaluate for ResolveIntents {
     type Reply = Option<Bytes>;
 

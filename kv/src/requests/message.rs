@@ -16,7 +16,7 @@ use crate::range::{
     SamplePage, Status, StoredBytes,
 };
 use crate::requests::{
-    CheckCurrent, CloseLink, CloseTimestamp, CombinedRead, CombinedReply, CommitInRange,
+    CheckCurrent, CleanUp, CloseLink, CloseTimestamp, CombinedRead, CombinedReply, CommitInRange,
     CommitReceipt, CommitWithReads, Decide, DecideMerge, FinishPrewrites, Freeze, Get, GetMany,
     GetWriter, HasLink, HeartbeatTxn, JointPrewrite, LastWritten, ListBlockers, ListWriters,
     ListWritten, MeasureSpan, OtherRanges, ProbeKey, PushTxn, RaiseMinCommit, ReadOrClose,
@@ -90,6 +90,7 @@ pub enum Request {
     HasLink(HasLink),
     CheckLocks(DeferredLocks),
     TimedPrewrite(TimedPrewrite),
+    CleanUp(CleanUp),
 }
 
 /// Any reply of a range.
@@ -129,6 +130,8 @@ pub enum Response {
     Outbox(OutboxPage),
     HasLink(bool),
     TimedPrewritten((Prewritten, Option<OracleReading>)),
+    /// Whether each step is complete.
+    CleanedUp(Vec<bool>),
 }
 
 /// Pairs each variant of [`Request`] with the variant of [`Response`] that carries its reply.
@@ -201,6 +204,7 @@ replies! {
     HasLink(HasLink) -> HasLink,
     CheckLocks(DeferredLocks) -> Done,
     TimedPrewrite(TimedPrewrite) -> TimedPrewritten,
+    CleanUp(CleanUp) -> CleanedUp,
 }
 
 impl Request {

@@ -8,7 +8,7 @@
 //! * `CheckCurrent`: does so without a timestamp. `CombinedRead`: a read with that check, or with the rows of its index entries.
 //! * `CommitWithReads`, `JointPrewrite`: commits that validate reads in other ranges under their latches.
 //! * `CloseLink`, `HasLink`: settle a link between two ranges.
-//! * `Decide`: commits a multi-range transaction by writing its record.
+//! * `Decide`: commits a multi-range transaction by writing its record. `CleanUp`: the steps after many such commits.
 //! * `PushTxn`: queries a transaction's status, and may roll the transaction back.
 //! * `ProbeKey`: finds an intent of an async commit (committed once all its intents are written), or prevents
 //!   that intent from being written.
@@ -20,6 +20,7 @@
 //! * `ListWriters`: the locks of open writers under a prefix, for exclusion constraints.
 //! * `LastWritten`: the last commit timestamp of each key. `MeasureSpan`: estimates a span's storage size.
 
+mod cleanup;
 mod combined;
 mod commit;
 mod latched;
@@ -29,6 +30,8 @@ mod message;
 mod read;
 mod split_merge;
 
+pub use cleanup::CleanUp;
+pub(crate) use cleanup::CleanupStep;
 pub(crate) use combined::ReadExtras;
 pub use combined::{CheckCurrent, CombinedRead, CombinedReply};
 pub use commit::{

@@ -28,8 +28,6 @@ use crate::timestamp::Timestamp;
 const RETRY_BACKOFF_MAX: Duration = Duration::from_millis(50);
 /// The initial backoff; most intents are about to be resolved.
 const RETRY_BACKOFF_FIRST: Duration = Duration::from_millis(2);
-/// The maximum number of log entries that one resolve request proposes.
-const ENTRIES_PER_REQUEST_MAX: usize = 16;
 /// The age at which the sweep handles an intent or a transaction record.
 const ABANDONED_AFTER: Duration = Duration::from_secs(10);
 /// The maximum number of transactions, and of records, per range and sweep.
@@ -337,7 +335,7 @@ impl Router {
                 start,
                 ending,
                 span: span.clone(),
-                entries: ENTRIES_PER_REQUEST_MAX,
+                entries: ResolveIntents::ENTRIES_MAX,
             };
             while request.span.start < request.span.end {
                 request.span.start = self.resolve_first(&request).await?;
@@ -382,7 +380,7 @@ impl Router {
         };
         for foreign in replica.state().intents.older_than(before, SWEPT_MAX)? {
             // If the transaction is still live, the next sweep checks it again.
-            self.push_intent(&foreign, policy, ENTRIES_PER_REQUEST_MAX)
+            self.push_intent(&foreign, policy, ResolveIntents::ENTRIES_MAX)
                 .await?;
         }
         let safe_point = replica.state().safe_point();

@@ -19,12 +19,13 @@
 //! * `direct`: routes reads and single-range commits. `validation`: checks a read set across ranges.
 //! * `latched`: commits that do so under the latches of their writes. `RangeWrites`: the writes to one range.
 //! * `rows`: `ScannedRows`, the result of a local or remote scan. `voters`: lists the voters of each range.
-//! * `SweepTimes`: the times of recent sweeps for abandoned intents.
+//! * `CleanupLanes`: batch the work after commits. `SweepTimes`: the times of recent sweeps for abandoned intents.
 //! * `unambiguous`: turns an unknown result of resolving another transaction's intents into a definite error.
 //! * `nodes`: requests addressed to nodes instead of ranges; a `CallHandler` serves them.
 //! * `OracleService`: the timestamp oracle, on the coordinator. `ClusterTimestamps`: its client.
 //! * `PushPolicy`: how a request that an intent blocks pushes the intent's transaction.
 
+mod cleanup;
 mod deadline;
 mod direct;
 mod dispatch;
@@ -43,6 +44,7 @@ mod timestamps;
 mod validation;
 mod voters;
 
+pub(crate) use cleanup::CleanupLanes;
 pub(crate) use deadline::Deadline;
 pub(crate) use direct::{PAGE_BYTES, Reader};
 pub(crate) use dispatch::unexpected_response;

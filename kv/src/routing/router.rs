@@ -43,6 +43,8 @@ pub struct Router {
     /// Which node to try next as the coordinator.
     pub(crate) coordinator_hint: Arc<CoordinatorHint>,
     pub(crate) timestamps: Arc<dyn TimestampSource>,
+    /// The steps after commits that wait for their request.
+    pub(crate) cleanup_lanes: super::CleanupLanes,
     /// The events that this node has yet to write to the cluster.
     pub(crate) event_queue: Arc<EventQueue>,
     /// The bug that a test has injected, if any.

@@ -48,7 +48,7 @@ use crate::range::{
     DecidedBy, HEARTBEAT_INTERVAL, PrewriteRequest, Prewritten, Push, ReadEntry, Refusal, Status,
     Writes, commit_reading, into_error,
 };
-use crate::requests::{CommitReceipt, HeartbeatTxn, JointPrewrite, TimedPrewrite};
+use crate::requests::{CommitReceipt, Decide, HeartbeatTxn, JointPrewrite, TimedPrewrite};
 use crate::routing::{Deadline, PushPolicy, RangeWrites, Router, unambiguous};
 use crate::timestamp::Timestamp;
 use crate::traffic::{CommitKind, Traffic};
@@ -149,6 +149,8 @@ pub(super) struct Commit {
     known_outcome: Option<Outcome>,
     /// It is a successful async commit whose record is not written yet.
     unrecorded: bool,
+    /// It has few keys, so its clean-up delays no other.
+    is_small: bool,
 }
 
 /// A transaction whose reads and writes span several ranges, whose writes have spilled, or that has a fence.
@@ -185,6 +187,7 @@ pub(super) async fn commit(
         primary_range_keys: Mutex::new(Arc::from([])),
         known_outcome: None,
         unrecorded: false,
+        is_small: written.async_writes().is_some(),
     };
     if let Some(writes) = written.async_writes()
         && fence.is_empty()
@@ -614,9 +617,21 @@ impl Drop for Commit {
         let (primary, start, known_outcome) =
             (self.primary.clone(), self.start, self.known_outcome);
         let primary_range_keys = Arc::clone(&self.primary_range_keys.lock());
-        let unrecorded = self.unrecorded;
+        let (unrecorded, is_small) = (self.unrecorded, self.is_small);
         let runtime = txn_context.runtime.clone();
         runtime.spawn(async move {
+            if let (true, Some(Outcome::Committed(commit))) = (is_small, known_outcome) {
+                let decision = Decide {
+                    primary: primary.clone(),
+                    start,
+                    commit,
+                    keys: Arc::clone(&primary_range_keys),
+                    spans: spans.clone(),
+                };
+                if (txn_context.router.clean_up_in_lanes(decision, !unrecorded)).await {
+                    return;
+                }
+            }
             let cleared = async {
                 if let (true, Some(Outcome::Committed(commit))) = (unrecorded, known_outcome) {
                     let recorded = txn_context.router.record_commit(
@@ -637,7 +652,7 @@ impl Drop for Commit {
                     .clean_up(&primary, start, known_outcome, &spans)
                     .await
             };
-            if let Err(error) = cleared.await {
+            if let Err(error) = Box::pin(cleared).await {
                 tracing::debug!(%error, %start, "intent cleanup is left to readers and the sweep");
             }
         });
