@@ -7,7 +7,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use pontoon_raft::Leadership;
 
 use crate::concurrency::LatchGuard;
@@ -27,7 +26,7 @@ use crate::range::two_phase::{Evaluated, PrewriteRequest, Prewritten, conflict, 
 use crate::timestamp::Timestamp;
 
 /// A commit with more bytes of keys and values writes intents, and so copies them to no other range.
-const LINKED_BYTES_MAX: u64 = 64 << 10;
+pub(crate) const LINKED_BYTES_MAX: u64 = 64 << 10;
 
 /// Whether a transaction can commit through links.
 pub(crate) enum LinkCheck {
@@ -58,9 +57,7 @@ impl Replica {
         &'a self,
         request: &'a PrewriteRequest,
     ) -> Result<LatchedPrewrite<'a>, Refusal> {
-        self.admit(&request.writes, request.bytes())?;
-        let keys: Arc<[Bytes]> = request.writes.keys().cloned().collect();
-        request.note_load(self, &keys);
+        let keys = request.admit(self)?;
         let guard = self.latched(write_latches(keys)).await;
         let rows_epoch = self.rows_epoch();
         let (Some(guard), Some(leadership)) = (guard, self.leadership()) else {

@@ -101,7 +101,7 @@ pub(crate) use history::change_log::limit_change_logs;
 pub(crate) use history::changes::ChangePage;
 pub use history::watch::Watch;
 pub use intents::ForeignIntent;
-pub(crate) use joint::{LatchedPrewrite, LinkCheck};
+pub(crate) use joint::{LINKED_BYTES_MAX, LatchedPrewrite, LinkCheck};
 pub(crate) use link::{ActiveLink, LinkTask, LinkWork, OutboxRecord, StoredLinks};
 pub use link::{LinkChange, OutboxPage};
 pub use load::RequestSource;

@@ -25,9 +25,9 @@ use crate::error::Error;
 use crate::fault::{Fault, PLANTED_STALL};
 use crate::mvcc::Replaced;
 use crate::oracle::{OracleReading, TimestampSource};
-use crate::range::command::{Body, Command};
+use crate::range::command::{Body, Command, put_writes};
 use crate::range::evaluate;
-use crate::range::link::{ActiveLink, LinkChange, OutboxRecord, put_commit};
+use crate::range::link::{ActiveLink, LinkChange, OutboxRecord};
 use crate::range::proposal::{ProposalOutcome, replicate};
 use crate::range::replica::{Refusal, Replica};
 use crate::range::writes::Writes;
@@ -197,7 +197,7 @@ impl Batch {
                 self.records.len() - 1
             });
             if let Some(record) = self.records.get_mut(position) {
-                put_commit(&mut record.commits, &rows(part.checked));
+                put_writes(&mut record.commits, &rows(part.checked));
                 record.guards.push(part.guard);
             }
         }

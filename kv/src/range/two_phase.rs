@@ -107,13 +107,16 @@ impl PrewriteRequest {
         self.writes.intent_bytes(&self.primary)
     }
 
-    /// Counts it in the load of its range. `keys` are those of its writes.
-    pub(super) fn note_load(&self, replica: &Replica, keys: &[Bytes]) {
+    /// Has its range admit it, and count it in its load. Returns its keys.
+    pub(super) fn admit(&self, replica: &Replica) -> Result<Arc<[Bytes]>, Refusal> {
+        replica.admit(&self.writes, self.bytes())?;
+        let keys: Arc<[Bytes]> = self.writes.keys().cloned().collect();
         let others = match &self.by {
             DecidedBy::AllIntents { others, .. } => Some(&others[..]),
             DecidedBy::Record | DecidedBy::RecordLater => None,
         };
-        (replica.state().load).note_prewrite(keys, &self.primary, others);
+        (replica.state().load).note_prewrite(&keys, &self.primary, others);
+        Ok(keys)
     }
 
     /// The commit protocol as the primary intent stores it, for a prewrite at `now`.
@@ -246,9 +249,7 @@ impl Replica {
         request: &PrewriteRequest,
         timestamps: &dyn TimestampSource,
     ) -> Result<Prewritten, Refusal> {
-        self.admit(&request.writes, request.bytes())?;
-        let keys: Arc<[Bytes]> = request.writes.keys().cloned().collect();
-        request.note_load(self, &keys);
+        let keys = request.admit(self)?;
         let is_async = matches!(request.by, DecidedBy::AllIntents { .. });
         let timestamps = is_async.then_some(timestamps);
         let evaluate = |reading| self.evaluate_prewrite(request, reading);
@@ -264,9 +265,7 @@ impl Replica {
         request: &PrewriteRequest,
         timestamps: &dyn TimestampSource,
     ) -> Result<(Prewritten, Option<OracleReading>), Refusal> {
-        self.admit(&request.writes, request.bytes())?;
-        let keys: Arc<[Bytes]> = request.writes.keys().cloned().collect();
-        request.note_load(self, &keys);
+        let keys = request.admit(self)?;
         let start_request = || {
             let mut requested = Box::pin(maybe_done(timestamps.reading()));
             requested.as_mut().now_or_never();

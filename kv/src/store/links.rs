@@ -167,7 +167,7 @@ impl LinkContext {
                 return Ok(());
             }
             (review_at, reviewed) = (runtime.monotonic() + REVIEW_INTERVAL, committed);
-            if let Some(stored) = target.state().links.stored().inbound.get(&link.id) {
+            if let Some(stored) = target.state().links.stored_inbound(link.id) {
                 // A request may wait for the next delivery meanwhile.
                 let (source, id, upto) = (source.clone(), link.id, stored.delivered);
                 runtime.spawn(async move { drop(source.forget_records(id, upto).await) });
@@ -178,7 +178,7 @@ impl LinkContext {
     /// Delivers the remaining records of a link and closes it, unless another node leads the target.
     async fn settle(&self, target: &Replica, link: u64) -> Result<(), Error> {
         while target.is_presumed_leader()
-            && let Some(stored) = target.state().links.stored().inbound.remove(&link)
+            && let Some(stored) = target.state().links.stored_inbound(link)
         {
             let request = CloseLink {
                 source: stored.source.clone(),
@@ -201,7 +201,7 @@ impl LinkContext {
     /// Removes the records of a link that its target has closed.
     async fn forget(&self, source: &Replica, link: u64) -> Result<(), Error> {
         let state = source.state();
-        let Some(numbers) = state.links.stored().outbox.remove(&link) else {
+        let Some(numbers) = state.links.stored_records(link) else {
             return Ok(());
         };
         let first_key = state.descriptor().span.start;

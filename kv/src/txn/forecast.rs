@@ -1,5 +1,5 @@
 //! Foretells the [`CommitKind`] of an open transaction, for `EXPLAIN`. An obstacle can still make the commit take two
-//! phases.
+//! phases, and a node knows only the links of its own replicas.
 
 use std::collections::BTreeSet;
 
@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use crate::Feature;
 use crate::keys;
+use crate::range::LINKED_BYTES_MAX;
 use crate::traffic::CommitKind;
 use crate::txn::Txn;
 use crate::txn::large::UNDIVIDED_KEYS_MAX;
@@ -42,6 +43,17 @@ impl Txn {
         } else if suit_async_commit(written.iter().copied()) && !is_fenced && !changes_catalog {
             let leader = |key: &&Bytes| router.led_by(&router.route(key).ok()?);
             let has_one_leader = written.iter().all(|key| leader(key) == leader(first));
+            let is_linked = |key: &&Bytes| {
+                let target = router.ranges.at(key);
+                span.contains(key)
+                    || target.is_some_and(|own| own.state().links.is_linked_from(&span.start))
+            };
+            if has_one_leader
+                && state.writes.bytes() as u64 <= LINKED_BYTES_MAX
+                && written.iter().all(is_linked)
+            {
+                return Some(CommitKind::Linked);
+            }
             if reads.next().is_none() || validates_under_latches && has_one_leader {
                 return Some(CommitKind::Async);
             }

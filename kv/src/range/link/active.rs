@@ -4,6 +4,7 @@
 //! entry is certain to have no effect. A change of leader does not end them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -12,7 +13,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::stored::{LinkChange, StoredLinks};
+use super::stored::{InboundLink, LinkChange, StoredLinks};
 use crate::concurrency::LatchGuard;
 
 /// The most links of which a range is the target.
@@ -249,6 +250,22 @@ impl Links {
 
     pub(crate) fn stored(&self) -> StoredLinks {
         self.state.lock().stored.clone()
+    }
+
+    /// A link that the range stores as its target.
+    pub(crate) fn stored_inbound(&self, link: u64) -> Option<InboundLink> {
+        self.state.lock().stored.inbound.get(&link).cloned()
+    }
+
+    /// The numbers of the records that the range stores for a link.
+    pub(crate) fn stored_records(&self, link: u64) -> Option<RangeInclusive<u64>> {
+        self.state.lock().stored.outbox.get(&link).cloned()
+    }
+
+    /// Whether the range stores a link from the range that begins at `first_key`.
+    pub(crate) fn is_linked_from(&self, first_key: &[u8]) -> bool {
+        let inbound = &self.state.lock().stored.inbound;
+        inbound.values().any(|link| link.source == first_key)
     }
 
     /// Whether the range stores no link and no record.

@@ -63,7 +63,7 @@ impl Replica {
         }
         // A commit may have used it if it has been open. The applied state then ends it.
         link.close();
-        if !links.stored().inbound.contains_key(&link.id) {
+        if links.stored_inbound(link.id).is_none() {
             links.remove_inbound(link.id);
         }
         None
@@ -119,7 +119,7 @@ impl Replica {
             return Err(Refusal::NotServed);
         }
         // A range that has absorbed the source has none of its records.
-        let numbers = state.links.stored().outbox.remove(&link);
+        let numbers = state.links.stored_records(link);
         let (first, last) = numbers.map_or((after, after), RangeInclusive::into_inner);
         // The target has delivered more meanwhile, and refuses this page.
         let last = if first > after + 1 {
@@ -161,7 +161,7 @@ impl Replica {
     /// Whether the range with `key` may still need the records of a link.
     pub(crate) async fn has_inbound_link(&self, key: &Bytes, link: u64) -> Result<bool, Refusal> {
         self.await_leadership().await?;
-        let has_link = self.state().links.stored().inbound.contains_key(&link);
+        let has_link = self.state().links.stored_inbound(link).is_some();
         match self.state().contains(key) {
             true => Ok(has_link),
             false => Err(Refusal::NotServed),

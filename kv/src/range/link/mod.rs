@@ -25,5 +25,5 @@ mod stored;
 pub(crate) use active::{ActiveLink, LinkTask, LinkWork, Links};
 pub use leader::OutboxPage;
 pub use stored::LinkChange;
+pub(super) use stored::decode_commits;
 pub(crate) use stored::{OutboxRecord, StoredLinks};
-pub(super) use stored::{decode_commits, put_commit};

@@ -16,7 +16,7 @@ use bytes::{Buf, BufMut, Bytes};
 use crate::error::Error;
 use crate::keys::{Malformed, meta};
 use crate::mvcc::Write;
-use crate::range::command::{decode_writes, put_bytes, put_writes, take_bytes};
+use crate::range::command::{decode_writes, put_bytes, take_bytes};
 use crate::storage::{Engine, Space, WriteBatch};
 
 // Tags of `LinkChange`.
@@ -129,7 +129,7 @@ impl LinkChange {
         let mut to = Vec::new();
         commits
             .iter()
-            .for_each(|writes| put_commit(&mut to, writes));
+            .for_each(|writes| crate::range::command::put_writes(&mut to, writes));
         to.into()
     }
 
@@ -144,12 +144,7 @@ impl LinkChange {
     }
 }
 
-/// Appends the versions that one transaction writes in a target.
-pub(in crate::range) fn put_commit(commits: &mut Vec<u8>, writes: &[Write]) {
-    put_writes(commits, writes);
-}
-
-/// Reads what [`put_commit`] has appended.
+/// Reads the versions of transactions in a target, each encoded as in a commit.
 pub(in crate::range) fn decode_commits(mut commits: Bytes) -> Result<Vec<Vec<Write>>, Malformed> {
     let mut decoded = Vec::new();
     while !commits.is_empty() {
