@@ -68,6 +68,8 @@ mod sequences;
 mod sessions;
 #[path = "cluster/statistics.rs"]
 mod statistics;
+#[path = "cluster/tenant_groups.rs"]
+mod tenant_groups;
 #[path = "cluster/tenants.rs"]
 mod tenants;
 #[path = "cluster/triggers.rs"]

@@ -23,7 +23,8 @@
 //! * `Usage`: a node's disk capacity and usage.
 //! * `RangeLocation`: a range's bounds and members. `Peer`: a replica with its `NodeAndStore`.
 //! * `Peers`: the transport to other nodes.
-//! * `Constraint`: the locality that a placement `Rule` requires of a node.
+//! * `Constraint`: the locality that a placement `Rule` requires of a node. `TenantGroup`: the tables that it
+//!   keeps together.
 //! * `Blocked`: a session that waits for a row lock.
 //! * `CoordinatorHint`: the node to try as the coordinator. `Recipient`: the target of a request.
 //! * `OperatorRequest`: an administrator's request to change a range.
@@ -51,7 +52,9 @@ pub use report_changes::{Receipt, ReportChanges};
 pub(crate) use report_changes::{SentReport, find_range};
 pub use row::{NodeRow, NodeState, NodeStatus, RangeLocation, Report, Roles, Usage, View};
 pub(crate) use row::{decode_row, encode_row};
-pub use rule::{Constraint, DEFAULT_REPLICAS, ParseConstraintError, RETENTION_MIN_MS, Rule, Rules};
+pub use rule::{
+    Constraint, DEFAULT_REPLICAS, ParseConstraintError, RETENTION_MIN_MS, Rule, Rules, TenantGroup,
+};
 pub use trouble::{Notice, Trouble, TroubleKind, Troubles};
 pub use version::{ClusterVersion, Feature};
 pub use view_cache::ViewCache;

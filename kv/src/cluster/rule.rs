@@ -9,7 +9,7 @@
 //! Defaults are rules too. The cluster's has the id [`Rule::OF_CLUSTER`], and a database's is repeated for each
 //! of its tables ([`Rule::inherited`]).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 
@@ -17,7 +17,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::row::decode_row_prefix;
-use crate::cluster::{NodeRow, NodeState, NodeStatus, encode_row};
+use crate::cluster::{NodeRow, NodeState, NodeStatus, decode_row, encode_row};
 use crate::error::Error;
 use crate::keys::{self, Malformed, Span};
 
@@ -91,6 +91,26 @@ pub struct Rule {
     /// The rule holds only the default replica count of the table's database. [`Self::encode`] appends a mark.
     #[serde(skip)]
     pub is_inherited: bool,
+    /// Needs [`crate::Feature::TenantGroups`]. [`Self::encode`] appends it.
+    #[serde(skip)]
+    pub group: Option<TenantGroup>,
+}
+
+/// A table's part in a group of indexes that placement divides at the same values, and whose parts it keeps together.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct TenantGroup {
+    /// Identifies the group in the cluster.
+    pub name: String,
+    /// The ids of the table's indexes whose keys begin with the tenant.
+    pub indexes: Vec<u32>,
+}
+
+/// Follows [`GROUPED`].
+#[derive(Serialize, Deserialize)]
+struct GroupedRule {
+    retention_ms: Option<u64>,
+    is_inherited: bool,
+    group: TenantGroup,
 }
 
 /// The replication factor of a cluster that sets no default.
@@ -98,6 +118,8 @@ pub const DEFAULT_REPLICAS: u8 = 3;
 
 /// Follows the serialized fields of an inherited rule.
 const INHERITED: u8 = 1;
+/// Follows the serialized fields of a rule with a group. No retention begins with it.
+const GROUPED: u8 = 0x80;
 
 /// The minimum retention of a rule. A retried commit learns the outcome of its earlier attempt from the
 /// versions that the attempt wrote, so these must outlast the retries.
@@ -145,6 +167,14 @@ impl Rule {
     /// [`Error::Storage`] when it cannot be encoded.
     pub fn encode(&self) -> Result<Bytes, Error> {
         let row = encode_row(self)?;
+        if let Some(group) = self.group.clone() {
+            let rest = encode_row(&GroupedRule {
+                retention_ms: self.retention_ms,
+                is_inherited: self.is_inherited,
+                group,
+            })?;
+            return Ok([&row[..], &[GROUPED], &rest].concat().into());
+        }
         Ok(match self.retention_ms {
             Some(ms) => [&row[..], &ms.to_be_bytes()].concat().into(),
             None if self.is_inherited => [&row[..], &[INHERITED]].concat().into(),
@@ -155,13 +185,21 @@ impl Rule {
     /// Decodes the output of [`Self::encode`].
     pub(crate) fn decode(stored: &[u8]) -> Result<Self, Error> {
         let (rule, rest): (Self, _) = decode_row_prefix(stored)?;
-        let retention_ms = match rest {
-            [] | [INHERITED] => None,
-            rest => Some(u64::from_be_bytes(rest.try_into().map_err(|_| Malformed)?)),
+        let (retention_ms, is_inherited, group) = match rest {
+            [] | [INHERITED] => (None, !rest.is_empty(), None),
+            [GROUPED, rest @ ..] => {
+                let rest: GroupedRule = decode_row(rest)?;
+                (rest.retention_ms, rest.is_inherited, Some(rest.group))
+            }
+            rest => {
+                let ms = u64::from_be_bytes(rest.try_into().map_err(|_| Malformed)?);
+                (Some(ms), false, None)
+            }
         };
         Ok(Self {
             retention_ms: retention_ms.map(|ms| ms.max(RETENTION_MIN_MS)),
-            is_inherited: rest == [INHERITED],
+            is_inherited,
+            group,
             ..rule
         })
     }
@@ -179,6 +217,8 @@ pub struct Rules {
     default_replicas: Option<u8>,
     /// The highest replica count of any rule; 0 for none.
     replicas_max: u8,
+    /// The ascending key prefixes of each tenant group.
+    groups: BTreeMap<String, Vec<Bytes>>,
 }
 
 impl FromIterator<(u32, Rule)> for Rules {
@@ -189,7 +229,16 @@ impl FromIterator<(u32, Rule)> for Rules {
         let of_cluster = by_table.remove(&Rule::OF_CLUSTER);
         let default_replicas = of_cluster.and_then(|rule| rule.replicas);
         let (mut bounded, mut raised) = (Vec::new(), Vec::new());
-        for (table, rule) in by_table {
+        let mut groups = BTreeMap::<_, Vec<Bytes>>::new();
+        for (table, mut rule) in by_table {
+            if let Some(TenantGroup { name, indexes }) = rule.group.take() {
+                let prefix = |index| Bytes::from(keys::table_prefix(table, index));
+                let prefixes = groups.entry(name).or_default();
+                prefixes.extend(BTreeSet::from_iter(indexes).into_iter().map(prefix));
+                if rule == Rule::default() {
+                    continue;
+                }
+            }
             let span = keys::table_span(table);
             match rule.replicas.filter(|_| rule.is_inherited) {
                 Some(replicas) if replicas >= default_replicas.unwrap_or(DEFAULT_REPLICAS) => {
@@ -210,6 +259,7 @@ impl FromIterator<(u32, Rule)> for Rules {
             raised,
             default_replicas,
             replicas_max: replicas_max.unwrap_or(0),
+            groups,
         }
     }
 }
@@ -219,6 +269,11 @@ impl Rules {
     pub fn of(&self, span: &Span) -> Option<&Rule> {
         let (rule_span, rule) = self.bounded_from(&span.start).first()?;
         rule_span.covers(span).then_some(rule)
+    }
+
+    /// The ascending key prefixes of the indexes of each tenant group.
+    pub(crate) fn tenant_groups(&self) -> impl Iterator<Item = &[Bytes]> {
+        self.groups.values().map(Vec::as_slice)
     }
 
     /// The rules whose spans end after `key`.

@@ -87,11 +87,12 @@ impl LastPlan {
     }
 }
 
-/// Plans, and returns the steps to start.
+/// Folds the groups, plans, and returns the steps to start.
 pub(super) fn first_steps(
-    planner_input: &PlannerInput,
+    planner_input: &mut PlannerInput,
     placement_config: &PlacementConfig,
 ) -> Vec<Step> {
+    placement::fold_groups(planner_input, placement_config);
     let mut steps = placement::plan(planner_input, placement_config);
     steps.truncate(STARTED_CHANGES_MAX * planner_input.rounds() as usize);
     steps
@@ -152,7 +153,7 @@ impl Coordinator {
             (planner_input.manual_splits, planner_input.rules) = (splits, rules);
             this.apply_operator_requests(&mut planner_input, now);
             this.reconcile_replicas(&planner_input, now);
-            this.start_changes(&planner_input, now);
+            this.start_changes(&mut planner_input, now);
             planner_input.rounds()
         });
         *last_plan = planned.await.map(|rounds| LastPlan {
@@ -183,7 +184,7 @@ impl Coordinator {
     }
 
     /// Plans, and starts the first steps.
-    fn start_changes(&self, planner_input: &PlannerInput, now: Duration) {
+    fn start_changes(&self, planner_input: &mut PlannerInput, now: Duration) {
         for step in first_steps(planner_input, &self.router.config.placement) {
             // The message omits the range so that the log rate-limits it to once a minute.
             if let Some(target) = step.repairs_on() {

@@ -59,7 +59,7 @@ struct Model {
 }
 
 impl Model {
-    /// Large, busy ranges with three replicas each, evenly spread.
+    /// Large, busy ranges with three replicas each, evenly spread. One in four has an anchor.
     fn new(nodes: u64, ranges: u64) -> Self {
         let key = |id: u64| Bytes::from([&[keys::TABLE][..], &id.to_be_bytes()].concat());
         let range = |id: u64| {
@@ -73,6 +73,7 @@ impl Model {
             range.membership.position = Some(LogPosition { term: 1, index: 1 });
             range.leader = range.membership.peer(ReplicaId(1)).unwrap();
             range.lags = (0..3).map(|n| (member(n).0, Some(0))).collect();
+            range.anchor = (id / nodes % 4 == 3).then(|| id - nodes);
             range
         };
         let coordinator = TermState::default();
@@ -160,10 +161,10 @@ impl Model {
             return;
         }
         let began = processor_time();
-        let input = self.coordinator.planner_input(self.now);
+        let mut input = self.coordinator.planner_input(self.now);
         assert!(self.coordinator.orphans(&input, self.now).is_empty());
         assert!(self.coordinator.missing(&input, self.now).is_empty());
-        let steps = first_steps(&input, &PlacementConfig::default());
+        let steps = first_steps(&mut input, &PlacementConfig::default());
         self.last_plan = Some(LastPlan {
             version,
             at: self.now,

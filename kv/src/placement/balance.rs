@@ -51,7 +51,7 @@ impl PlanningState<'_> {
             .iter()
             .filter(|replica| !self.is_only_preferred_voter(range, &voters, **replica))
             .filter_map(|replica| self.node_state(range, *replica))
-            .filter(|node_state| !node_state.is_top_requester(range));
+            .filter(|node_state| !self.keeps_replica(range, node_state));
         let most = movable.max_by_key(|node_state| node_state.replicas);
         if let Some(most) = most
             && fewest.is_some_and(|fewest| fewest + 2 <= most.replicas)

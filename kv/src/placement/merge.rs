@@ -25,7 +25,6 @@ pub(super) fn pairs<'r>(
         let range_id = &range.descriptor.range;
         let age = planner_input.bounds_age.get(range_id);
         *range_id != SYSTEM_RANGE
-            && range.anchor.is_none()
             && !planner_input.requested_moves.contains_key(range_id)
             && age.is_some_and(|age| *age >= placement_config.merge_after)
             && plan.rule_split_key(range).is_none()
@@ -42,6 +41,8 @@ pub(super) fn pairs<'r>(
             left.descriptor.span.end == *key
                 && !planner_input.manual_splits.contains(key)
                 && !planner_input.rules.is_boundary(key)
+                && !planner_input.group_bounds.contains(key)
+                && left.anchor == right.anchor
                 && plan.replication_factor(left) == plan.replication_factor(right)
         })
         // The merge's outcome is recorded under the left start key, which must not be too long.

@@ -26,7 +26,8 @@
 //!
 //! * *Repairs* are the changes that a range needs regardless of balance, such as replacing a lost replica.
 //! * `rules`: applies placement rules in the planner. `voters`: promotes learners and removes surplus voters.
-//! * `groups`: keeps the leaders of ranges together that commit together.
+//! * `groups`: keeps the leaders of ranges together that commit together. `tenant_groups`: the groups that tables
+//!   declare.
 //! * `hypothetical`: simulated range states, to check that the planner would not undo a move.
 //! * `objection`: the reason to reject an admin request.
 //! * `stuck`: explains an under-replicated range for which no node can take a replica.
@@ -56,12 +57,16 @@ mod plan;
 mod rule_tests;
 mod rules;
 #[cfg(test)]
+mod tenant_group_tests;
+mod tenant_groups;
+#[cfg(test)]
 mod tests;
 mod unmet;
 mod voters;
 
 pub use full::FullNotice;
 pub(crate) use full::{AVOIDED_FOR, FullDisks};
+pub(crate) use groups::fold_groups;
 pub use operator::{is_fulfilled, objection};
 pub use plan::{PlacementConfig, PlannerInput, Step, plan, stuck};
 pub use unmet::{unmet, unsatisfiable_reason};

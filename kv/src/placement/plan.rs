@@ -14,7 +14,6 @@ use crate::placement::balance::BALANCING_MAX;
 use crate::placement::colocate::{self, Colocation};
 use crate::placement::follow_workload::top_requester;
 use crate::placement::full::{AVOIDED_FOR, FULL_FOR};
-use crate::placement::groups;
 use crate::placement::merge::{self, Pair};
 use crate::placement::movable::Movable;
 use crate::placement::operator;
@@ -80,6 +79,10 @@ pub struct PlannerInput {
     pub next_leaders: BTreeMap<u64, NodeId>,
     /// Pinned split keys, across which ranges are not merged.
     pub manual_splits: BTreeSet<Bytes>,
+    /// The keys at which tenant groups need a bound. Folding the groups sets them.
+    pub group_bounds: BTreeSet<Bytes>,
+    /// The ranges that others follow. Folding the groups sets them.
+    pub group_roots: BTreeSet<u64>,
     /// How long each range's bounds have been unchanged.
     pub bounds_age: BTreeMap<u64, Duration>,
     /// Replica moves requested by operators, by range: source and target.
@@ -157,7 +160,7 @@ impl PlannedNode<'_> {
     }
 
     /// Whether it sends most of a range's requests, so that it should keep its replica.
-    pub(super) fn is_top_requester(&self, range: &RangeReport) -> bool {
+    fn is_top_requester(&self, range: &RangeReport) -> bool {
         top_requester(range) == Some(self.status.row.node_store.node)
     }
 }
@@ -166,6 +169,10 @@ impl PlannedNode<'_> {
 pub(super) struct PlanningState<'a> {
     pub(super) placement_config: &'a PlacementConfig,
     pub(super) rules: &'a Rules,
+    /// [`PlannerInput::group_bounds`].
+    pub(super) group_bounds: &'a BTreeSet<Bytes>,
+    /// [`PlannerInput::group_roots`].
+    group_roots: &'a BTreeSet<u64>,
     /// [`PlannerInput::lost`].
     pub(super) lost: &'a BTreeSet<(u64, ReplicaId)>,
     pub(super) node_states: BTreeMap<NodeId, PlannedNode<'a>>,
@@ -177,7 +184,6 @@ pub(super) struct PlanningState<'a> {
 
 /// The next steps: repairs and requested moves in the order of the input, then merges and rebalancing.
 pub fn plan(planner_input: &PlannerInput, placement_config: &PlacementConfig) -> Vec<Step> {
-    let planner_input = &*groups::folded(planner_input);
     let mut plan = PlanningState::new(planner_input, placement_config);
     let pairs = merge::pairs(&plan, planner_input);
     let colocation = colocate::next(&plan, planner_input, &pairs);
@@ -355,6 +361,8 @@ impl<'a> PlanningState<'a> {
         let mut plan = Self {
             placement_config,
             rules: &planner_input.rules,
+            group_bounds: &planner_input.group_bounds,
+            group_roots: &planner_input.group_roots,
             lost: &planner_input.lost,
             node_states: planner_input.nodes.iter().map(node_state).collect(),
             voter_count: 0,
@@ -403,6 +411,13 @@ impl<'a> PlanningState<'a> {
     ) -> Option<&PlannedNode<'a>> {
         let node_store = range.membership.members.get(&replica)?;
         self.node_states.get(&node_store.node)
+    }
+
+    /// Whether balance leaves a node its replica: for its clients, or since a whole group would follow the next leader.
+    pub(super) fn keeps_replica(&self, range: &RangeReport, node_state: &PlannedNode<'_>) -> bool {
+        let leads = node_state.status.row.node_store.node == range.leader.node_store.node;
+        node_state.is_top_requester(range)
+            || leads && self.group_roots.contains(&range.descriptor.range)
     }
 
     /// Whether a member must be replaced.
@@ -651,7 +666,7 @@ impl<'a> PlanningState<'a> {
 
     /// The voter to remove: preferably one that must be replaced or is down, then the one that adds least
     /// locality diversity, on the node with most replicas. Spares those in `new` and, if possible, the only
-    /// voter that matches the leader preference, and the one whose node sends most requests.
+    /// voter that matches the leader preference, and one that its node [keeps](Self::keeps_replica).
     pub(super) fn surplus(
         &self,
         range: &RangeReport,
@@ -683,7 +698,7 @@ impl<'a> PlanningState<'a> {
                     is_down,
                     !is_only_preferred,
                     shared_tiers(**replica),
-                    node_state.is_none_or(|node_state| !node_state.is_top_requester(range)),
+                    node_state.is_none_or(|node_state| !self.keeps_replica(range, node_state)),
                     replica_count,
                     follows,
                     **replica,

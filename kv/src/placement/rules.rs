@@ -2,6 +2,7 @@
 //! hold its replicas, the nodes preferred for its leaders, and how long its history is retained.
 
 use std::collections::BTreeSet;
+use std::ops::Bound::{Excluded, Unbounded};
 
 use bytes::Bytes;
 use pontoon_raft::{NodeId, ReplicaId};
@@ -17,11 +18,16 @@ impl<'a> PlanningState<'a> {
         self.rules.of(&range.descriptor.span)
     }
 
-    /// The key at which to split a range so that each part has one rule. On a single node only
-    /// rules that set a retention need a split.
+    /// The key at which to split a range so that each part has one rule, or for a tenant group. On a single
+    /// node only rules that set a retention need a split.
     pub(super) fn rule_split_key(&self, range: &RangeReport) -> Option<Bytes> {
         let span = &range.descriptor.span;
-        let boundary = self.rules.boundary_within(span)?;
+        let of_group = || {
+            let mut later =
+                (self.group_bounds).range::<Bytes, _>((Excluded(&span.start), Unbounded));
+            later.next().filter(|key| **key < span.end)
+        };
+        let boundary = self.rules.boundary_within(span).or_else(of_group)?;
         let matters = self.receivers().count() > 1 || self.rules.sets_retention(span);
         matters.then(|| boundary.clone())
     }

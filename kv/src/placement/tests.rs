@@ -106,7 +106,7 @@ impl Model {
     }
 
     /// Splits a range at `key`; the new range has the same members and leader.
-    fn split(&mut self, range: u64, key: Bytes) {
+    pub(super) fn split(&mut self, range: u64, key: Bytes) {
         let mut numbers = self.planner_input.ranges.iter();
         let parent = numbers.position(|known| known.descriptor.range == range);
         let parent = &mut self.planner_input.ranges[parent.unwrap()];
@@ -123,7 +123,9 @@ impl Model {
     pub(super) fn settle(&mut self) -> usize {
         let mut done: Vec<String> = Vec::new();
         for _ in 0..2_000 {
-            let steps = plan(&self.planner_input, &PlacementConfig::default());
+            let (mut input, config) = (self.planner_input.clone(), PlacementConfig::default());
+            super::fold_groups(&mut input, &config);
+            let steps = plan(&input, &config);
             if steps.is_empty() {
                 return done.len();
             }

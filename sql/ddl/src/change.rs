@@ -23,7 +23,7 @@ use pontoon_catalog::locks::LockSet;
 use pontoon_catalog::names;
 use pontoon_catalog::object::{LOGIN, ObjectId};
 use pontoon_catalog::relations::index::BoundCache;
-use pontoon_catalog::relations::placement::{default_replicas, stored_rule};
+use pontoon_catalog::relations::placement::{TENANT_GROUP, default_replicas, stored_rule};
 use pontoon_catalog::relations::temporary::{self, TEMPORARY};
 use pontoon_catalog::store::descriptor::Descriptor;
 use pontoon_catalog::store::rows::{self, DroppedName, RowKind};
@@ -36,6 +36,7 @@ use pontoon_parse::statement::Name;
 use pontoon_parse::{TEMPORARY_SCHEMA_NAME, is_temporary};
 use pontoon_types::Oid;
 
+use super::definitions::upgrade_unfinished;
 use super::events::record_changes;
 use super::publish::is_outdated;
 use super::tables::constraint::PRIMARY_INDEX_ID;
@@ -386,8 +387,14 @@ impl CatalogChange {
         // Earlier releases stored any variable with a dot in its name.
         let database = database.filter(|_| self.txn.supports(Feature::ServerCode));
         let of_database = database.and_then(|database| default_replicas(&database.settings));
-        let placement_of =
-            |table: &TableDesc| stored_rule(table, of_database).map(|rule| (table.storage, rule));
+        let placement_of = |table: &TableDesc| {
+            let rule = stored_rule(table, self.snapshot.database, of_database)?;
+            Some((table.storage, rule))
+        };
+        let is_grouped = new.is_some_and(|table| table.option(TENANT_GROUP).is_some());
+        if is_grouped && !self.txn.supports(Feature::TenantGroups) {
+            return Err(upgrade_unfinished());
+        }
         let (old, new) = (old.and_then(placement_of), new.and_then(placement_of));
         if old == new {
             return Ok(());

@@ -55,7 +55,7 @@ fn if_valid<T>(bound: Result<T, SqlError>) -> Result<Option<T>, SqlError> {
     }
 }
 
-fn upgrade_unfinished() -> SqlError {
+pub(crate) fn upgrade_unfinished() -> SqlError {
     SqlError::new(
         SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
         "this statement needs a newer cluster version",

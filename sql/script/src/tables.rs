@@ -6,7 +6,9 @@
 use pontoon_base::error::SqlError;
 use pontoon_base::keywords::quoted;
 use pontoon_catalog::desc::{ColumnDesc, TableDesc};
-use pontoon_catalog::relations::placement::{LEADERS, PLACEMENT, REPLICAS, RETENTION};
+use pontoon_catalog::relations::placement::{
+    LEADERS, PLACEMENT, REPLICAS, RETENTION, TENANT_GROUP,
+};
 use pontoon_types::context::catalog::{CatalogFunction, PartitionProperty};
 use pontoon_types::{Oid, PgType};
 
@@ -19,7 +21,7 @@ use super::printer::{Printer, lines, list, name_of, parameter_list, with_clause}
 pub(super) fn storage_parameters(table: &TableDesc) -> (String, Option<String>) {
     let is_of_pontoon = |option: &String| {
         let name = option.split_once('=').map_or("", |(name, _)| name);
-        [REPLICAS, PLACEMENT, LEADERS, RETENTION].contains(&name)
+        [REPLICAS, PLACEMENT, LEADERS, RETENTION, TENANT_GROUP].contains(&name)
     };
     let first = table.options.iter().position(is_of_pontoon);
     match first.map(|at| table.options.split_at(at)) {

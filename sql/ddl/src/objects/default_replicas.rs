@@ -72,9 +72,9 @@ impl Ddl {
         };
         for table in objects.tables.values() {
             // Views and temporary tables have no rule under any default.
-            if stored_rule(table, Some(1)).is_some() {
+            if stored_rule(table, database, Some(1)).is_some() {
                 self.change
-                    .write_rule(table.storage, stored_rule(table, replicas))?;
+                    .write_rule(table.storage, stored_rule(table, database, replicas))?;
             }
         }
         Ok(())

@@ -89,7 +89,8 @@ impl Checker {
             let database = catalog.databases.0.get(&catalog.database);
             let of_database = database.and_then(|database| default_replicas(&database.settings));
             let tables = catalog.tables.values();
-            rules.extend(tables.filter_map(|t| Some((t.storage, stored_rule(t, of_database)?))));
+            let rule_of = |table| stored_rule(table, catalog.database, of_database);
+            rules.extend(tables.filter_map(|table| Some((table.storage, rule_of(table)?))));
         }
         let txn = self.engine.db.begin(TxnOptions::default()).await?;
         let mut stored = Vec::new();

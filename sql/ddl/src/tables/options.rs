@@ -3,12 +3,13 @@
 //! PostgreSQL's parameters mostly control page fill and vacuuming, and have no effect in Pontoon. They are
 //! validated, stored and shown, since dumps and tools set them. Pontoon's own form a table's
 //! *placement rule* ([`pontoon_catalog::relations::placement`]): `replicas` (how many), `placement` (on which nodes),
-//! `leaders` (preferred nodes for raft leaders) and `retention` (how long old row versions are kept).
+//! `leaders` (preferred nodes for raft leaders), `retention` (how long old row versions are kept) and `tenant_group`
+//! (the tables whose rows stay together).
 
 use pontoon_base::error::{Severity, SqlError, SqlState};
 use pontoon_catalog::desc::{IndexDesc, Relation, TableDesc};
 use pontoon_catalog::relations::placement::{
-    LEADERS, PLACEMENT, REPLICAS, RETENTION, retention_ms, rule_of,
+    LEADERS, PLACEMENT, REPLICAS, RETENTION, TENANT_GROUP, retention_ms, rule_of, tenant_column,
 };
 use pontoon_catalog::relations::view_options::{CHECK_OPTION, CheckOption};
 use pontoon_catalog::settings::variables::parse_bool;
@@ -32,6 +33,8 @@ enum Kind {
     Locality,
     /// `7 days`.
     Interval,
+    /// Any text of 1 to 63 bytes.
+    Name,
 }
 
 /// Maximum replication factor of a table.
@@ -46,6 +49,7 @@ const TABLE_PARAMETERS: &[(&str, Kind)] = &[
     (PLACEMENT, Kind::Locality),
     (LEADERS, Kind::Locality),
     (RETENTION, Kind::Interval),
+    (TENANT_GROUP, Kind::Name),
     ("fillfactor", Kind::Integer(10, 100)),
     ("parallel_workers", Kind::Integer(0, 1_024)),
     ("toast_tuple_target", Kind::Integer(128, 8_160)),
@@ -177,6 +181,8 @@ impl Kind {
                     .with_detail("The retention period of a table must be at least 10 minutes.")),
                 Some(_) => Ok(()),
             },
+            Self::Name if (1..=63).contains(&value.len()) => Ok(()),
+            Self::Name => Err(wrong("").with_detail("A name has 1 to 63 bytes.")),
             Self::Locality => match value.parse::<Constraint>() {
                 Ok(_) => Ok(()),
                 Err(error) => Err(wrong("").with_detail(format!("{error}."))),
@@ -295,7 +301,8 @@ impl Ddl {
                 check(options, TABLE_PARAMETERS)?;
                 let mut new = TableDesc::clone(table);
                 new.options = changed(&table.options, options);
-                let rule_changed = rule_of(&new) != rule_of(table);
+                let rule_changed = rule_of(&new) != rule_of(table)
+                    || new.option(TENANT_GROUP) != table.option(TENANT_GROUP);
                 let table = self.change.put_table(new)?;
                 if rule_changed {
                     self.warn_if_unplaceable(&table);
@@ -390,8 +397,36 @@ impl Ddl {
         self.change.put_table(new).map(drop)
     }
 
+    /// Warns if a table's primary key does not suit its tenant group. That is no error, since a dump adds the key later.
+    fn warn_if_ungrouped(&mut self, table: &TableDesc) {
+        let Some(group) = table.option(TENANT_GROUP) else {
+            return;
+        };
+        let type_of = |table: &TableDesc| Some(tenant_column(table)?.1.ty.oid);
+        let (catalog, own) = (self.change.snapshot_so_far(), type_of(table));
+        let mut members = (catalog.tables.values())
+            .filter(|other| other.option(TENANT_GROUP) == Some(group) && type_of(other).is_some());
+        let detail = match members.find(|other| type_of(other) != own) {
+            _ if own.is_none() => "It has no primary key.".to_owned(),
+            Some(other) => format!(
+                "Its primary key and that of table \"{}\" begin with different types.",
+                other.name
+            ),
+            None => return,
+        };
+        let message = format!(
+            "the rows of table \"{}\" cannot stay with tenant group \"{group}\"",
+            table.name
+        );
+        let warning = SqlError::notice(Severity::Warning, SqlState::SUCCESSFUL_COMPLETION, message);
+        let hint = "Begin the primary key of each table of the group with the tenant's column.";
+        self.notices
+            .push(warning.with_detail(detail).with_hint(hint));
+    }
+
     /// Warns if the current nodes cannot satisfy a table's placement rule; suitable nodes may join later.
     pub(crate) fn warn_if_unplaceable(&mut self, table: &TableDesc) {
+        self.warn_if_ungrouped(table);
         let nodes = self.engine().db.node().router.view().nodes;
         let reason = rule_of(table).and_then(|rule| unsatisfiable_reason(&rule, &nodes));
         // The cluster view of a node is empty right after startup.
