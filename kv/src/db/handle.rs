@@ -177,6 +177,11 @@ impl Db {
         self.node.router.has_peers()
     }
 
+    /// The number of nodes that hold data.
+    pub fn data_nodes(&self) -> usize {
+        self.node.router.view_cache.data_nodes()
+    }
+
     /// The underlying node.
     pub fn node(&self) -> &Arc<Node> {
         &self.node

@@ -43,6 +43,7 @@ pub mod registry;
 pub mod removal;
 pub mod run;
 pub mod scale;
+mod sequence_blocks;
 mod sequence_calls;
 pub mod sequences;
 mod services;

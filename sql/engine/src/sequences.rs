@@ -1,15 +1,15 @@
 //! Sequences. A node allocates blocks of values in separate short transactions, so `nextval` is not undone by
 //! a rollback, does not wait for other transactions, and needs no commit per call.
 //!
-//! A block starts at PostgreSQL's 32 values and grows under high demand. Unused values are lost when the node
-//! stops, as in PostgreSQL after a crash.
+//! A block starts at PostgreSQL's 32 values and grows under high demand ([`super::sequence_blocks`]). Unused values are
+//! lost when the node stops, as in PostgreSQL after a crash.
 //!
 //! Invariant: a counter that ALTER SEQUENCE has replaced issues no value beyond the position at which its successor
 //! begins. Before the commit of the change, a new block makes that commit fail; afterwards the block is refused.
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -18,17 +18,13 @@ use pontoon_catalog::desc::SequenceDesc;
 use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_catalog::store::rows::{self, RowKind};
 use pontoon_catalog::store::uncommitted::schema_conflict;
+use pontoon_kv::cluster::DEFAULT_REPLICAS;
 use pontoon_kv::{Db, SessionLock, Timestamp, Txn, TxnOptions};
 use pontoon_types::Oid;
 
 use super::cancel::wait_blocking;
+use super::sequence_blocks::BlockDemand;
 
-/// Block size under low demand.
-const BLOCK_MIN: i64 = 32;
-/// Limit of a block's growth under high demand. A larger CACHE option overrides it.
-const BLOCK_MAX: i64 = 8192;
-/// A block used up faster than this is followed by a larger one.
-const BUSY_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum retries when block allocation conflicts with other nodes.
 const ATTEMPTS_MAX: u32 = 50;
 
@@ -113,9 +109,7 @@ impl Position {
 struct ReservedValues {
     next: i64,
     remaining: i64,
-    /// The requested size of the block.
-    size: i64,
-    reserved_at: Option<Instant>,
+    demand: BlockDemand,
     /// The stored position after this block was taken.
     end: Option<Position>,
 }
@@ -202,11 +196,7 @@ impl Sequences {
         let block = self.block(sequence.storage);
         wait_blocking(async {
             let _refill = block.refill.lock().await;
-            let size = block.ready.lock().size;
-            *block.ready.lock() = ReservedValues {
-                size,
-                ..ReservedValues::default()
-            };
+            *block.ready.lock() = ReservedValues::default();
             update_position(db, Some(database), &block, sequence, fence, |_| {
                 Ok((position, ()))
             })
@@ -302,13 +292,18 @@ impl Sequences {
 }
 
 fn take_value(ready: &mut ReservedValues, sequence: &SequenceDesc) -> Option<i64> {
-    if ready.remaining == 0 {
+    if ready.remaining == 0 || ready.demand.has_expired(Instant::now) {
         return None;
     }
     let value = ready.next;
     ready.remaining -= 1;
     ready.next = value.saturating_add(sequence.increment);
     Some(value)
+}
+
+/// Whether lost blocks cannot exhaust a sequence.
+fn is_vast(sequence: &SequenceDesc) -> bool {
+    sequence.max.abs_diff(sequence.min) / sequence.increment.unsigned_abs().max(1) > 1 << 52
 }
 
 /// Reserves a new block of values, unless a concurrent call has just done so, and issues the next value.
@@ -318,33 +313,28 @@ async fn refill(
     sequence: &SequenceDesc,
 ) -> Result<i64, SqlError> {
     let _refill = block.refill.lock().await;
-    let wanted = {
+    let (mut demand, previous_end, unused) = {
         let mut ready = block.ready.lock();
         if let Some(value) = take_value(&mut ready, sequence) {
             return Ok(value);
         }
-        let busy = ready
-            .reserved_at
-            .is_some_and(|at| at.elapsed() < BUSY_INTERVAL);
-        let size = if busy {
-            ready.size.saturating_mul(2)
-        } else {
-            BLOCK_MIN
-        };
-        size.clamp(BLOCK_MIN, BLOCK_MAX).max(sequence.cache)
+        (ready.demand, ready.end, ready.remaining)
     };
-    let ((first, count, end), _) =
+    let gains_by_spreading = || db.data_nodes() > DEFAULT_REPLICAS.into() && is_vast(sequence);
+    let wanted = demand.next_size(Instant::now(), unused, gains_by_spreading);
+    let wanted = wanted.max(sequence.cache);
+    let ((before, (first, count, end)), _) =
         update_position(db, Some(database), block, sequence, &[], |position| {
-            let (first, count, after) = Position::take(position, sequence, wanted)?;
-            Ok((after, (first, count, after)))
+            let taken @ (.., after) = Position::take(position, sequence, wanted)?;
+            Ok((after, (position, taken)))
         })
         .await?;
+    demand.note_reserved(Instant::now(), wanted, before != previous_end);
     let mut ready = block.ready.lock();
     *ready = ReservedValues {
         next: first,
         remaining: count,
-        size: wanted,
-        reserved_at: Some(Instant::now()),
+        demand,
         end: Some(end),
     };
     take_value(&mut ready, sequence).ok_or_else(|| SqlError::internal("empty block of a sequence"))
