@@ -6,7 +6,7 @@
 //!
 //! The cache is direct-mapped: a key hashes to one slot, which keeps the most recently read row. A
 //! write refills the slot only if it held that key, so rows that are never read, as on followers,
-//! are not copied.
+//! are not copied. While the rows have reached the limit in bytes, a further one only empties its slot.
 //!
 //! Invariant: a hit returns the same value as the engine. A write evicts its keys before it starts,
 //! and their slots are not filled until it ends. A reader fills a slot only if no write to that
@@ -16,7 +16,7 @@
 //! invalidates the whole cache instead, and reads bypass the cache until it ends.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -27,7 +27,9 @@ use crate::storage::engine::{DiskNeeds, Engine, EngineSnapshot, Space, WriteBatc
 /// The most slots; a power of two.
 const SLOTS: usize = if cfg!(test) { 8 } else { 1 << 17 };
 /// The maximum size of a cached row, including its key.
-const ROW_BYTES_MAX: usize = 512;
+const ROW_BYTES_MAX: usize = 4_096;
+/// The cache has a slot for each so many bytes of its limit.
+const BYTES_PER_SLOT: usize = 512;
 /// A batch with more changes counts as large. A batch of many clients' small commits stays below this.
 const BATCH_MAX: usize = if cfg!(test) { 8 } else { 1_024 };
 
@@ -99,9 +101,18 @@ struct Slot {
 
 impl Slot {
     /// Caches a row, unless a write is in progress or has started or ended since `stamp`.
-    fn keep(&mut self, row: Row, stamp: u64) {
+    fn keep(&mut self, row: Row, stamp: u64, free_bytes: &AtomicUsize) {
         if self.stamp == stamp && self.writes == 0 {
-            self.row = Some(row);
+            self.evict(free_bytes);
+            let take = |free: usize| free.checked_sub(row.bytes.len());
+            let taken = free_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, take);
+            self.row = taken.is_ok().then_some(row);
+        }
+    }
+
+    fn evict(&mut self, free_bytes: &AtomicUsize) {
+        if let Some(row) = self.row.take() {
+            free_bytes.fetch_add(row.bytes.len(), Ordering::Relaxed);
         }
     }
 }
@@ -111,12 +122,15 @@ pub struct RowCache {
     engine: Arc<dyn Engine>,
     slots: Box<[Mutex<Slot>]>,
     large: LargeBatches,
+    /// The bytes that further rows may take.
+    free_bytes: AtomicUsize,
 }
 
 /// A write to a key that is under way. `stamp` is the slot's as the write began, and `row` is cached on
 /// drop.
 struct PendingWrite<'a> {
     slot: &'a Mutex<Slot>,
+    free_bytes: &'a AtomicUsize,
     stamp: u64,
     row: Option<Row>,
 }
@@ -130,12 +144,13 @@ impl RowCache {
 
     /// Wraps an engine, and keeps at most `bytes` of its rows. All writes to it must go through the cache.
     pub fn within(engine: Arc<dyn Engine>, bytes: usize) -> Self {
-        let count = 1 << (bytes / ROW_BYTES_MAX).clamp(1, SLOTS).ilog2();
+        let count = 1 << (bytes / BYTES_PER_SLOT).clamp(1, SLOTS).ilog2();
         let slots = std::iter::repeat_with(Mutex::default);
         Self {
             engine,
             slots: slots.take(count).collect(),
             large: LargeBatches::default(),
+            free_bytes: AtomicUsize::new(bytes),
         }
     }
 
@@ -155,11 +170,20 @@ impl RowCache {
                 let mut slot = slot.lock();
                 slot.writes += 1;
                 slot.stamp += 1;
-                (slot.row.take_if(|row| row.is_of(key)), slot.stamp)
+                let was_read = slot.row.as_ref().is_some_and(|row| row.is_of(key));
+                if was_read {
+                    slot.evict(&self.free_bytes);
+                }
+                (was_read, slot.stamp)
             };
-            let value = value.as_ref().filter(|_| was_read.is_some());
+            let value = value.as_ref().filter(|_| was_read);
             let row = value.and_then(|value| Row::new(key, value, epoch));
-            Some(PendingWrite { slot, stamp, row })
+            Some(PendingWrite {
+                slot,
+                free_bytes: &self.free_bytes,
+                stamp,
+                row,
+            })
         };
         rows.filter_map(touch).collect()
     }
@@ -170,7 +194,7 @@ impl Drop for PendingWrite<'_> {
         let mut slot = self.slot.lock();
         slot.writes -= 1;
         if let Some(row) = self.row.take() {
-            slot.keep(row, self.stamp);
+            slot.keep(row, self.stamp, self.free_bytes);
         }
         slot.stamp += 1;
     }
@@ -193,7 +217,7 @@ impl Engine for RowCache {
         };
         let found = self.engine.get(space, key)?;
         if let Some(row) = found.as_ref().and_then(|value| Row::new(key, value, epoch)) {
-            slot.lock().keep(row, stamp);
+            slot.lock().keep(row, stamp, &self.free_bytes);
         }
         Ok(found)
     }
@@ -250,7 +274,7 @@ impl Engine for RowCache {
 
     fn clear_caches(&self) {
         for slot in &self.slots {
-            slot.lock().row = None;
+            slot.lock().evict(&self.free_bytes);
         }
         self.engine.clear_caches();
     }
@@ -397,6 +421,26 @@ mod tests {
             });
             assert_eq!(get(&cache), new);
         }
+    }
+
+    #[test]
+    fn wide_rows_stay_within_the_limit() {
+        let limit = SLOTS * BYTES_PER_SLOT;
+        let cache = RowCache::within(Arc::new(MemoryEngine::default()), limit);
+        let held = || -> usize {
+            let bytes = |slot: &Mutex<Slot>| Some(slot.lock().row.as_ref()?.bytes.len());
+            cache.slots.iter().filter_map(bytes).sum()
+        };
+        for key in (0..20_u8).chain(0..20) {
+            let mut batch = WriteBatch::default();
+            batch.put(Space::Newest, vec![key], vec![key; 1_000]);
+            cache.write(batch).unwrap();
+            assert_eq!(cache.get(Space::Newest, &[key]).unwrap().unwrap()[0], key);
+            assert_eq!(held() + cache.free_bytes.load(Ordering::Relaxed), limit);
+        }
+        assert!(held() > limit / 2);
+        cache.clear_caches();
+        assert_eq!(cache.free_bytes.load(Ordering::Relaxed), limit);
     }
 
     #[test]

@@ -151,6 +151,11 @@ impl Txn {
             let mut state = self.inner.state.lock();
             if self.exceeds_one_command(&state) {
                 None
+            } else if state.writes.is_empty() {
+                *locks = self.finish(&mut state)?;
+                return Ok(CommitInfo {
+                    timestamp: state.read,
+                });
             } else {
                 *locks = self.finish(&mut state)?;
                 let bytes = state.writes.bytes();
@@ -162,6 +167,7 @@ impl Txn {
             let _timer = CommitTimer::start(&self.inner.txn_context);
             return self.commit_large(locks, fence).await;
         };
+        // A rollback to a savepoint can leave empty layers.
         if request.writes.is_empty() {
             return Ok(CommitInfo { timestamp: read });
         }

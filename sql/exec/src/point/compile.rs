@@ -1,7 +1,7 @@
 //! Recognises point statements (access by unique key, INSERT of VALUES) and compiles them to key access.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use pontoon_bind::definitions::index::BoundIndex;
 use pontoon_bind::tree::{
@@ -130,6 +130,7 @@ impl Shape<'_> {
             positions: kept.iter().map(|(p, _)| *p).collect(),
             slots: Slots::new(&columns),
             filter: self.conditions,
+            layout: OnceLock::new(),
         })
     }
 }

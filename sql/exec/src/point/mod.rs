@@ -9,10 +9,11 @@
 pub(crate) mod compile;
 pub(crate) mod run;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use pontoon_bind::tree::{BoundInsert, Column, Expr, OutputColumn, Returning};
 use pontoon_catalog::desc::TableDesc;
+use pontoon_catalog::table::layout::Layout;
 use pontoon_plan::node::KeyAccess;
 
 use crate::rows::Slots;
@@ -30,6 +31,8 @@ pub struct PointRead {
     slots: Slots,
     /// Residual conditions not enforced by the key access.
     filter: Vec<Expr>,
+    /// That of `table`, from the first run on.
+    layout: OnceLock<Arc<Layout>>,
 }
 
 /// A compiled statement.

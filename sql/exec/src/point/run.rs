@@ -237,7 +237,13 @@ impl PointRead {
                 get(&txn, &Vec::from_iter(keys)).await?
             }
         };
-        let layout = cx.layout(&self.table)?;
+        let layout = match self.layout.get() {
+            Some(known) => known,
+            None => {
+                let found = cx.layout(&self.table)?;
+                self.layout.get_or_init(|| found)
+            }
+        };
         for value in &values {
             let view = layout.view(value)?;
             let mut row = Vec::with_capacity(self.positions.len());
