@@ -80,7 +80,7 @@ pub use space::{
 };
 pub(crate) use space::{
     absent_node_key, absent_node_span, event_key, event_kind_span, event_order, event_span,
-    is_watched, timeline_key, upgrade_mark_key,
+    index_and_columns, is_watched, key_with_columns, timeline_key, upgrade_mark_key,
 };
 pub(crate) use span::after;
 pub use span::{Key, Span, Value};

@@ -1,5 +1,6 @@
 //! Prefixes of the keyspace and the functions that write them.
 
+use crate::keys::encode::NOT_NULL;
 use crate::keys::{Malformed, Span};
 use crate::timestamp::Timestamp;
 
@@ -296,6 +297,34 @@ pub fn decode_table_prefix(from: &mut &[u8]) -> Result<(u32, u32), Malformed> {
         u32::from_be_bytes([a, b, c, d]),
         u32::from_be_bytes([e, f, g, h]),
     ))
+}
+
+/// What precedes the first column in the keys of an index: all but the rows mark a value as not NULL.
+fn first_column_marker(index: &[u8]) -> &'static [u8] {
+    match index.ends_with(&1_u32.to_be_bytes()) {
+        true => &[],
+        false => &[NOT_NULL],
+    }
+}
+
+/// Divides a key into its [`table_prefix`] and its columns, whose first is then encoded alike in all indexes. `None`
+/// unless it is of a table, or if that column is NULL.
+pub(crate) fn index_and_columns(key: &[u8]) -> Option<(&[u8; INDEX_PREFIX_LEN], &[u8])> {
+    let (index @ [TABLE, ..], rest) = key.split_first_chunk::<INDEX_PREFIX_LEN>()? else {
+        return None;
+    };
+    match rest {
+        [] => Some((index, rest)),
+        _ => Some((index, rest.strip_prefix(first_column_marker(index))?)),
+    }
+}
+
+/// The inverse of [`index_and_columns`].
+pub(crate) fn key_with_columns(index: &[u8], columns: &[u8]) -> Vec<u8> {
+    match columns {
+        [] => index.to_vec(),
+        _ => [index, first_column_marker(index), columns].concat(),
+    }
 }
 
 /// All keys of a table: its rows and all of its indexes.

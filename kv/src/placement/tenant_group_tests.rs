@@ -15,9 +15,11 @@ use crate::range::RequestSource;
 const INDEXES: [(u32, u32); 4] = [(10, 1), (20, 1), (20, 3), (40, 1)];
 
 fn key((table, index): (u32, u32), tenant: u8) -> Bytes {
-    [keys::table_prefix(table, index), vec![tenant]]
-        .concat()
-        .into()
+    let mut key = keys::table_prefix(table, index);
+    if index != 1 {
+        keys::encode_not_null(&mut key);
+    }
+    [key, vec![tenant]].concat().into()
 }
 
 fn grouped(indexes: &[u32]) -> Rule {
@@ -169,4 +171,20 @@ fn placement_ends_for_any_number_of_nodes_and_pieces() {
             (0..pieces).for_each(|tenant| _ = model.tenant_leader(tenant));
         }
     }
+}
+
+#[test]
+fn a_bound_between_the_clients_of_two_nodes_divides_the_group_and_stays() {
+    let mut model = Model::with_group(3);
+    model.split_at(key((40, 1), 50));
+    model.settle();
+    for (tenant, node) in [(0, 2), (50, 3)] {
+        model.holder(&key((40, 1), tenant)).top_source = Some(RequestSource {
+            node: NodeId(node),
+            requests: 5_000,
+            total_requests: 5_000,
+        });
+    }
+    model.settle_for_long();
+    assert_eq!([0, 50].map(|tenant| model.tenant_leader(tenant)), [2, 3]);
 }

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! The bounds of the first index count for all. Another index passes a bound of its own to the first if an operator
-//! has pinned it, or if its piece is heavy.
+//! has pinned it, if it parts the clients of different nodes, or if its piece is heavy.
 //!
 //! Invariant: splits and merges converge. Splits add no new value, and pieces merge only if they are far from heavy.
 
@@ -19,6 +19,7 @@ use crate::cluster::RangeReport;
 #[cfg(doc)]
 use crate::cluster::TenantGroup;
 use crate::keys::{self, Span};
+use crate::placement::follow_workload::serve_different_nodes;
 use crate::placement::plan::{PlacementConfig, PlannerInput};
 
 /// A piece is heavy with this many times the load of two ranges that merge, or their size for each index.
@@ -35,7 +36,7 @@ pub(super) struct GroupLayout {
 }
 
 /// The ranges of a piece beside its root, with the values at which they begin.
-type Followers<'r> = Vec<(&'r RangeReport, Bytes)>;
+type Followers<'r> = Vec<(&'r RangeReport, &'r [u8])>;
 
 /// Ranges in the order of their keys.
 struct SortedRanges<'r>(Vec<&'r RangeReport>);
@@ -47,12 +48,20 @@ impl<'r> SortedRanges<'r> {
         range.descriptor.span.contains(key).then_some(range)
     }
 
-    /// Those that begin within an index, with the rest of their first key.
-    fn of_index(&self, prefix: &Bytes) -> impl Iterator<Item = (&'r RangeReport, Bytes)> {
+    fn before(&self, range: &RangeReport) -> Option<&'r RangeReport> {
+        let start = &range.descriptor.span.start;
+        let position = (self.0).partition_point(|own| own.descriptor.span.start < *start);
+        self.0.get(position.checked_sub(1)?).copied()
+    }
+
+    /// Those that begin within an index, with the columns of their first key.
+    fn of_index(&self, prefix: &Bytes) -> impl Iterator<Item = (&'r RangeReport, &'r [u8])> {
         let first = (self.0).partition_point(|range| range.descriptor.span.start < *prefix);
-        self.0.iter().skip(first).map_while(move |range| {
-            let start = &range.descriptor.span.start;
-            (start.starts_with(prefix)).then(|| (*range, start.slice(prefix.len()..)))
+        let later = self.0.iter().skip(first).copied();
+        let within = later.take_while(|range| range.descriptor.span.start.starts_with(prefix));
+        within.filter_map(|range| {
+            let (_, columns) = keys::index_and_columns(&range.descriptor.span.start)?;
+            Some((range, columns))
         })
     }
 }
@@ -85,7 +94,7 @@ impl GroupLayout {
         self.bounds.extend(indexes.iter().cloned());
         let mut pieces = BTreeMap::<u64, Followers<'_>>::new();
         for (range, value) in others.iter().flat_map(|index| ranges.of_index(index)) {
-            if let Some(root) = ranges.holder(&[&first[..], &value].concat()) {
+            if let Some(root) = ranges.holder(&keys::key_with_columns(first, value)) {
                 let root = root.descriptor.range;
                 self.roots.insert(range.descriptor.range, root);
                 pieces.entry(root).or_default().push((range, value));
@@ -94,12 +103,12 @@ impl GroupLayout {
         let light_bytes = config.merge_bytes.saturating_mul(indexes.len() as u64);
         let mut previous_bytes = 0;
         for (root, value) in ranges.of_index(first) {
-            others.iter().for_each(|index| self.require(index, &value));
+            others.iter().for_each(|index| self.require(index, value));
             let followers = pieces.remove(&root.descriptor.range).unwrap_or_default();
             let all = || followers.iter().map(|(range, _)| *range).chain([root]);
             let bytes: u64 = all().map(|range| range.bytes).sum();
             if previous_bytes + bytes > light_bytes {
-                self.require(first, &value);
+                self.require(first, value);
             }
             previous_bytes = bytes;
             let load: u64 = all().map(RangeReport::load).sum();
@@ -107,7 +116,9 @@ impl GroupLayout {
                 || bytes > light_bytes.saturating_mul(HEAVY_BYTES_FACTOR);
             for (range, own) in &followers {
                 let is_pinned = input.manual_splits.contains(&range.descriptor.span.start);
-                if is_pinned || is_heavy && *own != value {
+                let parts_clients =
+                    (ranges.before(range)).is_some_and(|left| serve_different_nodes(left, range));
+                if is_pinned || parts_clients || is_heavy && *own != value {
                     self.require(first, own);
                     self.bounds.insert(range.descriptor.span.start.clone());
                 }
@@ -115,8 +126,8 @@ impl GroupLayout {
         }
     }
 
-    fn require(&mut self, index: &Bytes, value: &Bytes) {
-        let key = [&index[..], value].concat();
+    fn require(&mut self, index: &Bytes, value: &[u8]) {
+        let key = keys::key_with_columns(index, value);
         if keys::is_within_limit(&key) {
             self.bounds.insert(key.into());
         }

@@ -257,6 +257,13 @@ mod tests {
             .into()
     }
 
+    /// An entry of the second index of table 2, whose columns have a marker.
+    fn entry(tenant: u64) -> Bytes {
+        let mut key = crate::keys::table_prefix(2, 2);
+        crate::keys::encode_not_null(&mut key);
+        [&key[..], &tenant.to_be_bytes()].concat().into()
+    }
+
     fn sample(first: Bytes, node: u64) -> KeySample {
         KeySample {
             source: (node > 0).then_some(NodeId(node)),
@@ -369,6 +376,7 @@ mod tests {
                 let keys = [
                     key_in(1, tenant, random(20_000)),
                     key_in(2, other, random(1 << 30)),
+                    entry(other),
                 ];
                 commit(&keys, random(2), random(3))
             });
@@ -379,9 +387,8 @@ mod tests {
         let tenant = u64::from(*tenants[0].last().unwrap());
         assert!((5..=7).contains(&tenant));
         let expected = [(1, 17), (2, 9), (2, 17)];
-        assert_eq!(
-            tenants,
-            expected.map(|(table, len)| key_in(table, tenant, 0).slice(..len))
-        );
+        let rows = expected.map(|(table, len)| key_in(table, tenant, 0).slice(..len));
+        let entries = [entry(tenant).slice(..9), entry(tenant)];
+        assert_eq!(tenants, [&rows[..], &entries].concat());
     }
 }

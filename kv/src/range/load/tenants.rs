@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::split_points::separator;
-use crate::keys::{INDEX_PREFIX_LEN, TABLE};
+use crate::keys::{INDEX_PREFIX_LEN, index_and_columns, key_with_columns};
 
 /// A split cuts at most one request in so many. Indexes that fewer requests write stay whole.
 const REQUESTS_PER_CUT: usize = 16;
@@ -24,9 +24,8 @@ pub(super) struct TenantSample {
 impl TenantSample {
     /// `None` if no key is of a table.
     pub(super) fn of<'k>(keys: impl Iterator<Item = &'k [u8]>) -> Option<Self> {
-        let keys = keys.filter(|key| key.first() == Some(&TABLE));
         let (mut indexes, mut ends) = (Vec::new(), None::<(&[u8], &[u8])>);
-        for (index, rest) in keys.filter_map(<[u8]>::split_first_chunk) {
+        for (index, rest) in keys.filter_map(index_and_columns) {
             if !indexes.contains(index) && indexes.len() < INDEXES_MAX {
                 indexes.push(*index);
             }
@@ -85,6 +84,6 @@ pub(super) fn split_keys(samples: &[&TenantSample], value: &Bytes) -> Vec<Bytes>
     // The upper part of an index ends where the lower part of the next begins.
     let keys = uses
         .keys()
-        .flat_map(|index| [index.to_vec(), [&index[..], value].concat()]);
+        .flat_map(|index| [index.to_vec(), key_with_columns(&index[..], value)]);
     keys.skip(1).map(Bytes::from).collect()
 }
