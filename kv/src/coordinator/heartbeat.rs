@@ -15,8 +15,8 @@ use futures::future::join_all;
 use pontoon_raft::{LogPosition, NodeId};
 
 use crate::cluster::{
-    Call, CallAnswer, Feature, PeerError, Peers, RangeLocation, Recipient, Report, ReportChanges,
-    View, decode_row, encode_row,
+    Call, CallAnswer, DEFAULT_REPLICAS, Feature, PeerError, Peers, RangeLocation, Recipient,
+    Report, ReportChanges, View, decode_row, encode_row,
 };
 use crate::coordinator::Coordinator;
 use crate::coordinator::state::Leading;
@@ -311,7 +311,11 @@ impl Coordinator {
         if view.nodes.is_empty() {
             return;
         }
+        let coordinator = view.coordinator;
         let changed = self.router.view_cache.learn(view);
+        // It also issues all timestamps. Among three nodes, its share of the appends would fall to a single other one.
+        let is_large = self.router.view_cache.data_nodes() > DEFAULT_REPLICAS.into();
+        self.store.host.spare(is_large.then_some(coordinator));
         self.wake_ranges_of_dead_leaders();
         if !changed {
             return;

@@ -86,6 +86,8 @@ pub(crate) enum LeaseState {
     Valid,
     /// Valid, and past half of its time.
     Ending,
+    /// Valid, and past three quarters of its time.
+    Due,
     Ended,
 }
 
@@ -112,7 +114,7 @@ impl Spares {
             (self.catalog_changed_at, self.requested_at) = (first.catalog_changed_at, requested_at);
         }
         if let Some(lease) = lease {
-            (self.lease, self.lease_end) = (lease, requested_at + lease);
+            (self.lease, self.lease_end) = (lease, self.lease_end.max(requested_at + lease));
         }
     }
 
@@ -128,6 +130,7 @@ impl Spares {
         }
         let lease = match self.lease_end.saturating_sub(now) {
             Duration::ZERO => LeaseState::Ended,
+            left if left < self.lease / 4 => LeaseState::Due,
             left if left < self.lease / 2 => LeaseState::Ending,
             _ => LeaseState::Valid,
         };
@@ -166,7 +169,8 @@ mod tests {
         };
         assert_eq!(at(sent + LEASE / 2), Some((1_000, LeaseState::Valid)));
         assert_eq!(at(sent + LEASE * 3 / 4), Some((1_001, LeaseState::Ending)));
-        assert_eq!(at(sent + LEASE), Some((1_002, LeaseState::Ended)));
+        assert_eq!(at(sent + LEASE * 7 / 8), Some((1_002, LeaseState::Due)));
+        assert_eq!(at(sent + LEASE), Some((1_003, LeaseState::Ended)));
         assert_eq!(oracle.remaining(sent + LEASE), LEASE / 2);
         drop(pause);
         assert_eq!(oracle.grant(sent + LEASE), Some(SHORT_LEASE));

@@ -31,7 +31,8 @@ impl CleanupStep {
         }
     }
 
-    async fn is_complete(self, leader: Leader<'_>) -> bool {
+    /// Whether it is complete afterwards.
+    async fn take(self, leader: Leader<'_>) -> bool {
         match self {
             Self::Record(request) => {
                 let expected = Outcome::Committed(request.commit);
@@ -47,7 +48,7 @@ impl Evaluate for CleanUp {
     type Reply = Vec<bool>;
 
     async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
-        let steps = self.0.into_iter().map(|step| step.is_complete(leader));
+        let steps = self.0.into_iter().map(|step| step.take(leader));
         Ok(join_all(steps).await)
     }
 }

@@ -2,6 +2,7 @@
 //! spare timestamps of their answers.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -44,6 +45,8 @@ struct OracleClient {
     /// Requests with a lease have a queue of their own: a commit must not wait for one that its start has sent.
     plain: Mutex<Queue>,
     leased: Mutex<Queue>,
+    /// The next request of either queue asks for a lease.
+    renews_lease: AtomicBool,
     spares: Mutex<Spares>,
 }
 
@@ -75,6 +78,7 @@ impl ClusterTimestamps {
             time_limit,
             plain: Mutex::default(),
             leased: Mutex::default(),
+            renews_lease: AtomicBool::new(false),
             spares: Mutex::default(),
         };
         Self {
@@ -119,8 +123,10 @@ impl TimestampSource for ClusterTimestamps {
         }
         let now = client.runtime.monotonic();
         let (spare, lease) = client.spares.lock().take(now, known_change)?;
-        if lease == LeaseState::Ending && !client.leased.lock().is_served {
-            drop(client.enqueue(1, true));
+        match lease {
+            LeaseState::Ending => client.renews_lease.store(true, Ordering::Relaxed),
+            LeaseState::Due if !client.leased.lock().is_served => drop(client.enqueue(1, true)),
+            _ => {}
         }
         let fresh = (lease == LeaseState::Ended).then(|| client.enqueue(1, true).boxed().shared());
         Some(SpareReading { spare, fresh })
@@ -202,7 +208,7 @@ impl OracleClient {
             return Ok(self.ask(OracleRequest::Block(count)).await?.reading);
         }
         let requested_at = self.runtime.monotonic();
-        let request = match wants_lease {
+        let request = match self.renews_lease.swap(false, Ordering::Relaxed) || wants_lease {
             true => OracleRequest::LeasedBlock(count + SPARES),
             false => OracleRequest::Block(count + SPARES),
         };

@@ -114,6 +114,7 @@ pub(crate) struct HostContext {
     pub(crate) keeps_logs_short: AtomicBool,
     /// The nodes to which the host leaves its groups while its disk does not work.
     pub(crate) substitutes: Arc<Substitutes>,
+    pub(crate) spared: Arc<super::pacer::SparedNode>,
 }
 
 impl HostContext {

@@ -263,7 +263,10 @@ impl GroupInner {
             Arc::clone(&unsynced),
             Arc::clone(&has_started),
         );
-        let pacer = Arc::new(AppendPacer::new(applier.membership()));
+        let pacer = Arc::new(AppendPacer::new(
+            applier.membership(),
+            &self.host_context.spared,
+        ));
         let withdrawal = Withdrawal::new(&self.host_context.substitutes);
         let network = self.network(&pacer, &withdrawal);
         let adapter = LogAdapter {

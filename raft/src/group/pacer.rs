@@ -7,6 +7,7 @@
 //! * **Appends to followers outside the quorum are batched.** With three members a commit needs one follower.
 //!   The slower one receives its entries up to [`BATCH_DELAY`] later, many per request. If the faster
 //!   follower stops responding, the other overtakes it with its next response and is no longer delayed.
+//! * **A spared node stays outside the quorum** while other followers are as near and keep up.
 //! * **A busy peer gets fewer requests.** Both delays grow with the time that its responses take beyond the
 //!   shortest seen, which is time spent in queues.
 //!
@@ -25,7 +26,7 @@ use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
 
 use super::types::Types;
-use crate::ids::ReplicaId;
+use crate::ids::{NodeId, ReplicaId};
 use crate::membership::Membership;
 
 /// How long a commit-only request waits to be superseded.
@@ -36,6 +37,10 @@ const BATCH_DELAY: Duration = Duration::from_millis(4);
 const QUEUEING_FACTOR: u32 = 4;
 /// The most that they grow.
 const EXTRA_DELAY_MAX: Duration = Duration::from_millis(40);
+/// A spared peer counts as so many entries behind. That many commits wait for it when the other followers stall.
+const SPARED_HANDICAP: u64 = 2;
+/// A peer is as near as the spared one if its round trip takes at most a quarter and this much longer.
+const NEAR_MARGIN: Duration = Duration::from_millis(1);
 /// A request with this many entries indicates a backlog, so the next one is not delayed.
 const MANY_ENTRIES: usize = 64;
 /// The same for bytes of commands.
@@ -47,12 +52,16 @@ type RaftAppendRequest = AppendEntriesRequest<Types>;
 #[derive(Debug, Default)]
 pub(super) struct AppendPacer {
     state: Mutex<PacerState>,
+    spared: Arc<SparedNode>,
 }
+
+/// See [`crate::Host::spare`].
+pub(crate) type SparedNode = Mutex<Option<NodeId>>;
 
 #[derive(Debug, Default)]
 struct PacerState {
-    /// The voter sets, two during joint consensus. A commit needs a majority of each.
-    configs: Vec<BTreeSet<ReplicaId>>,
+    /// A commit needs a majority of each of its voter sets.
+    membership: Membership,
     /// The last index that each peer has acknowledged as durable.
     stored: BTreeMap<ReplicaId, u64>,
     round_trips: BTreeMap<ReplicaId, RoundTrips>,
@@ -67,15 +76,16 @@ struct RoundTrips {
 
 impl AppendPacer {
     /// For a group with these members.
-    pub(super) fn new(membership: Membership) -> Self {
-        let pacer = Self::default();
+    pub(super) fn new(membership: Membership, spared: &Arc<SparedNode>) -> Self {
+        let (state, spared) = (Mutex::default(), Arc::clone(spared));
+        let pacer = Self { state, spared };
         pacer.set_members(membership);
         pacer
     }
 
     /// Replaces the voter sets.
     pub(super) fn set_members(&self, membership: Membership) {
-        self.state.lock().configs = membership.configs;
+        self.state.lock().membership = membership;
     }
 
     /// Clears a peer's progress.
@@ -111,18 +121,33 @@ impl AppendPacer {
     /// Whether the leader and the voters ahead of `peer` form a quorum without it. Of two peers at the same
     /// index, the one with the higher id counts as ahead.
     pub(super) fn can_wait(&self, peer: ReplicaId) -> bool {
-        let PacerState {
-            configs, stored, ..
-        } = &*self.state.lock();
-        let rank = |replica| stored.get(&replica).map(|index| (*index, replica));
+        let state = &*self.state.lock();
+        let spared = (*self.spared.lock()).and_then(|node| state.spared_replica(node));
+        let rank = |replica| {
+            let handicap = SPARED_HANDICAP * u64::from(Some(replica) == spared);
+            Some((
+                state.stored.get(&replica)?.saturating_sub(handicap),
+                replica,
+            ))
+        };
         let voters_ahead = |config: &BTreeSet<ReplicaId>| {
             let others = config.iter().filter(|other| **other != peer);
             others.filter(|other| rank(**other) > rank(peer)).count()
         };
         let needed = |config: &BTreeSet<ReplicaId>| config.len() / 2;
-        configs
-            .iter()
-            .all(|config| voters_ahead(config) >= needed(config))
+        let mut configs = state.membership.configs.iter();
+        configs.all(|config| voters_ahead(config) >= needed(config))
+    }
+}
+
+impl PacerState {
+    /// The peer on a node, if no other is much farther away.
+    fn spared_replica(&self, node: NodeId) -> Option<ReplicaId> {
+        let mut members = self.membership.members.iter();
+        let (replica, _) = members.find(|(_, at)| at.node == node)?;
+        let near = self.round_trips.get(replica)?.shortest * 5 / 4 + NEAR_MARGIN;
+        let mut all = self.round_trips.values();
+        all.all(|other| other.shortest <= near).then_some(*replica)
     }
 }
 
@@ -218,6 +243,28 @@ mod tests {
         }
     }
 
+    fn pacer_of(membership: Membership) -> AppendPacer {
+        AppendPacer::new(membership, &Arc::default())
+    }
+
+    #[test]
+    fn a_spared_peer_waits_while_the_other_is_near_and_keeps_up() {
+        let (mut membership, other) = (members(&[&[1, 2, 3]]), ReplicaId(3));
+        let (node, store) = (NodeId(7), crate::ids::StoreId(1));
+        (membership.members).insert(other, crate::membership::NodeAndStore { node, store });
+        let waits = |peer_ms, lead: u64| {
+            let pacer = AppendPacer::new(membership.clone(), &Arc::new(Mutex::new(Some(node))));
+            for (replica, ms, index) in [(PEER, peer_ms, 10), (other, 4, 10 + lead)] {
+                pacer.note_round_trip(replica, Duration::from_millis(ms));
+                pacer.note_stored(replica, index);
+            }
+            [PEER, other].map(|replica| pacer.can_wait(replica))
+        };
+        assert_eq!(waits(5, 1), [false, true]);
+        assert_eq!(waits(5, 3), [true, false]);
+        assert_eq!(waits(40, 1), [true, false]);
+    }
+
     /// A request with `count` entries after entry `after`, and `after` as its commit index.
     fn request(after: u64, count: u64) -> RaftAppendRequest {
         let id = |index| convert::log_id(LogPosition { term: 1, index });
@@ -264,7 +311,7 @@ mod tests {
     #[test]
     fn appends_outside_the_quorum_can_wait() {
         let (a, b, c) = (ReplicaId(2), ReplicaId(3), ReplicaId(4));
-        let pacer = AppendPacer::new(members(&[&[1, 2, 3]]));
+        let pacer = pacer_of(members(&[&[1, 2, 3]]));
         assert!(!pacer.can_wait(a) && !pacer.can_wait(b), "nothing is known");
         pacer.note_stored(a, 5);
         assert!(!pacer.can_wait(a) && pacer.can_wait(b));
@@ -295,7 +342,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn appends_outside_the_quorum_are_delayed_unless_there_is_a_backlog() {
-        let pacer = Arc::new(AppendPacer::new(members(&[&[1, 2, 3]])));
+        let pacer = Arc::new(pacer_of(members(&[&[1, 2, 3]])));
         let (send, requests) = mpsc::channel(4);
         let mut sent = stream_of(requests, &pacer);
         pacer.note_stored(ReplicaId(3), 7);

@@ -73,6 +73,7 @@ impl Host {
             system_sleeps: SystemSleeps::new(Arc::clone(&clock)),
             keeps_logs_short: AtomicBool::new(false),
             substitutes: Arc::default(),
+            spared: Arc::default(),
         });
         let inner = Arc::new(HostInner {
             host_context,
@@ -95,6 +96,12 @@ impl Host {
         host_context
             .keeps_logs_short
             .store(is_short, Ordering::Relaxed);
+    }
+
+    /// Names a node with other work. The leaders here commit with their other followers where that takes no longer, and
+    /// send it their entries in batches.
+    pub fn spare(&self, node: Option<NodeId>) {
+        *self.inner.host_context.spared.lock() = node;
     }
 
     /// Withdraws from each group that has a majority of voters on the other nodes `healthy`: its replica here
