@@ -16,7 +16,7 @@ const BUSY_INTERVAL: Duration = Duration::from_millis(500);
 const FAST_RATE: i64 = 250;
 /// How long it must do so, beside other nodes, before it takes a long block.
 const FAST_FOR: Duration = Duration::from_secs(10);
-/// A short block that lasts longer interrupts that time.
+/// A short block that lasts longer, at a lower rate, interrupts that time.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// A long block has twice the values that the present rate would use in its life.
 const LONG_BLOCK_LIFE: Duration = Duration::from_secs(300);
@@ -62,7 +62,8 @@ impl BlockDemand {
         let (since, before) = self.window.unwrap_or((reserved_at, 0));
         let (values, time) = (before.saturating_add(used), now - since);
         // The use of a long block tells nothing about its last seconds.
-        let is_steady = !self.is_long && lasted < PAUSE_MAX;
+        let is_steady =
+            !self.is_long && (lasted < PAUSE_MAX || per_second(used, lasted) >= FAST_RATE);
         self.window = (is_steady && time < FAST_FOR).then_some((since, values));
         let rate = per_second(values, time);
         self.is_long = is_steady

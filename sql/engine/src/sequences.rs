@@ -14,7 +14,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use pontoon_base::error::{SqlError, SqlState};
-use pontoon_catalog::desc::SequenceDesc;
+use pontoon_catalog::desc::{CatalogSnapshot, SequenceDesc};
 use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_catalog::store::rows::{self, RowKind};
 use pontoon_catalog::store::uncommitted::schema_conflict;
@@ -159,11 +159,11 @@ impl Sequences {
         Arc::clone(self.blocks.lock().entry(storage).or_default())
     }
 
-    /// The next value.
+    /// The next value of a sequence in the database of `catalog`.
     pub(crate) fn next(
         &self,
         db: &Db,
-        database: Oid,
+        catalog: &CatalogSnapshot,
         sequence: &SequenceDesc,
     ) -> Result<i64, SqlError> {
         let block = self.block(sequence.storage);
@@ -171,7 +171,7 @@ impl Sequences {
         let ready = take_value(&mut block.ready.lock(), sequence);
         match ready {
             Some(value) => Ok(value),
-            None => wait_blocking(refill((db, database), &block, sequence)),
+            None => wait_blocking(refill((db, catalog), &block, sequence)),
         }
     }
 
@@ -301,14 +301,17 @@ fn take_value(ready: &mut ReservedValues, sequence: &SequenceDesc) -> Option<i64
     Some(value)
 }
 
-/// Whether lost blocks cannot exhaust a sequence.
-fn is_vast(sequence: &SequenceDesc) -> bool {
-    sequence.max.abs_diff(sequence.min) / sequence.increment.unsigned_abs().max(1) > 1 << 52
+/// Whether lost blocks can exhaust neither a sequence nor the column that owns it.
+fn is_vast(sequence: &SequenceDesc, catalog: &CatalogSnapshot) -> bool {
+    let values = sequence.max.abs_diff(sequence.min) / sequence.increment.unsigned_abs().max(1);
+    let column = (sequence.owned_by)
+        .and_then(|(table, position)| catalog.tables.get(&table)?.columns.get(position));
+    values > 1 << 52 && column.is_some_and(|column| column.ty.oid == Oid::INT8)
 }
 
 /// Reserves a new block of values, unless a concurrent call has just done so, and issues the next value.
 async fn refill(
-    (db, database): (&Db, Oid),
+    (db, catalog): (&Db, &CatalogSnapshot),
     block: &Block,
     sequence: &SequenceDesc,
 ) -> Result<i64, SqlError> {
@@ -320,15 +323,22 @@ async fn refill(
         }
         (ready.demand, ready.end, ready.remaining)
     };
-    let gains_by_spreading = || db.data_nodes() > DEFAULT_REPLICAS.into() && is_vast(sequence);
+    let gains_by_spreading =
+        || db.data_nodes() > DEFAULT_REPLICAS.into() && is_vast(sequence, catalog);
     let wanted = demand.next_size(Instant::now(), unused, gains_by_spreading);
     let wanted = wanted.max(sequence.cache);
-    let ((before, (first, count, end)), _) =
-        update_position(db, Some(database), block, sequence, &[], |position| {
+    let ((before, (first, count, end)), _) = update_position(
+        db,
+        Some(catalog.database),
+        block,
+        sequence,
+        &[],
+        |position| {
             let taken @ (.., after) = Position::take(position, sequence, wanted)?;
             Ok((after, (position, taken)))
-        })
-        .await?;
+        },
+    )
+    .await?;
     demand.note_reserved(Instant::now(), wanted, before != previous_end);
     let mut ready = block.ready.lock();
     *ready = ReservedValues {
@@ -441,10 +451,16 @@ mod tests {
         let sequences = Sequences::default();
         let s = sequence(1, 1, 70, false);
         let all: Vec<i64> = (0..70)
-            .map(|_| sequences.next(&db, POSTGRES_DATABASE, &s).unwrap())
+            .map(|_| {
+                sequences
+                    .next(&db, &CatalogSnapshot::default(), &s)
+                    .unwrap()
+            })
             .collect();
         assert_eq!(all, (1..=70).collect::<Vec<_>>());
-        let error = sequences.next(&db, POSTGRES_DATABASE, &s).unwrap_err();
+        let error = sequences
+            .next(&db, &CatalogSnapshot::default(), &s)
+            .unwrap_err();
         assert_eq!(
             error.message,
             "nextval: reached maximum value of sequence \"s\" (70)"
@@ -461,7 +477,12 @@ mod tests {
                 &[],
             )
             .unwrap();
-        assert_eq!(sequences.next(&db, POSTGRES_DATABASE, &s).unwrap(), 5);
+        assert_eq!(
+            sequences
+                .next(&db, &CatalogSnapshot::default(), &s)
+                .unwrap(),
+            5
+        );
         assert!(
             sequences
                 .set(
@@ -487,7 +508,7 @@ mod tests {
         );
         let next = || {
             sequences
-                .next(&db, POSTGRES_DATABASE, &s)
+                .next(&db, &CatalogSnapshot::default(), &s)
                 .map_err(|error| error.state)
         };
         assert_eq!(next(), Ok(1));
@@ -525,7 +546,11 @@ mod tests {
         let sequences = Sequences::default();
         let s = sequence(-2, 1, 5, true);
         let all: Vec<i64> = (0..5)
-            .map(|_| sequences.next(&db, POSTGRES_DATABASE, &s).unwrap())
+            .map(|_| {
+                sequences
+                    .next(&db, &CatalogSnapshot::default(), &s)
+                    .unwrap()
+            })
             .collect();
         assert_eq!(all, vec![5, 3, 1, 5, 3]);
     }
@@ -535,8 +560,8 @@ mod tests {
         let db = Db::in_memory();
         let (a, b) = (Sequences::default(), Sequences::default());
         let s = sequence(1, 1, 1000, false);
-        assert_eq!(a.next(&db, POSTGRES_DATABASE, &s).unwrap(), 1);
-        assert_eq!(b.next(&db, POSTGRES_DATABASE, &s).unwrap(), 33);
-        assert_eq!(a.next(&db, POSTGRES_DATABASE, &s).unwrap(), 2);
+        assert_eq!(a.next(&db, &CatalogSnapshot::default(), &s).unwrap(), 1);
+        assert_eq!(b.next(&db, &CatalogSnapshot::default(), &s).unwrap(), 33);
+        assert_eq!(a.next(&db, &CatalogSnapshot::default(), &s).unwrap(), 2);
     }
 }

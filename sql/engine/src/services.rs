@@ -217,10 +217,10 @@ impl SequenceAccess for StatementContext {
         let desc = self.lock_sequence(self.sequence(sequence, DRAWING)?)?;
         let engine = &self.shared.engine;
         let position = self.shared.call_sequence(&desc, SequenceCall::Next, || {
-            let last =
-                self.shared
-                    .sequences_of(&desc)
-                    .next(&engine.db, self.catalog.database, &desc)?;
+            let last = self
+                .shared
+                .sequences_of(&desc)
+                .next(&engine.db, &self.catalog, &desc)?;
             Ok(Position { last, called: true })
         })?;
         Ok(position.last)

@@ -6,7 +6,7 @@ use super::wait_for;
 /// The ranges that begin at a tenant, and their leaders.
 fn pieces(tenant: u32) -> String {
     format!(
-        "SELECT count(*), count(DISTINCT leader_node) FROM pontoon_internal.ranges WHERE start_key ~ ', {tenant}$'"
+        "SELECT count(*), count(DISTINCT leader_node) FROM pontoon_internal.ranges WHERE table_name IS NOT NULL AND start_key ~ ', {tenant}$'"
     )
 }
 
@@ -14,8 +14,10 @@ fn pieces(tenant: u32) -> String {
 fn a_split_of_one_table_divides_its_group() {
     let cluster = cluster_in_zones();
     let mut client = cluster.client(1);
-    let schema = "CREATE TABLE accounts (tenant int, id int, PRIMARY KEY (tenant, id)) WITH (tenant_group = 'shop');
-        CREATE TABLE other (id int PRIMARY KEY);
+    // The table of another owner forms a group of its own.
+    let schema = "CREATE ROLE guest; CREATE TABLE other (id int PRIMARY KEY) WITH (tenant_group = 'shop');
+        ALTER TABLE other OWNER TO guest;
+        CREATE TABLE accounts (tenant int, id int, PRIMARY KEY (tenant, id)) WITH (tenant_group = 'shop');
         CREATE TABLE entries (tenant int, id serial, account int, note text UNIQUE, PRIMARY KEY (tenant, id),
                               FOREIGN KEY (tenant, account) REFERENCES accounts);
         INSERT INTO accounts SELECT n, 1 FROM generate_series(1, 30) n";

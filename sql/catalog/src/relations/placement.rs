@@ -61,7 +61,8 @@ pub fn tenant_column(table: &TableDesc) -> Option<(usize, &ColumnDesc)> {
     Some((position, table.columns.get(position)?))
 }
 
-/// The part of a table in its [`TENANT_GROUP`]. Keys of different types do not compare, so each type has its own group.
+/// The part of a table in its [`TENANT_GROUP`]. Each type has its own group, since their keys do not compare. So has each
+/// owner, since a member moves the others and shows their bounds.
 fn tenant_group(table: &TableDesc, database: Oid) -> Option<TenantGroup> {
     let (name, (position, column)) = table.option(TENANT_GROUP).zip(tenant_column(table))?;
     let begins_with_tenant = |index: &&Arc<IndexDesc>| {
@@ -69,7 +70,10 @@ fn tenant_group(table: &TableDesc, database: Oid) -> Option<TenantGroup> {
     };
     let indexes = table.indexes.iter().filter(begins_with_tenant);
     Some(TenantGroup {
-        name: format!("{}.{}.{name}", database.0, column.ty.oid.0),
+        name: format!(
+            "{}.{}.{}.{name}",
+            database.0, table.owner.0, column.ty.oid.0
+        ),
         indexes: indexes.map(|index| index.id).collect(),
     })
 }

@@ -397,20 +397,32 @@ impl Ddl {
         self.change.put_table(new).map(drop)
     }
 
-    /// Warns if a table's primary key does not suit its tenant group. That is no error, since a dump adds the key later.
+    /// Warns if a table's primary key or owner does not suit its tenant group. That is no error, since a dump adds the key later.
     fn warn_if_ungrouped(&mut self, table: &TableDesc) {
         let Some(group) = table.option(TENANT_GROUP) else {
             return;
         };
-        let type_of = |table: &TableDesc| Some(tenant_column(table)?.1.ty.oid);
+        // The tenant's type, if that column orders the rows.
+        let type_of = |table: &TableDesc| {
+            let (position, column) = tenant_column(table)?;
+            (table.storage_key.first() == Some(&position)).then_some(column.ty.oid)
+        };
         let (catalog, own) = (self.change.snapshot_so_far(), type_of(table));
         let mut members = (catalog.tables.values())
             .filter(|other| other.option(TENANT_GROUP) == Some(group) && type_of(other).is_some());
-        let detail = match members.find(|other| type_of(other) != own) {
-            _ if own.is_none() => "It has no primary key.".to_owned(),
-            Some(other) => format!(
-                "Its primary key and that of table \"{}\" begin with different types.",
-                other.name
+        let stranger = members.find(|other| (type_of(other), other.owner) != (own, table.owner));
+        let (detail, hint) = match stranger {
+            _ if own.is_none() => (
+                "Only a primary key in CREATE TABLE orders the rows. With one that is added later, only the indexes stay with the group.".to_owned(),
+                "Create the table with its primary key, and copy the rows.",
+            ),
+            Some(other) if other.owner != table.owner => (
+                format!("Table \"{}\" has another owner.", other.name),
+                "Give all tables of the group one owner.",
+            ),
+            Some(other) => (
+                format!("Its primary key and that of table \"{}\" begin with different types.", other.name),
+                "Begin the primary key of each table of the group with the tenant's column.",
             ),
             None => return,
         };
@@ -419,7 +431,6 @@ impl Ddl {
             table.name
         );
         let warning = SqlError::notice(Severity::Warning, SqlState::SUCCESSFUL_COMPLETION, message);
-        let hint = "Begin the primary key of each table of the group with the tenant's column.";
         self.notices
             .push(warning.with_detail(detail).with_hint(hint));
     }
