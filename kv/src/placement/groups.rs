@@ -40,18 +40,17 @@ pub(crate) fn fold_groups(input: &mut PlannerInput, config: &PlacementConfig) {
     }
     let share = wholes.iter().sum::<u64>() / (input.nodes.len() as u64).max(1);
     let load_max = LIGHT_LOAD.max(SHARES_MAX * share);
+    for range in &mut input.ranges {
+        range.anchor = None;
+    }
     for (position, root) in roots.into_iter().enumerate() {
-        let whole = root.and_then(|root| wholes.get(root)).copied();
-        let Ok([range, root]) = input
-            .ranges
-            .get_disjoint_mut([position, root.unwrap_or(position)])
-        else {
-            (input.ranges.get_mut(position)).and_then(|range| range.anchor.take());
+        let Some(root) = root else { continue };
+        let whole = wholes.get(root).copied();
+        let Ok([range, root]) = input.ranges.get_disjoint_mut([position, root]) else {
             continue;
         };
         // Noise must not part a group that has just met.
         let has_met = root.leader.node_store.node == range.leader.node_store.node;
-        range.anchor = None;
         if whole <= Some(load_max + if has_met { load_max / 4 } else { 0 }) {
             let is_declared = layout.roots.contains_key(&range.descriptor.range);
             let next_leader = input.next_leaders.get(&root.descriptor.range);

@@ -11,7 +11,6 @@
 //! failure the transaction's own [`Router::clean_up`] begins again.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,25 +48,26 @@ impl CleanupLanes {
         is_new
     }
 
+    /// Whether a lane waits for more steps. One with a full request does not, or its queue would grow under load.
+    fn gathers(&self, lane @ (_, is_of_removals): LaneId) -> bool {
+        is_of_removals && self.0.lock().get(&lane).map_or(0, Vec::len) < STEPS_MAX
+    }
+
     /// The steps of the next request. Without any, the lane ends.
     fn take(&self, lane: LaneId) -> Option<Vec<WaitingStep>> {
-        match self.0.lock().entry(lane) {
-            Entry::Occupied(mut waiting) if !waiting.get().is_empty() => {
-                let count = waiting.get().len().min(STEPS_MAX);
-                Some(waiting.get_mut().drain(..count).collect())
-            }
-            Entry::Occupied(waiting) => {
-                waiting.remove();
-                None
-            }
-            Entry::Vacant(_) => None,
+        let mut lanes = self.0.lock();
+        let waiting = lanes.get_mut(&lane)?;
+        if waiting.is_empty() {
+            lanes.remove(&lane);
+            return None;
         }
+        Some(waiting.drain(..waiting.len().min(STEPS_MAX)).collect())
     }
 }
 
 impl Router {
-    /// Cleans up after a small commit, together with others; false if something may be left. `decision` is sent only if
-    /// the commit is not `recorded` yet.
+    /// Cleans up after a small commit, together with others; false if something may be left. `decision` is sent unless
+    /// the commit `is_recorded`.
     pub(crate) async fn clean_up_in_lanes(
         self: &Arc<Self>,
         decision: Decide,
@@ -106,9 +106,9 @@ impl Router {
         is_done.await.unwrap_or(false)
     }
 
-    async fn serve_lane(self: Arc<Self>, lane @ (range, is_of_removals): LaneId) {
+    async fn serve_lane(self: Arc<Self>, lane @ (range, _): LaneId) {
         loop {
-            if is_of_removals {
+            if self.cleanup_lanes.gathers(lane) {
                 self.runtime.sleep(REMOVAL_DELAY).await;
             }
             let Some(waiting) = self.cleanup_lanes.take(lane) else {
@@ -126,5 +126,28 @@ impl Router {
                 let _ = waiter.send(is_done);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::timestamp::Timestamp;
+
+    #[test]
+    fn a_backlog_of_removals_is_served_without_a_delay() {
+        let (lanes, lane) = (CleanupLanes::default(), (2, true));
+        for count in 0..=2 * STEPS_MAX {
+            let (primary, start) = ("key".into(), Timestamp::ZERO);
+            let step = CleanupStep::Remove(RemoveRecord { primary, start });
+            assert_eq!(lanes.add(lane, (step, oneshot::channel().0)), count == 0);
+        }
+        let next = || Some((lanes.gathers(lane), lanes.take(lane)?.len()));
+        let requests = Vec::from_iter(std::iter::from_fn(next));
+        assert_eq!(
+            requests,
+            [(false, STEPS_MAX), (false, STEPS_MAX), (true, 1)]
+        );
+        assert!(lanes.0.lock().is_empty());
     }
 }
