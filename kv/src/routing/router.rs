@@ -70,6 +70,11 @@ impl Router {
         self.row.lock().roles
     }
 
+    /// The address at which other nodes reach this one. The view of a new cluster lists it only after a moment.
+    pub fn rpc_address(&self) -> String {
+        self.row.lock().rpc.clone()
+    }
+
     /// Whether the cluster has other nodes.
     pub(crate) fn has_peers(&self) -> bool {
         self.view_cache.has_peers(self.id())

@@ -174,16 +174,11 @@ async fn remove_when_empty(db: &Db, node: NodeId) {
 pub(super) async fn join_command(State(console): State<Arc<Console>>, caller: Caller) -> ApiResult {
     console.authorize(caller, "add a node").await?;
     let monitor = console.monitor()?;
-    let (diagnosis, own) = (monitor.diagnosis(), monitor.db().node());
-    let mut rows = diagnosis.view.nodes.iter().map(|status| &status.row);
-    let next = rows
-        .clone()
-        .map(|row| row.node_store.node.0)
-        .max()
-        .unwrap_or(1)
-        + 1;
-    let row = rows.find(|row| row.node_store.node == own.id());
-    let rpc = &row.ok_or_else(|| console.no_majority())?.rpc;
+    let own = monitor.db().node();
+    let view = own.router.view();
+    let known = view.nodes.iter().map(|status| status.row.node_store.node);
+    let next = known.fold(own.id(), NodeId::max).0 + 1;
+    let rpc = own.router.rpc_address();
     let addresses = match rpc
         .parse()
         .is_ok_and(|address: SocketAddr| address.ip().is_loopback())
