@@ -1,30 +1,25 @@
 //! Sends this node's heartbeats to the coordinator (the leader of the system range), relays those of other
 //! nodes, and installs the cluster view in the response: the nodes, their addresses and their liveness.
 //!
-//! The same task publishes the locations of the ranges that this node leads. A range's location is its bounds
-//! and members, stored in the system range for routing.
-//!
 //! Every node has a [`Coordinator`] struct, whether or not that node is currently the coordinator.
 
-use std::collections::BTreeMap;
 use std::sync::Weak;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::join_all;
-use pontoon_raft::{LogPosition, NodeId};
+use pontoon_raft::NodeId;
 
 use crate::cluster::{
-    Call, CallAnswer, DEFAULT_REPLICAS, Feature, PeerError, Peers, RangeLocation, Recipient,
-    Report, ReportChanges, View, decode_row, encode_row,
+    Call, CallAnswer, DEFAULT_REPLICAS, Feature, PeerError, Peers, Recipient, Report,
+    ReportChanges, View,
 };
 use crate::coordinator::Coordinator;
+use crate::coordinator::locations::LocationPublisher;
 use crate::coordinator::state::Leading;
 use crate::error::Error;
-use crate::keys::{self, Span, after, meta};
-use crate::range::{Descriptor, Refusal};
+use crate::keys::meta;
+use crate::range::Refusal;
 use crate::storage::{Space, WriteBatch};
-use crate::txn::{ScanOptions, Txn, TxnOptions};
 
 /// The heartbeat interval.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -37,12 +32,11 @@ const INTRODUCTION_TIMEOUT: Duration = Duration::from_secs(3);
 /// The interval of its heartbeats during that wait.
 const INTRODUCTION_INTERVAL: Duration = Duration::from_millis(100);
 
-/// By range id: the descriptor generation and the membership's log position that were last published.
-type PublishedVersions = BTreeMap<u64, (u64, Option<LogPosition>)>;
-
-/// Publishes locations and sends heartbeats until the node is dropped.
+/// Sends heartbeats until the node is dropped.
+///
+/// Invariant: a heartbeat waits for no transaction, so a busy node does not count as lost.
 pub(crate) async fn send_heartbeats(coordinator: Weak<Coordinator>) {
-    let mut published_versions = PublishedVersions::new();
+    let publisher = LocationPublisher::default();
     loop {
         {
             let Some(coordinator) = coordinator.upgrade() else {
@@ -53,10 +47,7 @@ pub(crate) async fn send_heartbeats(coordinator: Weak<Coordinator>) {
                 *coordinator.heartbeat_answered_at.lock() = coordinator.runtime.monotonic();
             } else {
                 let report = coordinator.store.report();
-                let published = coordinator.publish_locations(&report, &mut published_versions);
-                if let Err(error) = published.await {
-                    tracing::debug!(%error, "could not publish range locations");
-                }
+                publisher.start(&coordinator.txn_context, &report.leads);
                 coordinator.send_heartbeat(report).await;
             }
         }
@@ -102,60 +93,6 @@ impl Coordinator {
             }
         };
         join_all(others.map(tell)).await;
-    }
-
-    /// Writes the changed locations of the ranges that this node leads to the system range.
-    async fn publish_locations(
-        &self,
-        node_report: &Report,
-        published_versions: &mut PublishedVersions,
-    ) -> Result<(), Error> {
-        let mut changed = Vec::new();
-        for report in &node_report.leads {
-            let version = (report.descriptor.generation, report.membership.position);
-            if report.is_membership_stable
-                && published_versions.get(&report.descriptor.range) != Some(&version)
-            {
-                changed.push((report, version));
-            }
-        }
-        if changed.is_empty() {
-            return Ok(());
-        }
-        let Some(txn) = self.txn_context.internal_txn(TxnOptions::default()).await? else {
-            return Ok(());
-        };
-        for (report, _) in &changed {
-            let key = keys::location_key(&report.descriptor.span.start);
-            let members = report.membership.members.iter();
-            let members = members.map(|(replica, node_store)| pontoon_raft::Peer {
-                replica: *replica,
-                node_store: *node_store,
-            });
-            let location = RangeLocation {
-                descriptor: report.descriptor.clone(),
-                members: members.collect(),
-                position: report.membership.position,
-            };
-            let stored = txn
-                .get(&key)
-                .await?
-                .map(|stored| decode_row::<RangeLocation>(&stored));
-            let stored = stored.transpose()?;
-            if stored.is_none_or(|stored| location.is_newer_than(&stored)) {
-                txn.put(key.into(), encode_row(&location)?)?;
-            }
-            forget_merged(&txn, &location).await?;
-        }
-        if txn.has_writes() {
-            txn.commit().await?;
-        } else {
-            txn.rollback();
-        }
-        let changed = changed.into_iter();
-        published_versions
-            .extend(changed.map(|(report, version)| (report.descriptor.range, version)));
-        Ok(())
     }
 
     /// Sends a heartbeat to the coordinator, which may be this node. The response updates the cluster view
@@ -354,26 +291,4 @@ impl Coordinator {
         // addresses of its peers may be this node's only way back into the cluster.
         self.store.sync_engine().await
     }
-}
-
-/// Deletes the locations of ranges that were merged into `survivor`.
-async fn forget_merged(txn: &Txn, survivor: &RangeLocation) -> Result<(), Error> {
-    let Descriptor {
-        generation, span, ..
-    } = &survivor.descriptor;
-    let inner = Span {
-        start: keys::location_key(&after(&span.start)).into(),
-        end: keys::location_key(&span.end).into(),
-    };
-    let mut scan = txn.scan(inner, ScanOptions::default());
-    let mut stale_keys = Vec::new();
-    while let Some(batch) = scan.next_batch().await? {
-        for (key, stored) in batch.iter() {
-            // A range that was split off after the merge has the survivor's generation or a later one.
-            if decode_row::<RangeLocation>(stored)?.descriptor.generation < *generation {
-                stale_keys.push(Bytes::copy_from_slice(key));
-            }
-        }
-    }
-    stale_keys.into_iter().try_for_each(|key| txn.delete(key))
 }

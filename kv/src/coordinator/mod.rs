@@ -6,6 +6,7 @@
 //! * `reports`, `TermState`: the in-memory state for one Raft term of range 1: the nodes' last heartbeats and
 //!   the range changes in progress.
 //! * `operator`: handles an administrator's requests to move a replica, transfer leadership or merge ranges.
+//! * `locations`: publishes the bounds and members of the ranges that this node leads.
 //! * `load_history`: keeps a range's load statistics across leader changes.
 //! * `liveness_events`: records lost nodes and a lost majority in the event log.
 //! * `clocks`, `compare_clocks`: compares the nodes' clocks, and keeps cluster time.
@@ -16,6 +17,7 @@ mod heartbeat;
 mod join;
 mod liveness_events;
 mod load_history;
+mod locations;
 mod operator;
 mod reports;
 mod rounds;

@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::time::sleep;
 
+use crate::concurrency::LatchRequest;
 use crate::events::{Event, EventKind};
+use crate::keys;
 use crate::sim::cluster::Cluster;
-use crate::sim::locks::without_faults;
+use crate::sim::locks::{begin, keys_in_two_ranges, without_faults};
 
 /// Longer than an election and a heartbeat timeout together.
 const SETTLE: Duration = Duration::from_secs(15);
@@ -74,5 +77,34 @@ fn events_from_a_time_without_a_majority_arrive_once_over_a_lossy_network() {
         cluster.set_network(0.0, 1);
         sleep(SETTLE * 2).await;
         assert_eq!(events(&cluster, EventKind::Damage).await.len(), 40);
+    });
+}
+
+#[test]
+fn a_node_whose_write_of_a_location_waits_is_not_lost() {
+    without_faults(3, |cluster| async move {
+        let db = cluster.db(0).unwrap();
+        let split = Bytes::from(keys::after(&keys_in_two_ranges().1));
+        let location = Bytes::from(keys::location_key(&split));
+        let mut guards = Vec::new();
+        for db in (0..cluster.nodes()).filter_map(|node| cluster.db(node)) {
+            let system = db.node().router.system_replica().unwrap();
+            let (writes, reads) = ([location.clone()].into(), Vec::new());
+            guards.push(
+                system
+                    .state()
+                    .latches
+                    .acquire(LatchRequest { writes, reads })
+                    .await,
+            );
+        }
+        db.split_at(&split).await.unwrap();
+        sleep(SETTLE).await;
+        drop(guards);
+        sleep(SETTLE).await;
+        assert!(begin(&db, 1).await.get(&location).await.unwrap().is_some());
+        for kind in [EventKind::NodeLost, EventKind::MajorityLost] {
+            assert_eq!(events(&cluster, kind).await, []);
+        }
     });
 }
