@@ -230,6 +230,7 @@ impl NodeParts {
             full_nodes: FullNodes::default(),
             opener,
             replica_mutex: tokio::sync::Mutex::default(),
+            removals: Default::default(),
             comparison_mutex: tokio::sync::Mutex::default(),
             engine: Arc::clone(&self.engine),
         })

@@ -295,6 +295,45 @@ async fn a_cancelled_request_still_opens_or_closes_its_replica() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_slow_removal_holds_up_only_its_own_keys() {
+    let directory = tempfile::tempdir().unwrap();
+    let db = open(directory.path()).await.unwrap();
+    let node = db.node();
+    node.answer(Call::Open(member(354))).await.unwrap();
+    let earlier_removal = node.store.removals.turn.lock().await;
+    let closing = node.answer(Call::Close {
+        range: RANGE,
+        replica: ReplicaId(354),
+        membership: None,
+    });
+    let meanwhile = async {
+        let mut other = member(356);
+        other.descriptor.range += 1;
+        for (wanted, reason) in [
+            (member(355), "not removed yet"),
+            (other.clone(), "still belong"),
+        ] {
+            let refusal = node.answer(Call::Open(wanted)).await.unwrap_err();
+            assert!(format!("{refusal:?}").contains(reason), "{refusal:?}");
+        }
+        (other.descriptor.span.start, other.descriptor.span.end) = ("x".into(), "y".into());
+        node.answer(Call::Open(other)).await.unwrap();
+        drop(earlier_removal);
+    };
+    let both = futures::future::join(closing, meanwhile);
+    let (closed, ()) = tokio::time::timeout(Duration::from_secs(60), both)
+        .await
+        .unwrap();
+    closed.unwrap();
+    node.answer(Call::Open(member(355))).await.unwrap();
+    assert_eq!(
+        node.store.host.log_owner(GroupId(RANGE)),
+        Some(ReplicaId(355))
+    );
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_replica_replaces_the_log_that_an_interrupted_removal_left() {
     let directory = tempfile::tempdir().unwrap();
     let db = open(directory.path()).await.unwrap();

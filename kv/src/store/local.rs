@@ -16,6 +16,7 @@ use crate::routing::{OracleService, Router};
 use crate::shell::{Runtime, Volume};
 use crate::storage::{DiskBudget, Engine};
 use crate::store::reclaim::Reclaim;
+use crate::store::removal::Removals;
 use crate::store::replicas::ReplicaOpener;
 use crate::store::{
     FullNodes, compare, disk, gc, links, memory, merges, rebuild, reclaim, sizes, splits, vacate,
@@ -44,6 +45,8 @@ pub struct Store {
     pub(crate) opener: ReplicaOpener,
     /// Held while a replica is opened or closed.
     pub(crate) replica_mutex: tokio::sync::Mutex<()>,
+    /// The closed replicas whose rows are being deleted.
+    pub(crate) removals: Removals,
     /// Held while this node compares a piece of a range that it leads.
     pub(crate) comparison_mutex: tokio::sync::Mutex<()>,
     /// Dropped last: it holds the lock on the data directory, which also contains the log.

@@ -15,6 +15,7 @@
 //! * `watchdog`: withdraws the node while its disk hangs or fails, which `disk_faults` detects.
 //! * `FullNodes`: the nodes that report a full disk.
 //! * `local`: defines `Store`. `memory`: maintains the storage engine's memory, and frees it on an idle node.
+//! * `removal`: deletes the data of closed replicas.
 //! * `ReplicaOpener`: the dependencies for opening a replica. `open_error`: converts a failure to open one.
 //! * `ReplicaOrigin`: the id of a stored replica, unless it is being removed.
 
@@ -32,6 +33,7 @@ mod memory;
 mod merges;
 mod rebuild;
 mod reclaim;
+mod removal;
 mod replicas;
 mod report;
 mod sizes;

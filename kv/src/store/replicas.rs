@@ -17,15 +17,16 @@ use pontoon_raft::{
     GroupId, Host, LogEngine, LogPosition, Membership, MembershipError, OpenError, Peer, ReplicaId,
     StateMachine, StorageError,
 };
+use tokio::sync::MutexGuard;
 use tokio::sync::mpsc::Sender;
 
 use crate::cluster::OpenReplica;
 use crate::error::Error;
-use crate::keys::{Malformed, Span, meta};
+use crate::keys::{Malformed, meta};
 use crate::range::{
     ALL_REPLICAS_REMOVED, Descriptor, InitialState, LocalReplicas, RangeMachine, RangeState,
-    Refusal, Replica, ReplicaEvent, ReplicaServices, SYSTEM_RANGE, awaits_local_merge, remove_rows,
-    remove_with_files, snapshot_bounds,
+    Refusal, Replica, ReplicaEvent, ReplicaServices, SYSTEM_RANGE, awaits_local_merge,
+    snapshot_bounds,
 };
 use crate::shell::Runtime;
 use crate::storage::{DiskBudget, Engine, Space, WriteBatch};
@@ -152,7 +153,7 @@ fn decode_initial_voters(stored: &Bytes) -> Result<Vec<Peer>, Error> {
 }
 
 /// Stops a range's Raft group and durably removes its log.
-async fn destroy_log(host: &Host, range: u64) -> Result<(), Error> {
+pub(super) async fn destroy_log(host: &Host, range: u64) -> Result<(), Error> {
     let destroyed = host.destroy_group(GroupId(range)).await;
     destroyed.map_err(|error| Error::Storage {
         message: error.to_string(),
@@ -289,7 +290,7 @@ impl Store {
     pub(super) async fn open_child(&self, child: Descriptor) -> Result<(), Error> {
         let _guard = self.replica_mutex.lock().await;
         let range = child.range;
-        if self.router.ranges.of(range).is_some() {
+        if self.router.ranges.of(range).is_some() || self.removals.has(range) {
             return Ok(());
         }
         // Invariant: a replica joins its Raft group only once its initial data is durable.
@@ -328,7 +329,10 @@ impl Store {
             replica,
         } = wanted;
         let range = descriptor.range;
-        let refuse = |message: String| Refusal::Error(Error::Unavailable { message });
+        let not_removed = || {
+            let message = format!("an earlier replica of range {range} is not removed yet");
+            Refusal::Error(Error::Unavailable { message })
+        };
         let _guard = self.replica_mutex.lock().await;
         if let Some(local) = self.router.ranges.of(range) {
             let local_id = local.group().replica();
@@ -339,9 +343,7 @@ impl Store {
             if local_id == *replica {
                 return Ok(Some(local_id));
             }
-            return Err(refuse(format!(
-                "an earlier replica of range {range} is not removed yet"
-            )));
+            return Err(not_removed());
         }
         if tombstone_of(&*self.engine, range)?.is_some_and(|closed| *replica <= closed) {
             return Ok(None);
@@ -349,6 +351,9 @@ impl Store {
         // The log belongs to a later replica. Storing this older id would make the node's next start fail.
         if self.host.log_owner(GroupId(range)) > Some(*replica) {
             return Ok(None);
+        }
+        if self.removals.has(range) {
+            return Err(not_removed());
         }
         self.check_unclaimed(descriptor)?;
         // Remove the leftovers of any earlier replica.
@@ -432,6 +437,9 @@ impl Store {
         // entry may be replayed, and needs the range intact.
         self.sync_engine().await?;
         destroy_log(&self.host, range).await?;
+        if self.removals.has(range) {
+            return Ok(());
+        }
         // Remove metadata that the replica wrote meanwhile. Its rows now belong to the left range.
         self.delete_replica_data(range).await
     }
@@ -439,11 +447,12 @@ impl Store {
     /// Closes a range that other nodes report as merged, unless a lagging replica here has yet to
     /// apply that merge.
     pub(super) async fn close_merged_elsewhere(&self, range: u64) -> Result<(), Error> {
-        let _guard = self.replica_mutex.lock().await;
+        let guard = self.replica_mutex.lock().await;
         if awaits_local_merge(&*self.engine.snapshot(), range)? {
             return Ok(());
         }
-        self.close(range, ReplicaId(ALL_REPLICAS_REMOVED)).await
+        self.close(guard, range, ReplicaId(ALL_REPLICAS_REMOVED))
+            .await
     }
 
     /// Whether this node has recorded that the range was merged away.
@@ -460,7 +469,7 @@ impl Store {
         replica: ReplicaId,
         removed_at: Option<LogPosition>,
     ) -> Result<(), Error> {
-        let _guard = self.replica_mutex.lock().await;
+        let guard = self.replica_mutex.lock().await;
         if self.is_merged(range)? {
             return Ok(());
         }
@@ -473,7 +482,7 @@ impl Store {
                 return Ok(());
             }
         }
-        self.close(range, replica).await
+        self.close(guard, range, replica).await
     }
 
     /// Permanently closes a replica that is still a member of its range, because its rows are wrong.
@@ -481,19 +490,24 @@ impl Store {
     /// # Errors
     /// [`Error::Unavailable`] if it is frozen: the merge may rely on it.
     pub(crate) async fn remove_damaged(&self, range: u64, replica: ReplicaId) -> Result<(), Error> {
-        let _guard = self.replica_mutex.lock().await;
+        let guard = self.replica_mutex.lock().await;
         match self.router.ranges.of(range) {
             Some(local) if local.state().is_frozen() => Err(Error::Unavailable {
                 message: format!("range {range} is about to be merged"),
             }),
-            Some(_) => self.close(range, replica).await,
+            Some(_) => self.close(guard, range, replica).await,
             None => Ok(()),
         }
     }
 
     /// Writes a tombstone for the ids up to `replica`, and deletes the range's log and data, unless a newer
-    /// replica is here. The caller holds `replica_mutex`.
-    async fn close(&self, range: u64, replica: ReplicaId) -> Result<(), Error> {
+    /// replica is here. `guard` is that of `replica_mutex`.
+    async fn close(
+        &self,
+        guard: MutexGuard<'_, ()>,
+        range: u64,
+        replica: ReplicaId,
+    ) -> Result<(), Error> {
         if self
             .router
             .ranges
@@ -515,45 +529,8 @@ impl Store {
         }
         self.router.ranges.remove(range);
         destroy_log(&self.host, range).await?;
-        self.delete_replica_data(range).await?;
+        self.remove_in_turn(guard, range).await?;
         tracing::debug!(range, %replica, "removed a replica");
-        Ok(())
-    }
-
-    /// Deletes a closed replica from the engine: first its rows, then its metadata.
-    async fn delete_replica_data(&self, range: u64) -> Result<(), Error> {
-        let stored = self.engine.get(Space::Meta, &meta::descriptor(range))?;
-        if let Some(stored) = stored {
-            let span = Descriptor::decode(&stored)?.span;
-            let engine = Arc::clone(&self.engine);
-            let remove_span = match self.disk_budget.stats().is_nearly_full {
-                true => remove_with_files,
-                false => remove_rows,
-            };
-            let remove = move || {
-                let unclaimed_spans = unclaimed(&*engine, range, span)?;
-                unclaimed_spans
-                    .iter()
-                    .try_for_each(|span| remove_span(&*engine, span))
-            };
-            self.runtime.try_blocking(remove).await?;
-        }
-        let mut batch = WriteBatch::default();
-        for key in meta::of_replica(range) {
-            batch.remove(Space::Meta, key);
-        }
-        self.write_engine(batch).await
-    }
-
-    /// Completes removals that a restart interrupted; `removed_ranges` lists the ranges that were not opened.
-    ///
-    /// Invariant: they were in the store before any replica was opened. So a range that log replay
-    /// has split off since is not among them, though it is not open yet.
-    pub(crate) async fn finish_removals(&self, removed_ranges: &[u64]) -> Result<(), Error> {
-        for range in removed_ranges {
-            destroy_log(&self.host, *range).await?;
-            self.delete_replica_data(*range).await?;
-        }
         Ok(())
     }
 
@@ -571,7 +548,7 @@ impl Store {
 }
 
 /// The bounds that the stored ranges other than `range` hold or wait for.
-fn stored_except(
+pub(super) fn stored_except(
     engine: &dyn Engine,
     range: u64,
 ) -> Result<impl Iterator<Item = Descriptor>, Error> {
@@ -581,15 +558,6 @@ fn stored_except(
         }
     });
     Ok(stored.filter(move |descriptor| descriptor.range != range))
-}
-
-/// The parts of a span that no stored range other than `range` holds or waits for.
-fn unclaimed(engine: &dyn Engine, range: u64, span: Span) -> Result<Vec<Span>, Error> {
-    let others = stored_except(engine, range)?;
-    Ok(others.fold(vec![span], |left, other| {
-        let parts = left.iter().flat_map(|span| span.without(&other.span));
-        parts.collect()
-    }))
 }
 
 pub(crate) fn open_error(error: &OpenError) -> Error {
