@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use pontoon_raft::{NodeId, Peer, ReplicaId};
+use pontoon_raft::{LogPosition, NodeId, Peer, ReplicaId};
 
 use crate::cluster::{
     NodeRow, NodeState, NodeStatus, OpenReplica, RangeReport, Receipt, Report, ReportChanges,
@@ -21,7 +21,7 @@ use crate::placement;
 /// A longer gap between two failures to change a range starts a new series of failures. It exceeds the 30 s
 /// that one attempt to change the voters may take.
 const FAILURE_INTERVAL: Duration = Duration::from_secs(45);
-/// A leadership transfer that no report confirms within this time has failed.
+/// A leadership transfer or a new replica that no report confirms within this time has failed.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A leadership transfer that no report confirms yet.
@@ -31,6 +31,16 @@ struct Transfer {
     /// The term of the old leader.
     term: u64,
     began: Duration,
+}
+
+/// A new replica that no report confirms yet.
+#[derive(Debug)]
+struct Addition {
+    to: NodeId,
+    /// The position of the membership without it.
+    membership: Option<LogPosition>,
+    /// When the request to add it was last seen running.
+    requested: Duration,
 }
 
 /// The node reports and range changes of one Raft term of range 1, whose leader is the coordinator.
@@ -59,6 +69,8 @@ struct ReportState {
     changing: BTreeMap<u64, (RunningChange, Duration)>,
     /// Leadership transfers, by range.
     transfers: BTreeMap<u64, Transfer>,
+    /// New replicas, by range.
+    additions: BTreeMap<u64, Addition>,
     /// By range: the times of the first and the last of the consecutive failures to change it.
     failures: BTreeMap<u64, (Duration, Duration)>,
     /// Orphaned replicas, which are not members of their range, and when each was first seen.
@@ -213,6 +225,7 @@ impl TermState {
         }
         placement::PlannerInput {
             next_leaders: inner.next_leaders(&ranges, now),
+            next_members: inner.next_members(&ranges, now),
             bounds_age: ages.into_iter().collect(),
             nodes: inner.statuses(now),
             ranges,
@@ -258,6 +271,17 @@ impl TermState {
         }
     }
 
+    /// Records the request for a new replica, so that the planner counts it before a heartbeat reports it.
+    pub(super) fn begin_addition(&self, range: &RangeReport, to: NodeId, now: Duration) {
+        let addition = Addition {
+            to,
+            membership: range.membership.position,
+            requested: now,
+        };
+        let additions = &mut self.inner.lock().additions;
+        additions.insert(range.descriptor.range, addition);
+    }
+
     /// The changes in progress, and the moves that operators have requested.
     pub(super) fn changes_and_requested_moves(&self) -> Vec<RunningChange> {
         let inner = self.inner.lock();
@@ -269,7 +293,11 @@ impl TermState {
     /// Records the outcome of a change, and returns for how long changes of the range have been failing.
     /// `is_done`: the change succeeded or is obsolete.
     pub(super) fn note_outcome(&self, range: u64, is_done: bool, now: Duration) -> Duration {
-        let failures = &mut self.inner.lock().failures;
+        let mut inner = self.inner.lock();
+        if !is_done {
+            inner.additions.remove(&range);
+        }
+        let failures = &mut inner.failures;
         let first = match failures.remove(&range) {
             _ if is_done => return Duration::ZERO,
             Some((first, last)) if now <= last + FAILURE_INTERVAL => first,
@@ -416,6 +444,20 @@ impl ReportState {
         });
         let transfers = self.transfers.iter();
         transfers.map(|(range, entry)| (*range, entry.to)).collect()
+    }
+
+    /// Drops the new replicas that are confirmed or timed out, and returns the nodes of the others.
+    fn next_members(&mut self, ranges: &[RangeReport], now: Duration) -> BTreeMap<u64, NodeId> {
+        self.additions.retain(|range, addition| {
+            if self.changing.contains_key(range) {
+                addition.requested = now;
+            }
+            let is_reported = find_range(ranges, *range)
+                .is_some_and(|entry| entry.membership.position != addition.membership);
+            !is_reported && now < addition.requested + TRANSFER_TIMEOUT
+        });
+        let additions = self.additions.iter();
+        additions.map(|(range, entry)| (*range, entry.to)).collect()
     }
 
     /// Each node's status and the time since its last heartbeat.

@@ -197,8 +197,10 @@ impl Coordinator {
             if let Some(report) = find_range(&planner_input.ranges, range) {
                 let what = change.what.describe(&report.membership);
                 tracing::debug!("range {range} {what}: {why}");
-                if let ChangeKind::Lead(to) = change.what {
-                    self.term_state.begin_transfer(report, to, now);
+                match change.what {
+                    ChangeKind::Lead(to) => self.term_state.begin_transfer(report, to, now),
+                    ChangeKind::Add(to) => self.term_state.begin_addition(report, to, now),
+                    _ => {}
                 }
             }
             let begun = RunningChange {

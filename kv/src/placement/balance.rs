@@ -58,7 +58,7 @@ impl PlanningState<'_> {
             && let Some((node, least)) = self
                 .candidates(range)
                 .min_by_key(|(node, node_state)| (node_state.replicas, **node))
-            && least.replicas + 2 <= most.replicas
+            && self.may_even_out(most, least)
             && self.keeps_diversity(range, least.status, most.status)
         {
             return Some((

@@ -440,9 +440,9 @@ pub(super) fn can_move_replicas(range: &RangeReport) -> bool {
         && range.membership.voters().len() > 1
 }
 
-/// The nodes of ranges with a learner, and the leaders of ranges that are being changed.
+/// The nodes of ranges with a learner, those that get one, and the leaders of ranges that are being changed.
 fn nodes_in_change(planner_input: &PlannerInput) -> BTreeSet<NodeId> {
-    let mut nodes = BTreeSet::new();
+    let mut nodes = BTreeSet::from_iter(planner_input.next_members.values().copied());
     for range in &planner_input.ranges {
         if !range.membership.learners().is_empty() {
             let stores = range.membership.members.values();

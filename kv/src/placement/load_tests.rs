@@ -187,17 +187,17 @@ fn load_rebalancing_respects_placement_constraints() {
     }
 }
 
-/// Counts the steps in 100 rounds with 10% measurement noise.
-fn moved_by_noise(nodes: u64, shapes: &[Shape], mut seed: u64) -> usize {
+/// The round of each step, in 100 rounds with 10% measurement noise.
+fn moved_by_noise(nodes: u64, shapes: &[Shape], mut seed: u64) -> Vec<usize> {
     let mut model = Model::with_load(nodes, shapes);
     model.settle();
-    let mut steps = 0;
-    for _ in 0..100 {
+    let mut steps = Vec::new();
+    for round in 0..100 {
         for (range, (_, requests)) in model.planner_input.ranges.iter_mut().skip(1).zip(shapes) {
             range.requests = requests * (90 + next_random(&mut seed) % 21) / 100;
         }
         for step in plan(&model.planner_input, &PlacementConfig::default()) {
-            steps += 1;
+            steps.push(round);
             model.carry_out(step);
         }
     }
@@ -222,7 +222,7 @@ fn load_noise_does_not_make_leaders_oscillate() {
         (vec![1, 3, 4], 115),
     ];
     let steps = moved_by_noise(4, &shapes, 4_118_608_606_270_417_159);
-    assert!(steps <= 6, "{steps} steps");
+    assert!(steps.iter().all(|round| *round < 50), "{steps:?}");
     let shapes = [
         (vec![2, 3, 4], 6_874),
         (vec![1, 2, 4], 6_856),
@@ -234,7 +234,7 @@ fn load_noise_does_not_make_leaders_oscillate() {
         (vec![1, 2, 4], 119),
     ];
     let steps = moved_by_noise(5, &shapes, 17_306_748_038_197_446_967);
-    assert!(steps <= 6, "{steps} steps");
+    assert!(steps.iter().all(|round| *round < 50), "{steps:?}");
 }
 
 /// A rule confines the idle ranges to their nodes, so count-based rebalancing would undo the move of a busy
@@ -447,7 +447,7 @@ proptest! {
     #[test]
     fn load_noise_causes_few_moves((nodes, shapes) in shapes(), seed in any::<u64>()) {
         let steps = moved_by_noise(nodes, &shapes, seed);
-        prop_assert!(steps <= 30, "{steps} steps");
+        prop_assert!(steps.len() <= 30, "{steps:?}");
     }
 }
 

@@ -49,6 +49,7 @@ mod load;
 mod load_tests;
 mod merge;
 mod movable;
+mod moves;
 mod operator;
 #[cfg(test)]
 mod operator_tests;

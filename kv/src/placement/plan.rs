@@ -16,6 +16,7 @@ use crate::placement::follow_workload::top_requester;
 use crate::placement::full::{AVOIDED_FOR, FULL_FOR};
 use crate::placement::merge::{self, Pair};
 use crate::placement::movable::Movable;
+use crate::placement::moves::NodeMoves;
 use crate::placement::operator;
 use crate::range::SYSTEM_RANGE;
 
@@ -77,6 +78,8 @@ pub struct PlannerInput {
     /// The targets of leadership transfers that `ranges` does not show yet, by range. Balancing would
     /// overshoot without them.
     pub next_leaders: BTreeMap<u64, NodeId>,
+    /// The nodes of new replicas that `ranges` does not show yet, by range, for the same reason.
+    pub next_members: BTreeMap<u64, NodeId>,
     /// Pinned split keys, across which ranges are not merged.
     pub manual_splits: BTreeSet<Bytes>,
     /// The keys at which tenant groups need a bound. Folding the groups sets them.
@@ -151,6 +154,8 @@ pub(super) struct PlannedNode<'a> {
     pub(super) load: u64,
     /// The number of its replicas whose ranges get most of their requests from it.
     pub(super) requested_replicas: usize,
+    /// The moves in progress that concern it.
+    pub(super) moves: NodeMoves,
 }
 
 impl PlannedNode<'_> {
@@ -180,6 +185,10 @@ pub(super) struct PlanningState<'a> {
     pub(super) voter_count: usize,
     /// The maximum number of rebalancing moves.
     pub(super) balancing_max: usize,
+    /// [`PlannerInput::rounds`].
+    pub(super) rounds: u32,
+    /// The number of ranges between two leaders, whose replicas no report shows.
+    pub(super) unreported_ranges: usize,
 }
 
 /// The next steps: repairs and requested moves in the order of the input, then merges and rebalancing.
@@ -355,6 +364,7 @@ impl<'a> PlanningState<'a> {
                 leaders: 0,
                 load: 0,
                 requested_replicas: 0,
+                moves: NodeMoves::default(),
             };
             (status.row.node_store.node, node_state)
         };
@@ -367,6 +377,8 @@ impl<'a> PlanningState<'a> {
             node_states: planner_input.nodes.iter().map(node_state).collect(),
             voter_count: 0,
             balancing_max: BALANCING_MAX * planner_input.rounds() as usize,
+            rounds: planner_input.rounds(),
+            unreported_ranges: 0,
         };
         // Range 1 is not counted: it is small, and counting it would push other leaders off its leader's
         // node, where they get timestamps from the oracle without a round trip.
@@ -379,6 +391,10 @@ impl<'a> PlanningState<'a> {
                     node_state.add_replica(range);
                 }
             }
+            plan.count_reported_move(range);
+            if let Some(node) = planner_input.next_members.get(&range.descriptor.range) {
+                plan.count_step(&ChangeKind::Add(*node), range);
+            }
             if let Some(node_state) = plan.node_states.get_mut(&range.leader.node_store.node) {
                 node_state.load += range.load();
             }
@@ -390,6 +406,7 @@ impl<'a> PlanningState<'a> {
             unreported.remove(&range.descriptor.range);
         }
         unreported.remove(&SYSTEM_RANGE);
+        plan.unreported_ranges = unreported.len();
         for node in unreported.values() {
             if let Some(node_state) = plan.node_states.get_mut(node) {
                 node_state.leaders += 1;
@@ -436,6 +453,7 @@ impl<'a> PlanningState<'a> {
                 if let Some(node_state) = self.node_states.get_mut(node) {
                     node_state.add_replica(range);
                 }
+                self.count_new_move(range, *node);
             }
             ChangeKind::Lead(to) => {
                 if let Some(node_state) = self.node_states.get_mut(&range.leader.node_store.node) {
@@ -498,7 +516,8 @@ impl<'a> PlanningState<'a> {
                     .any(|side| side.descriptor.range == number)
             });
             let is_colocating = colocation.is_some_and(|colocation| colocation.involves(range));
-            let is_in_transfer = planner_input.next_leaders.contains_key(&number);
+            let is_in_transfer = planner_input.next_leaders.contains_key(&number)
+                || planner_input.next_members.contains_key(&number);
             planner_input.pinned_ranges.contains(&number)
                 || merges
                 || is_colocating

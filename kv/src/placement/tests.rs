@@ -623,3 +623,42 @@ fn leaders_in_transfer_count_for_their_targets() {
     model.planner_input.ranges.truncate(3);
     assert_eq!(steps(&model), []);
 }
+
+#[test]
+fn slow_moves_give_a_new_node_its_share_and_no_more() {
+    const ROUNDS_PER_STEP: usize = 20;
+    for (bytes, at_once) in [(1 << 20, 12), (200 << 20, 1)] {
+        let mut model = Model::of(3, &vec![vec![1, 2, 3]; 24]);
+        model.settle();
+        model.planner_input.nodes.push(node(4));
+        let ranges = model.planner_input.ranges.iter_mut();
+        ranges.for_each(|range| range.bytes = bytes);
+        let (mut running, mut added, mut most_at_once) = (Vec::new(), 0, 0);
+        for round in 0..100 * ROUNDS_PER_STEP {
+            for (_, step) in running.extract_if(.., |(due, _): &mut (usize, Step)| *due == round) {
+                model.planner_input.changing.remove(&step.change.range);
+                model.planner_input.next_members.remove(&step.change.range);
+                model.carry_out(step);
+            }
+            for step in plan(&model.planner_input, &PlacementConfig::default()) {
+                let (input, range) = (&mut model.planner_input, step.change.range);
+                match step.change.what {
+                    ChangeKind::Lead(_) => {
+                        model.carry_out(step);
+                        continue;
+                    }
+                    ChangeKind::Add(node) => {
+                        input.next_members.insert(range, node);
+                        most_at_once = input.next_members.len().max(most_at_once);
+                        added += 1;
+                    }
+                    _ => {}
+                }
+                input.changing.insert(range);
+                running.push((round + ROUNDS_PER_STEP, step));
+            }
+        }
+        assert_eq!((added, most_at_once), (18, at_once));
+        assert_eq!(model.settle(), 0);
+    }
+}
