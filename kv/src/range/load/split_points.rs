@@ -182,17 +182,21 @@ impl SourceCounts {
 /// Partitions sorted samples by their source, as a decision tree does (Breiman et al., 1984).
 fn find_boundaries(samples: &[KeySample], boundaries: &mut Vec<Bytes>) {
     let (mut below, mut above) = (SourceCounts::default(), SourceCounts::of(samples));
-    let (mut purity, mut best) = (above.purity() + PURITY_GAIN_MIN, None);
+    let (purity_min, mut cuts) = (above.purity() + PURITY_GAIN_MIN, Vec::new());
     for (last, next) in samples.iter().zip(samples.iter().skip(1)) {
         below.add(last);
         above.remove(last);
+        let purity = below.purity() + above.purity();
         let is_cut = last.first < next.first && below.total.min(above.total) >= SIDE_SAMPLES_MIN;
-        if is_cut && below.purity() + above.purity() > purity {
-            purity = below.purity() + above.purity();
-            best = Some((below.total, separator(&last.first, &next.first)));
+        if is_cut && purity > purity_min {
+            cuts.push((purity, below.total, separator(&last.first, &next.first)));
         }
     }
-    if let Some((count, key)) = best {
+    // Of the cuts that chance alone tells apart, the shortest key wins: it lies between two tenants, if any does.
+    let best = cuts.iter().map(|(purity, ..)| *purity).fold(0.0, f64::max);
+    cuts.retain(|(purity, ..)| *purity >= best - PURITY_GAIN_MIN / 2.0);
+    cuts.sort_by(|one, other| (one.2.len().cmp(&other.2.len())).then(other.0.total_cmp(&one.0)));
+    if let Some((_, count, key)) = cuts.into_iter().next() {
         let (below, above) = samples.split_at(count);
         find_boundaries(below, boundaries);
         boundaries.push(key);
@@ -309,16 +313,15 @@ mod tests {
 
     #[test]
     fn a_tenth_of_stray_requests_hides_no_boundary() {
-        let found = results(2, |_, random| {
+        let found = results(20, |_, random| {
             let tenant = random(3);
             let node = if random(10) == 0 { random(3) } else { tenant };
             sample(key(tenant, 1_000 + random(20_000)), node)
         });
-        let [first, second] = &found[1].boundaries[..] else {
-            panic!("{found:?}");
-        };
-        assert!(key(0, 20_000) < *first && *first < key(1, 2_000));
-        assert!(key(1, 20_000) < *second && *second < key(2, 2_000));
+        let expected = [1, 2].map(|tenant| key(tenant, 0).slice(..17));
+        for points in &found[1..] {
+            assert_eq!(points.boundaries, expected);
+        }
     }
 
     #[test]
