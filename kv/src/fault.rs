@@ -139,6 +139,8 @@ pub(crate) enum Fault {
     TrustsStaleReads,
     /// A prewrite requests the commit timestamp of two phases before it has its latches.
     TimesBeforeLatches,
+    /// The clean-up of many commits removes their records although it has not resolved all their intents.
+    ForgetsUnresolved,
 }
 
 /// The bug planted in a component, if any.

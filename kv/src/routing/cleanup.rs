@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::cluster::Feature;
+use crate::fault::Fault;
 use crate::mvcc::Outcome;
 use crate::requests::{CleanUp, CleanupStep, Decide, RemoveRecord, ResolveIntents};
 use crate::routing::{Route, Router};
@@ -78,7 +79,7 @@ impl Router {
             return false;
         }
         let (primary, start) = (decision.primary.clone(), decision.start);
-        let resolutions = Vec::from_iter(decision.spans.iter().map(|span| ResolveIntents {
+        let mut resolutions = Vec::from_iter(decision.spans.iter().map(|span| ResolveIntents {
             primary: primary.clone(),
             start,
             ending: Outcome::Committed(decision.commit),
@@ -87,6 +88,9 @@ impl Router {
         }));
         if !is_recorded && !self.run_step(CleanupStep::Record(decision)).await {
             return false;
+        }
+        if self.planted.has(Fault::ForgetsUnresolved) {
+            resolutions.pop();
         }
         let resolve = |request| self.run_step(CleanupStep::Resolve(request));
         let resolved = join_all(resolutions.into_iter().map(resolve)).await;

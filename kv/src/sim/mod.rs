@@ -475,3 +475,8 @@ fn reads_that_skip_a_committing_large_transaction_are_found() {
 fn async_commit_recoveries_without_probes_are_found() {
     assert_found(THREE_SPLIT, Bug::Protocol(Fault::SkipsProbes), 6);
 }
+
+#[test]
+fn records_that_a_shared_cleanup_removes_early_are_found() {
+    assert_found(THREE_SPLIT, Bug::Protocol(Fault::ForgetsUnresolved), 84);
+}
