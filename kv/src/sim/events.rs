@@ -84,7 +84,7 @@ fn events_from_a_time_without_a_majority_arrive_once_over_a_lossy_network() {
 fn a_node_whose_write_of_a_location_waits_is_not_lost() {
     without_faults(3, |cluster| async move {
         let db = cluster.db(0).unwrap();
-        let split = Bytes::from(keys::after(&keys_in_two_ranges().1));
+        let split = keys::after(&keys_in_two_ranges().1);
         let location = Bytes::from(keys::location_key(&split));
         let mut guards = Vec::new();
         for db in (0..cluster.nodes()).filter_map(|node| cluster.db(node)) {
