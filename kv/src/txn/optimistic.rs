@@ -18,10 +18,10 @@ use crate::range::{DeferredLocks, ReadEntry, Replica, StaleRow, Writes};
 use crate::requests::{RowPage, ScanPage};
 use crate::routing::ScannedRows;
 use crate::timestamp::Timestamp;
-use crate::txn::Txn;
 use crate::txn::locking::lock::NewestVersion;
 use crate::txn::locking::prefetch::GrantedLock;
 use crate::txn::state::State;
+use crate::txn::{IsolationLevel, Txn};
 
 /// Further reads of a statement go to the leaders.
 const STALE_READS_MAX: usize = 256;
@@ -196,10 +196,11 @@ impl Txn {
 
     /// Takes keys with a new value of a sequence, or a random one, for locked and absent if the local follower has no
     /// version of them. The commit then fails if another transaction has written one. That would be too late for a
-    /// savepoint, so a transaction with one assumes nothing.
+    /// savepoint, and clients at `READ COMMITTED` do not retry, so those transactions assume nothing.
     pub fn assume_new_keys(&self, keys: &[Key]) {
         let at = self.read_timestamp();
         if !self.inner.allows_assumed_keys.load(Ordering::Relaxed)
+            || self.inner.options.isolation == IsolationLevel::ReadCommitted
             || !self.may_prefetch(keys.len())
             || !self.supports(Feature::OptimisticStatements)
             || !self.inner.state.lock().savepoints.is_empty()

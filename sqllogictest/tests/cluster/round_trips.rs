@@ -216,6 +216,14 @@ fn a_generated_key_that_another_client_has_used_is_a_duplicate() {
         );
         client.query_all("ROLLBACK").unwrap();
     }
+    text(&mut other, "SET lock_timeout = '100ms'");
+    for _ in 0..10 {
+        text(&mut client, "BEGIN ISOLATION LEVEL READ COMMITTED");
+        let id = text(&mut client, note);
+        let rival = format!("INSERT INTO notes VALUES ({id}, 'other') ON CONFLICT DO NOTHING");
+        assert_eq!(other.query(&rival).unwrap_err().code(), Some("55P03"));
+        text(&mut client, "COMMIT");
+    }
     for begin in ["SELECT", "BEGIN; SAVEPOINT s"] {
         let last: u64 = text(&mut client, note).parse().unwrap();
         let next = format!("INSERT INTO notes VALUES ({}, 'own')", last + 1);
