@@ -222,6 +222,7 @@ fn load_noise_does_not_make_leaders_oscillate() {
         (vec![1, 3, 4], 115),
     ];
     let steps = moved_by_noise(4, &shapes, 4_118_608_606_270_417_159);
+    assert!(steps.len() <= 10, "{steps:?}");
     assert!(steps.iter().all(|round| *round < 50), "{steps:?}");
     let shapes = [
         (vec![2, 3, 4], 6_874),
@@ -234,6 +235,7 @@ fn load_noise_does_not_make_leaders_oscillate() {
         (vec![1, 2, 4], 119),
     ];
     let steps = moved_by_noise(5, &shapes, 17_306_748_038_197_446_967);
+    assert!(steps.len() <= 6, "{steps:?}");
     assert!(steps.iter().all(|round| *round < 50), "{steps:?}");
 }
 
