@@ -309,6 +309,32 @@ fn rebalancing_converges_without_violating_rules() {
 }
 
 #[test]
+fn the_only_preferred_leader_passes_to_its_replacement() {
+    let mut model = Model::with_localities(&[("eu", "a"), ("eu", "b"), ("eu", "c"), ("eu", "a")]);
+    let rule = Rule {
+        leaders: constraint("zone=a"),
+        ..Rule::default()
+    };
+    model.set_rules([(TABLE, rule)]);
+    model.settle();
+    let (range, old) = (model.range(TABLE), model.nodes(TABLE).1);
+    let new = 5 - old;
+    let change = crate::cluster::RangeChange {
+        range: range.descriptor.range,
+        membership: range.membership.position,
+        what: ChangeKind::Add(pontoon_raft::NodeId(new)),
+    };
+    let (node, why) = (range.leader.node_store.node, "a test");
+    model.carry_out(super::Step { node, change, why });
+    model.settle();
+    let (nodes, leader) = model.nodes(TABLE);
+    assert!(
+        nodes.len() == 3 && [old, new].contains(&leader),
+        "{nodes:?}, {leader}"
+    );
+}
+
+#[test]
 fn ranges_split_at_rule_boundaries_and_merge_once_the_rule_is_removed() {
     let mut model = Model::with_localities(&SIX_NODES[..1]);
     let rule = Rule {

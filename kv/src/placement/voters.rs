@@ -55,6 +55,16 @@ impl PlanningState<'_> {
                     let others: BTreeSet<_> =
                         others.intersection(&members.to_keep).copied().collect();
                     match self.successor(range, &others) {
+                        // The rule would bring the leadership back. It passes to the learner once that votes.
+                        Some(to)
+                            if self.rank(range, to) > self.rank(range, leader)
+                                && members
+                                    .learners
+                                    .iter()
+                                    .any(|new| self.rank(range, *new) == 0) =>
+                        {
+                            break;
+                        }
                         Some(to) => {
                             return Some((ChangeKind::Lead(to), "its leader must be replaced"));
                         }
