@@ -34,9 +34,9 @@ const COMMIT_ONLY_DELAY: Duration = Duration::from_millis(10);
 /// Delay between a response and the next request for a peer that the quorum does not need.
 const BATCH_DELAY: Duration = Duration::from_millis(4);
 /// Both delays grow by this multiple of a peer's queueing time.
-const QUEUEING_FACTOR: u32 = 4;
+const QUEUEING_FACTOR: u32 = 16;
 /// The most that they grow.
-const EXTRA_DELAY_MAX: Duration = Duration::from_millis(40);
+const EXTRA_DELAY_MAX: Duration = Duration::from_millis(100);
 /// A spared peer counts as so many entries behind. That many commits wait for it when the other followers stall.
 const SPARED_HANDICAP: u64 = 2;
 /// A peer is as near as the spared one if its round trip takes at most a quarter and this much longer.
@@ -301,7 +301,7 @@ mod tests {
         (0..50).for_each(|_| pacer.note_round_trip(PEER, ms(80)));
         assert_eq!(pacer.extra_delay(PEER), Duration::ZERO);
         pacer.note_round_trip(PEER, ms(88));
-        assert_eq!(pacer.extra_delay(PEER), ms(4));
+        assert_eq!(pacer.extra_delay(PEER), ms(16));
         (0..50).for_each(|_| pacer.note_round_trip(PEER, ms(500)));
         assert_eq!(pacer.extra_delay(PEER), EXTRA_DELAY_MAX);
         pacer.forget(PEER);
