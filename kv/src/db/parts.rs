@@ -138,6 +138,7 @@ impl NodeParts {
                 },
                 supports_batches: supports(Feature::Batches),
                 link_work: Arc::default(),
+                gate: Arc::default(),
             }),
             replica_events,
             before_raft_group_alloc: self.config.before_raft_group_alloc,

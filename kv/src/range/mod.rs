@@ -32,6 +32,7 @@
 //! * `event_counter`: a counter on which tasks wait for the next event.
 //! * `joint`: a range's part of a prewrite that one node makes in several ranges.
 //! * `commit`: commits within the range. `proposal`: proposes a command. `queue`: batches small ones.
+//! * `gate`: makes the batches of a busy node wait for further commands.
 //! * `link`: commits in several ranges with one entry.
 //! * `heartbeats`: transaction heartbeats, which detect abandoned transactions.
 //! * `load`: a range's requests and their cost. `RequestSource`: the node that sends it the most requests.
@@ -54,6 +55,7 @@ mod current;
 mod descriptor;
 mod evaluate;
 mod event_counter;
+mod gate;
 mod heartbeats;
 mod history;
 mod intents;

@@ -5,14 +5,16 @@
 //!  evaluate under latches --> queue --> take all --> timestamps --> one entry --> answer all
 //! ```
 //!
-//! There is no timer. The first caller proposes its own batch, and a task serves those that follow at once.
+//! The first caller proposes its own batch, and a task serves those that follow. On a busy node each batch first waits
+//! at the [gate](super::gate).
 //!
 //! Invariant: a commit is taken from the queue, under its latches, before its timestamp is requested.
 //! Invariant: a commit whose caller is gone when the timestamp arrives has no effect, as if it had taken it itself.
-//! Invariant: a batch waits only for the oracle and for its group, so the queue adds no cycle of waits.
+//! Invariant: a batch waits only for the gate, the oracle and its group, so the queue adds no cycle of waits.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -27,6 +29,7 @@ use crate::mvcc::Replaced;
 use crate::oracle::{OracleReading, TimestampSource};
 use crate::range::command::{Body, Command, put_writes};
 use crate::range::evaluate;
+use crate::range::gate::{EntryTimes, GateTicket};
 use crate::range::link::{ActiveLink, LinkChange, OutboxRecord};
 use crate::range::proposal::{ProposalOutcome, replicate};
 use crate::range::replica::{Refusal, Replica};
@@ -88,6 +91,7 @@ struct Queued {
     term: u64,
     bytes: usize,
     answer: oneshot::Sender<QueueAnswer>,
+    ticket: GateTicket,
 }
 
 impl Queued {
@@ -107,6 +111,7 @@ struct QueueState {
     waiting: VecDeque<Queued>,
     /// A caller or a task has the [`Turn`], or is about to.
     is_served: bool,
+    times: EntryTimes,
 }
 
 /// The work that waits for the next entry of a range.
@@ -168,6 +173,7 @@ struct Batch {
     guards: Vec<LatchGuard>,
     answers: Vec<(oneshot::Sender<QueueAnswer>, Timestamp)>,
     records: Vec<RecordDraft>,
+    tickets: Vec<GateTicket>,
 }
 
 impl Batch {
@@ -231,6 +237,7 @@ impl Batch {
         self.push(guard.id(), body);
         self.guards.push(guard);
         self.answers.push((answer, at));
+        self.tickets.push(queued.ticket);
     }
 
     /// Adds the records to the entry, and returns their links.
@@ -296,6 +303,7 @@ impl Replica {
             term: leadership.term,
             bytes,
             answer,
+            ticket: self.services.gate.arrive(self.runtime.monotonic()),
         };
         let is_first = {
             let mut queue = self.state().queue.0.lock();
@@ -335,7 +343,26 @@ impl Replica {
         (queued, first)
     }
 
+    /// How long a command of this range may wait for others; zero on an idle cluster.
+    pub(crate) fn patience(&self) -> Duration {
+        self.state().queue.0.lock().times.patience()
+    }
+
+    /// Waits until the first command of the queue may go on.
+    async fn pass_gate(&self) {
+        let (first, patience) = {
+            let queue = self.state().queue.0.lock();
+            let first = queue.waiting.front().map(|first| first.ticket.after);
+            (first, queue.times.patience())
+        };
+        if let Some(after) = first {
+            (self.services.gate.pass(&self.runtime, after, patience)).await;
+        }
+    }
+
     async fn serve_batch(&self) {
+        self.pass_gate().await;
+        let began = self.runtime.monotonic();
         let (queued, mut next) = self.take_timed_batch().await;
         let descriptor = self.state().descriptor();
         let mut batch = Batch {
@@ -345,6 +372,7 @@ impl Replica {
             guards: Vec::with_capacity(queued.len()),
             answers: Vec::with_capacity(queued.len()),
             records: Vec::new(),
+            tickets: Vec::with_capacity(queued.len()),
         };
         for queued in queued {
             // See `propose_latched`.
@@ -366,6 +394,9 @@ impl Replica {
         #[cfg(test)]
         self.delay_batch().await;
         let outcome = replicate(self.group(), &mut batch.guards, command).await;
+        drop(batch.tickets);
+        let elapsed = self.runtime.monotonic().saturating_sub(began);
+        self.state().queue.0.lock().times.note(elapsed);
         for link in links {
             match outcome {
                 Ok(ProposalOutcome::Done) => link.commit_record(),

@@ -17,6 +17,7 @@ use crate::keys::{Span, after};
 use crate::mvcc::{self, Version, VersionScan};
 use crate::oracle::TimestampSource;
 use crate::range::evaluate::{self, ReadEntry};
+use crate::range::gate::BatchGate;
 use crate::range::history::watch::Watch;
 use crate::range::intents::ForeignIntent;
 use crate::range::link::LinkWork;
@@ -53,6 +54,7 @@ pub struct ReplicaServices {
     /// Whether all nodes apply entries with several commands.
     pub(crate) supports_batches: Arc<dyn Fn() -> bool + Send + Sync>,
     pub(crate) link_work: Arc<LinkWork>,
+    pub(crate) gate: Arc<BatchGate>,
 }
 
 /// The most bytes of versions that one entry replaces. Its batch holds them all, to move them to the history.

@@ -223,6 +223,8 @@ impl OracleClient {
     /// Serves a queue until it is empty, one request at a time. A request serves only callers
     /// that arrived before it was sent, so each gets a timestamp above all issued before its call.
     async fn serve_all(self: Arc<Self>, wants_lease: bool) {
+        // The ranges that a gate has just released join the first request.
+        self.runtime.yield_now().await;
         loop {
             let waiting = {
                 let mut queue = self.queue(wants_lease);

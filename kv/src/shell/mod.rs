@@ -92,6 +92,11 @@ impl Runtime {
         sleep.await;
     }
 
+    /// Lets the other ready tasks of this thread run.
+    pub(crate) async fn yield_now(&self) {
+        tokio::task::yield_now().await;
+    }
+
     /// Waits for `future`, at most for `duration`; `None` when it took longer.
     pub async fn timeout<T>(
         &self,

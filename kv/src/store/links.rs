@@ -19,8 +19,10 @@ use crate::requests::{CloseLink, HasLink};
 use crate::routing::Router;
 use crate::store::Store;
 
-/// The longest time for which a record waits for others to share its delivery. A request for its keys ends the wait.
+/// How long a record waits for others to share its delivery, on an idle cluster. A request for its keys ends the wait.
 const DELIVERY_DELAY: Duration = Duration::from_millis(100);
+/// On a busy one it waits longer, by this many times as long as a commit may wait for others.
+const DELIVERY_PATIENCES: u32 = 10;
 /// How often a source forgets delivered records. A link without a commit in that time closes.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 /// How often all replicas are searched for tasks that nothing has announced.
@@ -153,7 +155,8 @@ impl LinkContext {
         let (mut review_at, mut reviewed) = (runtime.monotonic() + REVIEW_INTERVAL, 0);
         let term = |replica: &Replica| replica.leadership().map(|leadership| leadership.term);
         loop {
-            (runtime.timeout(DELIVERY_DELAY, link.urgent.notified())).await;
+            let delay = DELIVERY_DELAY + source.patience() * DELIVERY_PATIENCES;
+            runtime.timeout(delay, link.urgent.notified()).await;
             let terms = [link.source_term, link.target_term].map(Some);
             if !link.is_open() || [term(source), term(target)] != terms {
                 return Ok(());
