@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use pontoon_raft::NodeId;
 
-use crate::cluster::{RangeReport, find_range};
+use crate::cluster::RangeReport;
 use crate::range::RequestSource;
 
 /// The time that a new leader needs to measure its range's load.
@@ -14,7 +14,7 @@ const MEASURED_AFTER: Duration = Duration::from_secs(8);
 /// requests.
 const SOURCE_REQUESTS_MIN: u64 = 300;
 /// After a node has led for this long, its main request source replaces that of the previous leader, even with
-/// fewer than `SOURCE_REQUESTS_MIN` requests.
+/// fewer than `SOURCE_REQUESTS_MIN` requests. A range that is not reported for this long is forgotten.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
 
 /// The last complete measurement of each range's request rate and main request source. Without it,
@@ -28,6 +28,8 @@ struct LoadSample {
     leader: NodeId,
     /// When `leader` was first seen to lead the range.
     since: Duration,
+    /// When the range was last reported.
+    reported: Duration,
     /// Requests per second.
     requests: u64,
     cost: u64,
@@ -39,18 +41,21 @@ impl LoadHistory {
     /// Fills in the previous load, as a lower bound, for ranges whose leader is new. They are in the order of
     /// their ids.
     pub(super) fn carry_over(&mut self, ranges: &mut [RangeReport], now: Duration) {
+        // Between two leaders, no node reports a range.
         self.0
-            .retain(|range, _| find_range(ranges, *range).is_some());
+            .retain(|_, sample| now < sample.reported + FORGOTTEN_AFTER);
         for range in ranges {
             let leader = range.leader.node_store.node;
             let sample = self.0.entry(range.descriptor.range).or_insert(LoadSample {
                 leader,
                 since: now,
+                reported: now,
                 requests: 0,
                 cost: 0,
                 anchor: None,
                 top_source: None,
             });
+            sample.reported = now;
             if sample.leader != leader {
                 (sample.leader, sample.since) = (leader, now);
             }
@@ -134,5 +139,20 @@ pub(super) mod tests {
         assert_eq!(seen(26, 1, 0), (900, 3));
         assert_eq!(seen(85, 1, 10), (10, 3), "it may be a pause");
         assert_eq!(seen(86, 1, 10), (10, 1));
+    }
+
+    #[test]
+    fn the_load_outlasts_a_round_without_a_leader() {
+        let mut history = LoadHistory::default();
+        let mut requests_at = |seconds, mut ranges: Vec<RangeReport>| {
+            history.carry_over(&mut ranges, Duration::from_secs(seconds));
+            ranges.first().map(|range| range.requests)
+        };
+        for seconds in [0, 10] {
+            requests_at(seconds, vec![report(1, 900)]);
+        }
+        requests_at(11, Vec::new());
+        assert_eq!(requests_at(12, vec![report(2, 0)]), Some(900));
+        assert_eq!(requests_at(80, vec![report(1, 0)]), Some(0));
     }
 }
