@@ -22,8 +22,8 @@ use crate::range::SYSTEM_RANGE;
 const REQUESTS_TO_MOVE: u64 = 500;
 /// The request count that a node needs to keep the leadership.
 const REQUESTS_TO_STAY: u64 = 100;
-/// The request count that a node needs to gain a replica: 140 requests per second.
-const REQUESTS_TO_COPY: u64 = 2_000;
+/// The request count that a node needs to gain a replica: 70 requests per second.
+const REQUESTS_TO_COPY: u64 = 1_000;
 /// A large range needs one request for this many of its bytes.
 const COPIED_BYTES_PER_REQUEST: u64 = 64 << 10;
 
