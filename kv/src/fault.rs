@@ -141,6 +141,8 @@ pub(crate) enum Fault {
     TimesBeforeLatches,
     /// The clean-up of many commits removes their records although it has not resolved all their intents.
     ForgetsUnresolved,
+    /// A carried commit gives up the latches of its own ranges when it joins the carrier's queue.
+    ReleasesCarried,
 }
 
 /// The bug planted in a component, if any.

@@ -9,8 +9,8 @@ mix of faults. Every `yield` is a point where other processes may run. Read `cli
 are those of transactions.md, large-transactions.md, links.md, early-starts.md, locks.md and routing.md in
 docs/internals.
 
-Modelled: single-range and multi-range commits (two-phase, async, joint, linked and large); early starts and stale
-reads; row locks; leader changes between any two steps; splits and merges; lost responses, delayed and duplicated
+Modelled: single-range and multi-range commits (two-phase, async, joint, linked, carried and large); early starts and
+stale reads; row locks; leader changes between any two steps; splits and merges; lost responses, delayed and duplicated
 requests; gateway crashes; garbage collection, which may pass the start timestamp of an open transaction, but not that
 of a committing one unless it is large.
 Not modelled: Raft (an entry takes effect or does not), the oracle (timestamps increase), scans, weaker isolation
@@ -54,6 +54,7 @@ BUGS = {
     'mixed_protocols': 'two phases follow a joint prewrite that may have written intents',
     'serves_unsettled': 'a new leader serves before it has fetched the undelivered records of its links',
     'no_fence': 'a source adds a record after it has listed its records for a settlement',
+    'unlatched_carrier': 'a commit has no latch in the range that carries it',
     'ends_latches': 'the latches in the target of a link end with the commit, before the delivery',
     'unchecked_early': 'a transaction that has started early and writes nothing does not check that its reads are current',
     'trusts_stale': 'a stale read is validated only from the read timestamp',
@@ -331,8 +332,14 @@ class Leaders(Store):
         refusal = (yield from self.validate_latched(t, at)) if refusal is None else refusal
         if refusal is not None:
             return UNKNOWN if again and (joint or refusal != ROLLED_BACK) else refusal
-        links = [self.link(latches[0].home, latch.home) for latch in latches[1:]]
-        if joint and links and all(links) and not any(key in self.intents for key in t.writes):
+        source = min(latches[0].home, self.rng.choice(self.ranges), key=lambda home: home.first)
+        is_carried = source is not latches[0].home
+        links = [self.link(source, latch.home) for latch in latches if latch.home is not source]
+        if links and all(links) and not self.unsettled(source) and not any(key in self.intents for key in t.writes):
+            if is_carried:
+                latches.insert(0, SimpleNamespace(home=source, writes=set(), reads=set(), again=again, at=at,
+                                                  visible=at, apply=None, sure=False, over=False))
+                source.latches += latches[:1] if self.bug != 'unlatched_carrier' else []
             return (yield from self.commit_linked(latches, links, again, t))
         for latch, own in zip(latches, found):
             latch.apply = own.apply if isinstance(own, Entry) else None
@@ -350,7 +357,7 @@ class Leaders(Store):
         return found[0] if found else None
 
     def commit_linked(self, latches, links, again, t):
-        """Commits with one entry of the first range. The latches of the others pass to the records of their links."""
+        """Commits with one entry of the first range, which may only carry it. The other latches pass to records."""
         def versions(latch):
             return lambda: [self.write(key, Version(latch.at, t.start, t.writes[key][0])) for key in latch.writes]
         yield

@@ -139,6 +139,7 @@ impl NodeParts {
                 supports_batches: supports(Feature::Batches),
                 link_work: Arc::default(),
                 gate: Arc::default(),
+                carrier: Default::default(),
             }),
             replica_events,
             before_raft_group_alloc: self.config.before_raft_group_alloc,

@@ -15,6 +15,7 @@ use crate::mvcc::{self, Replaced};
 use crate::oracle::TimestampSource;
 use crate::range::command::Body;
 use crate::range::evaluate::{self, Checked, CommitRequest};
+use crate::range::link::Carriage;
 use crate::range::locking::DeferredLocks;
 use crate::range::proposal::ProposalOutcome;
 use crate::range::queue::{
@@ -209,13 +210,19 @@ impl Replica {
             commit_bytes(&request.writes, &replaced),
             Arc::clone(&request.writes),
         );
+        let time = CommitTime::Batched {
+            timestamps: Arc::clone(timestamps),
+            catalog_at: request.catalog_at,
+        };
+        let checked = CheckedWrites { writes, replaced };
+        if let Some(carriage) = Carriage::find([(self, latched.1)].into_iter(), request.bytes()) {
+            let carried = carriage.commit((request.start, time), vec![(latched.0, checked)]);
+            return carried.await.map(Attempt::of);
+        }
         let commit = CheckedCommit {
             start: request.start,
-            time: CommitTime::Batched {
-                timestamps: Arc::clone(timestamps),
-                catalog_at: request.catalog_at,
-            },
-            checked: CheckedWrites { writes, replaced },
+            time,
+            checked: Some(checked),
             linked: Vec::new(),
         };
         let queued = self.enqueue(latched, QueuedWork::Commit(commit), bytes);

@@ -48,6 +48,11 @@ impl EntryTimes {
     pub(super) fn patience(self) -> Duration {
         (self.queueing * QUEUEING_FACTOR).min(PATIENCE_MAX)
     }
+
+    /// Whether commands wait at the gate.
+    pub(super) fn is_busy(self) -> bool {
+        self.patience() >= PATIENCE_MIN
+    }
 }
 
 #[derive(Default)]
@@ -93,6 +98,11 @@ impl Drop for GateTicket {
 }
 
 impl BatchGate {
+    /// Whether the node has lately had several commands at once.
+    pub(super) fn expects_several(&self) -> bool {
+        self.0.lock().expected > 1
+    }
+
     pub(super) fn arrive(self: &Arc<Self>, now: Duration) -> GateTicket {
         let mut state = self.0.lock();
         let (gate, after) = (Arc::clone(self), state.openings);

@@ -16,7 +16,7 @@ use crate::mvcc::{Outcome, Replaced};
 use crate::oracle::{OracleReading, TimestampSource};
 use crate::range::command::Body;
 use crate::range::evaluate::{self, Checked, CommitRequest};
-use crate::range::link::ActiveLink;
+use crate::range::link::{ActiveLink, Carriage};
 use crate::range::proposal::ProposalOutcome;
 use crate::range::queue::{
     CheckedCommit, CheckedWrites, CommitTime, LinkedWrites, QueuedWork, commit_bytes,
@@ -28,10 +28,18 @@ use crate::timestamp::Timestamp;
 /// A commit with more bytes of keys and values writes intents, and so copies them to no other range.
 pub(crate) const LINKED_BYTES_MAX: u64 = 64 << 10;
 
+/// The links of a commit.
+pub(crate) enum LinkRoute {
+    /// From its first range to each of the others.
+    Own(Vec<Arc<ActiveLink>>),
+    /// From the node's carrier to all its ranges.
+    Carried(Carriage),
+}
+
 /// Whether a transaction can commit through links.
 pub(crate) enum LinkCheck {
-    /// It can, through these links from its first range to each of the others.
-    Linked(Vec<Arc<ActiveLink>>),
+    /// It can.
+    Linked(LinkRoute),
     /// An earlier request has committed it, at this timestamp.
     Committed(Timestamp),
     /// It lacks a link, or has intents already.
@@ -101,29 +109,32 @@ impl LatchedPrewrite<'_> {
         }
     }
 
-    /// The open links from the first of `parts` to the others. Those that are missing count as wanted.
-    fn links(parts: &[Self]) -> Option<Vec<Arc<ActiveLink>>> {
+    /// The open links for `parts`. Those that are missing count as wanted.
+    fn links(parts: &[Self]) -> Option<LinkRoute> {
         let (source, targets) = parts.split_first()?;
-        let bytes = parts.iter().map(|part| part.request.bytes());
+        let bytes: u64 = parts.iter().map(|part| part.request.bytes()).sum();
         let mut keys = parts.iter().flat_map(|part| part.request.writes.keys());
-        if bytes.sum::<u64>() > LINKED_BYTES_MAX
+        if bytes > LINKED_BYTES_MAX
             || !keys.all(|key| key[..] >= *keys::USER_MIN && keys::is_within_limit(key))
         {
             return None;
+        }
+        let leaders = parts.iter().map(|part| (part.replica, part.leadership));
+        if let Some(carriage) = Carriage::find(leaders, bytes) {
+            return Some(LinkRoute::Carried(carriage));
         }
         let link_to = |target: &Self| {
             let (from, to) = (source.replica.state(), target.replica.state());
             let terms = (source.leadership.term, target.leadership.term);
             let link = from.links.to(to.range);
             let link = link.filter(|link| (link.source_term, link.target_term) == terms);
-            let now = || target.replica.runtime.monotonic();
-            if link.is_none() && to.links.note_demand(from.range, now()) {
-                target.replica.services.link_work.add(to.range);
+            if link.is_none() {
+                target.replica.want_link_from(from.range);
             }
             link
         };
         let links = Vec::from_iter(targets.iter().filter_map(link_to));
-        (links.len() == targets.len()).then_some(links)
+        (links.len() == targets.len()).then_some(LinkRoute::Own(links))
     }
 
     /// Checks the writes of all parts for a commit through links.
@@ -196,37 +207,46 @@ impl LatchedPrewrite<'_> {
         self.guard.set_commit(commit);
     }
 
-    /// Commits the parts that [`Self::check_links`] has passed, with one entry of the first range.
+    /// Commits the parts that [`Self::check_links`] has passed, with one entry of the first range or the carrier.
     ///
     /// # Errors
     /// Only [`Error::Ambiguous`] may follow an effect.
     pub(crate) async fn commit_linked(
         parts: Vec<Self>,
-        links: Vec<Arc<ActiveLink>>,
+        route: LinkRoute,
         time: CommitTime,
     ) -> Result<Timestamp, Refusal> {
+        let first = parts.first().ok_or(Refusal::NeedsTwoPhases)?;
+        let (source, leadership, start) = (first.replica, first.leadership, first.request.start);
         let bytes = |part: &Self| commit_bytes(&part.request.writes, &part.replaced);
-        let (bytes, mut parts) = (parts.iter().map(bytes).sum(), parts.into_iter());
-        let source = parts.next().ok_or(Refusal::NeedsTwoPhases)?;
-        let checked = |request: &PrewriteRequest, replaced| CheckedWrites {
-            writes: Arc::clone(&request.writes),
-            replaced,
-        };
-        let linked = parts.zip(links).map(|(part, link)| LinkedWrites {
-            link,
-            guard: part.guard,
-            checked: checked(part.request, part.replaced),
-        });
-        let commit = QueuedWork::Commit(CheckedCommit {
-            start: source.request.start,
-            time,
-            checked: checked(source.request, source.replaced),
-            linked: linked.collect(),
+        let bytes = parts.iter().map(bytes).sum();
+        let mut parts = parts.into_iter().map(|part| {
+            let (writes, replaced) = (Arc::clone(&part.request.writes), part.replaced);
+            (part.guard, CheckedWrites { writes, replaced })
         });
         #[cfg(test)]
-        source.replica.delay_proposal().await;
-        let latched = (source.guard, source.leadership);
-        match source.replica.enqueue(latched, commit, bytes).await? {
+        source.delay_proposal().await;
+        let answer = match route {
+            LinkRoute::Carried(carriage) => carriage.commit((start, time), parts.collect()).await,
+            LinkRoute::Own(links) => {
+                let (guard, checked) = parts.next().ok_or(Refusal::NeedsTwoPhases)?;
+                let linked = parts
+                    .zip(links)
+                    .map(|((guard, checked), link)| LinkedWrites {
+                        link,
+                        guard,
+                        checked,
+                    });
+                let commit = QueuedWork::Commit(CheckedCommit {
+                    start,
+                    time,
+                    checked: Some(checked),
+                    linked: linked.collect(),
+                });
+                source.enqueue((guard, leadership), commit, bytes).await
+            }
+        };
+        match answer? {
             (ProposalOutcome::Done, commit) => Ok(commit),
             (ProposalOutcome::Refused, _) => Err(Refusal::NeedsTwoPhases),
             (ProposalOutcome::Unknown, _) => Err(Error::Ambiguous.into()),

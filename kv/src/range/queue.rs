@@ -72,7 +72,8 @@ pub(crate) enum CommitTime {
 pub(super) struct CheckedCommit {
     pub(super) start: Timestamp,
     pub(super) time: CommitTime,
-    pub(super) checked: CheckedWrites,
+    /// Its writes in this range; `None` if the range only [carries](super::link::Carriage) it.
+    pub(super) checked: Option<CheckedWrites>,
     pub(super) linked: Vec<LinkedWrites>,
 }
 
@@ -83,7 +84,7 @@ pub(super) enum QueuedWork {
 }
 
 /// The outcome of queued work, with the timestamp of a commit.
-type QueueAnswer = Result<(ProposalOutcome, Timestamp), Refusal>;
+pub(super) type QueueAnswer = Result<(ProposalOutcome, Timestamp), Refusal>;
 
 struct Queued {
     work: QueuedWork,
@@ -193,6 +194,7 @@ impl Batch {
         };
         for part in commit.linked {
             part.guard.set_commit(at);
+            part.guard.release_reads();
             let is_own = |record: &RecordDraft| record.link.id == part.link.id;
             let position = self.records.iter().position(is_own).unwrap_or_else(|| {
                 self.records.push(RecordDraft {
@@ -207,7 +209,7 @@ impl Batch {
                 record.guards.push(part.guard);
             }
         }
-        Body::Commit(rows(commit.checked))
+        Body::Commit(commit.checked.map(rows).unwrap_or_default())
     }
 
     /// Adds work, unless it is refused. `reading` is for a commit without a timestamp.
@@ -230,7 +232,9 @@ impl Batch {
                     }
                 };
                 guard.set_commit(at);
-                guard.release_reads();
+                if commit.checked.is_some() {
+                    guard.release_reads();
+                }
                 (self.versions(commit, at), at)
             }
         };
@@ -346,6 +350,11 @@ impl Replica {
     /// How long a command of this range may wait for others; zero on an idle cluster.
     pub(crate) fn patience(&self) -> Duration {
         self.state().queue.0.lock().times.patience()
+    }
+
+    /// Whether the entries of this range spend time in queues.
+    pub(super) fn is_busy(&self) -> bool {
+        self.state().queue.0.lock().times.is_busy()
     }
 
     /// Waits until the first command of the queue may go on.

@@ -20,7 +20,7 @@ use crate::range::evaluate::{self, ReadEntry};
 use crate::range::gate::BatchGate;
 use crate::range::history::watch::Watch;
 use crate::range::intents::ForeignIntent;
-use crate::range::link::LinkWork;
+use crate::range::link::{CarrierChoice, LinkWork};
 use crate::range::state::RangeState;
 use crate::shell::Runtime;
 use crate::storage::{DiskBudget, Lookup, Space};
@@ -55,6 +55,7 @@ pub struct ReplicaServices {
     pub(crate) supports_batches: Arc<dyn Fn() -> bool + Send + Sync>,
     pub(crate) link_work: Arc<LinkWork>,
     pub(crate) gate: Arc<BatchGate>,
+    pub(crate) carrier: CarrierChoice,
 }
 
 /// The most bytes of versions that one entry replaces. Its batch holds them all, to move them to the history.

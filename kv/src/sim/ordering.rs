@@ -343,7 +343,10 @@ fn assert_missed_commit(fault: Fault, known: u64, mode: Mode) {
     // With these faults a write can miss the commit first, which trips an assertion of its range.
     let may_trip = matches!(
         fault,
-        Fault::JoinsTimedBatch | Fault::ServesUnsettled | Fault::ReleasesUndelivered
+        Fault::JoinsTimedBatch
+            | Fault::ServesUnsettled
+            | Fault::ReleasesUndelivered
+            | Fault::ReleasesCarried
     );
     let is_missed = |what: &str| {
         what.starts_with("a read misses") || (may_trip && what.contains("Invariant: "))
@@ -382,6 +385,11 @@ fn a_settlement_without_a_fence_is_found() {
 #[test]
 fn latches_that_end_before_their_delivery_are_found() {
     assert_missed_commit(Fault::ReleasesUndelivered, 0, Mode::Links);
+}
+
+#[test]
+fn a_carried_commit_without_its_latches_is_found() {
+    assert_missed_commit(Fault::ReleasesCarried, 0, Mode::Links);
 }
 
 #[test]

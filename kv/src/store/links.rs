@@ -23,8 +23,10 @@ use crate::store::Store;
 const DELIVERY_DELAY: Duration = Duration::from_millis(100);
 /// On a busy one it waits longer, by this many times as long as a commit may wait for others.
 const DELIVERY_PATIENCES: u32 = 10;
-/// How often a source forgets delivered records. A link without a commit in that time closes.
+/// How often a link is reviewed. One without a commit in that time closes.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
+/// A review has the source forget delivered records once they are this many, since that costs an entry.
+const FORGOTTEN_RECORDS_MIN: u64 = if cfg!(test) { 2 } else { 256 };
 /// How often all replicas are searched for tasks that nothing has announced.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(2);
 /// The delay after a failed settlement.
@@ -153,10 +155,12 @@ impl LinkContext {
     ) -> Result<(), Error> {
         let runtime = &self.router.runtime;
         let (mut review_at, mut reviewed) = (runtime.monotonic() + REVIEW_INTERVAL, 0);
+        let (mut urgent, mut forgotten) = (0, 0);
         let term = |replica: &Replica| replica.leadership().map(|leadership| leadership.term);
         loop {
             let delay = DELIVERY_DELAY + source.patience() * DELIVERY_PATIENCES;
-            runtime.timeout(delay, link.urgent.notified()).await;
+            let early = runtime.timeout(delay, link.urgent.notified()).await;
+            urgent += u64::from(early.is_some());
             let terms = [link.source_term, link.target_term].map(Some);
             if !link.is_open() || [term(source), term(target)] != terms {
                 return Ok(());
@@ -169,8 +173,12 @@ impl LinkContext {
             if committed == reviewed || !self.may_link(source, target) {
                 return Ok(());
             }
+            target.review_carrying(link, committed - reviewed, std::mem::take(&mut urgent));
             (review_at, reviewed) = (runtime.monotonic() + REVIEW_INTERVAL, committed);
-            if let Some(stored) = target.state().links.stored_inbound(link.id) {
+            if let Some(stored) = target.state().links.stored_inbound(link.id)
+                && stored.delivered >= forgotten + FORGOTTEN_RECORDS_MIN
+            {
+                forgotten = stored.delivered;
                 // A request may wait for the next delivery meanwhile.
                 let (source, id, upto) = (source.clone(), link.id, stored.delivered);
                 runtime.spawn(async move { drop(source.forget_records(id, upto).await) });

@@ -26,6 +26,8 @@ pub struct RangeMetrics {
     pub requests: u64,
     /// Bytes of the ranges that the node leads, roughly.
     pub bytes: u64,
+    /// Commits since the start that have joined an entry of another range than their own.
+    pub carried_commits: u64,
 }
 
 impl Store {
@@ -56,6 +58,7 @@ impl Store {
             behind: led.iter().map(behind).sum(),
             requests: led.iter().map(|range| range.requests).sum(),
             bytes: led.iter().map(|range| range.bytes).sum(),
+            carried_commits: (self.opener.services.carrier.carried).load(Ordering::Relaxed),
         }
     }
 

@@ -184,7 +184,7 @@ fn row(status: &NodeStatus, is_coordinator: bool, notice: Option<&Notice>) -> Ve
 }
 
 /// Name, type, help and value of the metrics aggregated over a node's ranges.
-fn range_metrics(node: &Node) -> [(&'static str, &'static str, &'static str, u64); 11] {
+fn range_metrics(node: &Node) -> [(&'static str, &'static str, &'static str, u64); 12] {
     let (gauges, totals) = (node.store.range_metrics(), node.store.host().counts());
     let count = |count: usize| count as u64;
     [
@@ -235,6 +235,12 @@ fn range_metrics(node: &Node) -> [(&'static str, &'static str, &'static str, u64
             "counter",
             "Commands that this node has proposed to its ranges.",
             totals.proposals,
+        ),
+        (
+            "carried_commits_total",
+            "counter",
+            "Commits that have shared a log entry of another range, because this node was busy.",
+            gauges.carried_commits,
         ),
         (
             "raft_elections_total",

@@ -37,15 +37,14 @@ impl Drop for StopOnDrop<'_> {
     }
 }
 
-fn write(load: &Load, address: &Address) {
+fn write(load: &Load, address: &Address, sql: impl Fn(u64) -> String) {
     let mut client = None;
     while !load.stop.load(Ordering::Relaxed) {
         let mut connected = client
             .take()
             .unwrap_or_else(|| retry(|| Client::connect(address)));
         let id = load.last_id.fetch_add(1, Ordering::Relaxed);
-        let transfer = TRANSFER.replace('#', &id.to_string());
-        if connected.query_all(&transfer).is_ok() {
+        if connected.query_all(&sql(id)).is_ok() {
             load.acknowledged.lock().unwrap().insert(id);
             client = Some(connected);
         }
@@ -85,7 +84,7 @@ fn linked_commits_are_whole_after_kills() {
         let _stop = StopOnDrop(&load);
         for node in [0, 2, 2] {
             let (address, load) = (cluster.nodes[node].address(), &load);
-            scope.spawn(move || write(load, &address));
+            scope.spawn(move || write(load, &address, |id| TRANSFER.replace('#', &id.to_string())));
         }
         wait_for_linked_commits(&cluster);
         assert_whole(&cluster, &load);
@@ -104,4 +103,40 @@ fn linked_commits_are_whole_after_kills() {
         assert_whole(&cluster, &load);
     });
     assert_whole(&cluster, &load);
+}
+
+#[test]
+fn carried_commits_outlive_their_leader() {
+    let (mut cluster, load) = (cluster_in_zones(), Load::default());
+    let table = "CREATE TABLE events (part int, id bigint, PRIMARY KEY (part, id)) WITH (leaders = 'zone=b');
+                 ALTER TABLE events SPLIT AT VALUES (1), (2)";
+    for sql in table.split(';') {
+        text(&mut cluster.client(0), sql);
+    }
+    cluster.wait_for_replicas();
+    let assert_stored = |cluster: &Cluster| {
+        let acknowledged = load.acknowledged.lock().unwrap().clone();
+        let read = || Client::connect(&cluster.nodes[2].address())?.query("SELECT id FROM events");
+        let ids = retry(read).rows.into_iter().flatten();
+        let ids = BTreeSet::from_iter(ids.map(|id| id.unwrap().parse().unwrap()));
+        assert_eq!(acknowledged.difference(&ids).next(), None);
+    };
+    thread::scope(|scope| {
+        let _stop = StopOnDrop(&load);
+        for node in [0, 2].repeat(5) {
+            let (address, load) = (cluster.nodes[node].address(), &load);
+            let insert = |id| format!("INSERT INTO events VALUES ({}, {id})", id % 3);
+            scope.spawn(move || write(load, &address, insert));
+        }
+        wait_for("true", || {
+            let page = cluster.nodes[1].admin_page("/metrics").unwrap();
+            let mut lines = page.lines();
+            let carried =
+                lines.find_map(|line| line.strip_prefix("pontoon_carried_commits_total "));
+            (carried.unwrap().parse::<u64>().unwrap() > 100).to_string()
+        });
+        cluster.nodes[1].kill9().unwrap();
+        assert_stored(&cluster);
+    });
+    assert_stored(&cluster);
 }

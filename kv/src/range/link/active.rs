@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use tokio::sync::Notify;
 
 use super::stored::{InboundLink, LinkChange, StoredLinks};
 use crate::concurrency::LatchGuard;
+use crate::range::replica::Replica;
 
 /// The most links of which a range is the target.
 const INBOUND_MAX: usize = 32;
@@ -56,6 +57,8 @@ struct ActiveState {
 /// A link between two replicas that lead on this node.
 pub(crate) struct ActiveLink {
     pub(crate) id: u64,
+    pub(super) source: Weak<Replica>,
+    source_range: u64,
     pub(crate) source_term: u64,
     pub(crate) target_term: u64,
     /// The first key of the target.
@@ -63,10 +66,17 @@ pub(crate) struct ActiveLink {
     state: Mutex<ActiveState>,
     /// Signals that a delivery is urgent, or that the link has closed.
     pub(crate) urgent: Arc<Notify>,
+    /// The commits that its source has [carried](super::carrier) since the last review.
+    carried: AtomicU64,
 }
 
 impl ActiveLink {
-    pub(super) fn new(id: u64, [source_term, target_term]: [u64; 2], target: Bytes) -> Arc<Self> {
+    pub(super) fn new(
+        id: u64,
+        source: &Arc<Replica>,
+        [source_term, target_term]: [u64; 2],
+        target: Bytes,
+    ) -> Arc<Self> {
         let state = ActiveState {
             stage: Stage::Opening,
             committed: 0,
@@ -74,12 +84,23 @@ impl ActiveLink {
         };
         Arc::new(Self {
             id,
+            source: Arc::downgrade(source),
+            source_range: source.state().range,
             source_term,
             target_term,
             target,
             state: Mutex::new(state),
             urgent: Arc::default(),
+            carried: AtomicU64::new(0),
         })
+    }
+
+    pub(super) fn note_carried(&self) {
+        self.carried.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn take_carried(&self) -> u64 {
+        self.carried.swap(0, Ordering::Relaxed)
     }
 
     /// Whether it admits records.
@@ -230,6 +251,8 @@ struct LinksState {
     outbound: BTreeMap<u64, Arc<ActiveLink>>,
     /// By source: since when commits have lacked a link, and how many.
     demand: BTreeMap<u64, (Duration, u32)>,
+    /// No [carrier](super::carrier) takes its commits before this time.
+    carrying_resumes: Duration,
 }
 
 /// The links of a replica.
@@ -288,8 +311,23 @@ impl Links {
         link.is_open().then_some(link)
     }
 
+    /// The open link from `source` to this range.
+    pub(super) fn from(&self, source: u64) -> Option<Arc<ActiveLink>> {
+        let inbound = &self.state.lock().inbound;
+        let mut links = inbound.values().filter(|link| link.source_range == source);
+        links.find(|link| link.is_open()).cloned()
+    }
+
+    pub(super) fn pause_carrying(&self, until: Duration) {
+        self.state.lock().carrying_resumes = until;
+    }
+
+    pub(super) fn is_carrying_paused(&self, now: Duration) -> bool {
+        now < self.state.lock().carrying_resumes
+    }
+
     /// Counts a commit that has lacked a link from `source` to this range. True if one is due.
-    pub(in crate::range) fn note_demand(&self, source: u64, now: Duration) -> bool {
+    pub(super) fn note_demand(&self, source: u64, now: Duration) -> bool {
         let demand = &mut self.state.lock().demand;
         demand.retain(|_, (since, _)| now < *since + DEMAND_WINDOW);
         if demand.len() >= DEMAND_SOURCES_MAX {

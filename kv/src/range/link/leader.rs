@@ -35,9 +35,20 @@ pub struct OutboxPage {
 }
 
 impl Replica {
+    /// Counts a commit that has lacked a link from `source` to this range, and has one opened after several.
+    pub(in crate::range) fn want_link_from(&self, source: u64) {
+        if (self.state().links).note_demand(source, self.runtime.monotonic()) {
+            self.services.link_work.add(self.state().range);
+        }
+    }
+
     /// Opens the link `id` from `source`, which has the lower keys, to this range. It admits records once this node has
     /// applied the entry.
-    pub(crate) async fn open_link(&self, source: &Self, id: Timestamp) -> Option<Arc<ActiveLink>> {
+    pub(crate) async fn open_link(
+        &self,
+        source: &Arc<Self>,
+        id: Timestamp,
+    ) -> Option<Arc<ActiveLink>> {
         let is_changing = |end: &Self| end.state().reconfiguration_lock.try_lock().is_err();
         if is_changing(source) || is_changing(self) {
             return None;
@@ -46,9 +57,12 @@ impl Replica {
         let guard = self.latched(write_latches(Arc::from([BOUNDS_LATCH])));
         let (guard, leadership) = (guard.await?, self.leadership()?);
         guard.admit_readers();
-        let [from, to] = [source, self].map(|replica| replica.state().descriptor().span.start);
+        let [from, to] = [&**source, self].map(|replica| replica.state().descriptor().span.start);
         let terms = [source.leadership()?.term, leadership.term];
-        let (link, links) = (ActiveLink::new(id.0, terms, to), &self.state().links);
+        let (link, links) = (
+            ActiveLink::new(id.0, source, terms, to),
+            &self.state().links,
+        );
         if from >= link.target || !links.add_inbound(&link) {
             return None;
         }

@@ -17,12 +17,15 @@
 //!
 //! * `stored`: the rows and the entries that change them. `active`: the state of a link on its leader.
 //! * `leader`: what the leaders of source and target do for a link.
+//! * `carrier`: the source that takes the commits of a busy node's other ranges.
 
 mod active;
+mod carrier;
 mod leader;
 mod stored;
 
 pub(crate) use active::{ActiveLink, LinkTask, LinkWork, Links};
+pub(crate) use carrier::{Carriage, CarrierChoice};
 pub use leader::OutboxPage;
 pub use stored::LinkChange;
 pub(super) use stored::decode_commits;
