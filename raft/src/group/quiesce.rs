@@ -21,7 +21,7 @@
 //!
 //! Invariant: a replica stops its timers only if it knows a leader and has applied its whole log. If it loses
 //! that leader afterwards, the next supervisor round restarts the timers.
-//! Invariant: while a leader's timers run, so do its members', after at most one heartbeat.
+//! Invariant: while a leader's timers run, so do its members', after at most three heartbeats.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -29,13 +29,14 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use openraft::ServerState;
-use openraft::async_runtime::WatchReceiver;
+use openraft::async_runtime::{Instant as _, WatchReceiver};
 use parking_lot::Mutex;
 
 use super::convert;
 use super::core::Core;
 use super::handle::{GroupInner, Running};
 use super::leadership::CellView;
+use super::types::Instant;
 use crate::ids::{LogPosition, ReplicaId};
 use crate::membership::Peer;
 use crate::transport::{Envelope, Quiesce, Reply, Request, TransportError};
@@ -58,6 +59,8 @@ pub(crate) struct Quiescence {
     rounds: AtomicU32,
     /// A follower is asking its leader to wake.
     waking: AtomicBool,
+    /// When the timers last stopped.
+    stopped_at: Mutex<Option<Instant>>,
 }
 
 impl Core {
@@ -78,6 +81,7 @@ impl Core {
     /// are off.
     fn stop_timers(&self) -> bool {
         let quiescence = &self.quiescence;
+        *quiescence.stopped_at.lock() = Some(Instant::now());
         quiescence.rounds.store(0, Ordering::Relaxed);
         quiescence.quiescent.store(true, Ordering::SeqCst);
         self.switch_timers();
@@ -86,6 +90,12 @@ impl Core {
             self.resume_timers();
         }
         self.is_quiescent()
+    }
+
+    /// Whether the replica has been quiescent for less than `time`.
+    pub(super) fn has_just_stopped(&self, time: Duration) -> bool {
+        self.is_quiescent()
+            && (self.quiescence.stopped_at.lock()).is_some_and(|at| at.elapsed() < time)
     }
 
     /// Starts the timers again.

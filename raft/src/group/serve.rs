@@ -76,8 +76,14 @@ impl GroupInner {
             }
             _ => {}
         }
+        // A last heartbeat can follow the request to quiesce. It would wake a follower that then campaigns.
+        let heartbeat = Duration::from_millis(self.host_context.config.timing.heartbeat_ms);
+        let is_late = matches!(&body, Request::Append(append) if append.entries.is_empty())
+            && core.has_just_stopped(2 * heartbeat);
         let served = self.serve_raft(&core, from, body).await;
-        core.resume_timers();
+        if !is_late {
+            core.resume_timers();
+        }
         served
     }
 
