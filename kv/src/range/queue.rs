@@ -92,7 +92,8 @@ struct Queued {
     term: u64,
     bytes: usize,
     answer: oneshot::Sender<QueueAnswer>,
-    ticket: GateTicket,
+    /// `None` for the end of intents, which comes in bursts that no client repeats.
+    ticket: Option<GateTicket>,
 }
 
 impl Queued {
@@ -241,7 +242,7 @@ impl Batch {
         self.push(guard.id(), body);
         self.guards.push(guard);
         self.answers.push((answer, at));
-        self.tickets.push(queued.ticket);
+        self.tickets.extend(queued.ticket);
     }
 
     /// Adds the records to the entry, and returns their links.
@@ -301,13 +302,14 @@ impl Replica {
         bytes: usize,
     ) -> QueueAnswer {
         let (answer, answered) = oneshot::channel();
+        let ends_intents = matches!(work, QueuedWork::Command(Body::Resolve(_)));
         let queued = Queued {
             work,
             guard,
             term: leadership.term,
             bytes,
             answer,
-            ticket: self.services.gate.arrive(self.runtime.monotonic()),
+            ticket: (!ends_intents).then(|| self.services.gate.arrive(self.runtime.monotonic())),
         };
         let is_first = {
             let mut queue = self.state().queue.0.lock();
@@ -361,7 +363,10 @@ impl Replica {
     async fn pass_gate(&self) {
         let (first, patience) = {
             let queue = self.state().queue.0.lock();
-            let first = queue.waiting.front().map(|first| first.ticket.after);
+            let first = queue
+                .waiting
+                .front()
+                .and_then(|first| Some(first.ticket.as_ref()?.after));
             (first, queue.times.patience())
         };
         if let Some(after) = first {
