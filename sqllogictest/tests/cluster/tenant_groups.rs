@@ -45,7 +45,10 @@ fn a_split_of_one_table_divides_its_group() {
     );
     let entry = "EXPLAIN (ANALYZE, DIST) INSERT INTO journal (tenant, account) VALUES (15, 1)";
     wait_for("true", || {
-        let plan = text(&mut client, entry);
+        // A link opens only after several commits within a second.
+        let plan = (0..20)
+            .map(|_| text(&mut client, entry))
+            .collect::<String>();
         plan.contains("Commit: linked").to_string()
     });
 }
