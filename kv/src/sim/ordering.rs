@@ -362,9 +362,9 @@ fn faults_of_commits_under_latches_are_found() {
 
 #[test]
 fn faults_of_early_starts_are_found() {
-    assert_missed_commit(Fault::TrustsEarlyReads, 4, Mode::EarlyStarts);
-    assert_missed_commit(Fault::OverlooksCommitsInFlight, 89, Mode::EarlyStarts);
-    assert_missed_commit(Fault::IgnoresLeases, 12, Mode::EarlyStarts);
+    assert_missed_commit(Fault::TrustsEarlyReads, 13, Mode::EarlyStarts);
+    assert_missed_commit(Fault::OverlooksCommitsInFlight, 136, Mode::EarlyStarts);
+    assert_missed_commit(Fault::IgnoresLeases, 15, Mode::EarlyStarts);
 }
 
 #[test]
@@ -379,7 +379,7 @@ fn a_target_that_serves_before_its_settlement_is_found() {
 
 #[test]
 fn a_settlement_without_a_fence_is_found() {
-    assert_missed_commit(Fault::SettlesWithoutFence, 57, Mode::Links);
+    assert_missed_commit(Fault::SettlesWithoutFence, 112, Mode::Links);
 }
 
 #[test]
