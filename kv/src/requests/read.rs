@@ -293,7 +293,13 @@ impl Evaluate for ReadOrClose {
         if let Some(key) = self.read.first_key()
             && leader.replica.is_closed_by(self.at, self.applied)
         {
-            leader.replica.state().load.note_read(key);
+            // Each key counts as if the leader had read it, so that placement sees this node's whole demand.
+            let keys = match &self.read {
+                FollowerRead::GetMany(read) => &read.keys[..],
+                _ => std::slice::from_ref(key),
+            };
+            let load = &leader.replica.state().load;
+            keys.iter().for_each(|key| load.note_read(key));
             return Ok(None);
         }
         Ok(Some(Box::new(self.read.serve(leader).await?)))
