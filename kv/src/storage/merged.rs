@@ -295,7 +295,8 @@ pub(super) struct TreeView {
 }
 
 impl TreeView {
-    /// Opens a snapshot. It has no view during a flush, since a sealed memtable is not accessible.
+    /// Opens a snapshot. It has no view during a flush, since a sealed memtable is not accessible, or if the tables change
+    /// meanwhile.
     pub(super) fn with_snapshot(
         database: &fjall::Database,
         space: &Keyspace,
@@ -413,12 +414,14 @@ mod tests {
             if round % 20 == 0 {
                 space.tree.major_compact(8_192, 0).unwrap();
             }
-            let (view, snapshot) = TreeView::with_snapshot(&database, &space);
-            views.push((
-                view.unwrap(),
-                rows.clone(),
-                (round > 20).then_some(snapshot),
-            ));
+            // A compaction in the background can end while a view is opened.
+            let (view, snapshot) = (0..1_000)
+                .find_map(|_| {
+                    let (view, snapshot) = TreeView::with_snapshot(&database, &space);
+                    Some((view?, snapshot))
+                })
+                .unwrap();
+            views.push((view, rows.clone(), (round > 20).then_some(snapshot)));
             for (view, rows, _) in views.iter().rev().take(10) {
                 let (start, end) = (
                     key(random.random_range(0..110)),
