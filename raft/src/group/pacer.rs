@@ -33,10 +33,13 @@ use crate::membership::Membership;
 const COMMIT_ONLY_DELAY: Duration = Duration::from_millis(10);
 /// Delay between a response and the next request for a peer that the quorum does not need.
 const BATCH_DELAY: Duration = Duration::from_millis(4);
-/// Both delays grow by this multiple of a peer's queueing time.
+/// That delay grows by this multiple of a peer's queueing time.
 const QUEUEING_FACTOR: u32 = 16;
-/// The most that they grow.
+/// The most that it grows.
 const EXTRA_DELAY_MAX: Duration = Duration::from_millis(100);
+/// The delay of a commit-only request grows this many times less. The later it leaves, the likelier it is in flight
+/// when a client's next write needs that peer.
+const COMMIT_ONLY_DIVISOR: u32 = 4;
 /// A spared peer counts as so many entries behind. That many commits wait for it when the other followers stall.
 const SPARED_HANDICAP: u64 = 2;
 /// A peer is as near as the spared one if its round trip takes at most a quarter and this much longer.
@@ -174,7 +177,8 @@ where
                 }
                 let first = requests.next().await?;
                 let request = if first.entries.is_empty() {
-                    coalesce_commit_only(first, &mut requests, COMMIT_ONLY_DELAY + extra).await
+                    let delay = COMMIT_ONLY_DELAY + extra / COMMIT_ONLY_DIVISOR;
+                    coalesce_commit_only(first, &mut requests, delay).await
                 } else {
                     first
                 };
@@ -392,6 +396,17 @@ mod tests {
         // A later request is not lost.
         send.send(request(2, 1)).await.unwrap();
         assert_eq!(sent.next().await.unwrap().entries.len(), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_commit_only_request_to_a_slow_peer_leaves_before_a_pause_of_its_client_ends() {
+        let (pacer, ms) = (Arc::new(AppendPacer::default()), Duration::from_millis);
+        pacer.note_round_trip(PEER, ms(1));
+        (0..50).for_each(|_| pacer.note_round_trip(PEER, ms(500)));
+        let (send, requests) = mpsc::channel(4);
+        let mut sent = stream_of(requests, &pacer);
+        send.send(request(2, 0)).await.unwrap();
+        assert!(timeout(ms(40), sent.next()).await.is_ok());
     }
 
     #[tokio::test(start_paused = true)]
