@@ -143,6 +143,10 @@ pub(crate) enum Fault {
     ForgetsUnresolved,
     /// A carried commit gives up the latches of its own ranges when it joins the carrier's queue.
     ReleasesCarried,
+    /// Of several leaders, only that of the primary key validates the reads.
+    ValidatesAtOneLeader,
+    /// Recovery takes an intent of the two phases that follow a joint prewrite for one of the async commit.
+    CountsPlainIntents,
 }
 
 /// The bug planted in a component, if any.

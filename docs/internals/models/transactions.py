@@ -51,7 +51,9 @@ BUGS = {
     'old_prewrite': 'intents are admitted below the safe point, where conflicting versions or records may be gone',
     'outside_reads': 'a commit under latches does not validate its reads in other ranges',
     'late_readers': 'readers pass a commit under latches until it has its timestamp',
-    'mixed_protocols': 'two phases follow a joint prewrite that may have written intents',
+    'mixed_protocols': 'two phases follow a joint prewrite that may have written all intents',
+    'one_validator': 'of several leaders, only that of the primary key validates the reads',
+    'counts_plain': 'recovery takes an intent of two phases for one of the async commit before them',
     'serves_unsettled': 'a new leader serves before it has fetched the undelivered records of its links',
     'no_fence': 'a source adds a record after it has listed its records for a settlement',
     'unlatched_carrier': 'a commit has no latch in the range that carries it',
@@ -237,6 +239,8 @@ class Leaders(Store):
     def probe(self, latch, key, start):
         """Returns the timestamp of an async commit's intent or version at a key, or else blocks a late intent."""
         intent = self.own(key, start)
+        if intent and intent.mark != 'async' and self.bug != 'counts_plain':
+            return ROLLED_BACK
         found = intent.at if intent else self.committed(key, start)
         never = (key, start) in self.records or start < latch.home.safe
         return found or (ROLLED_BACK if never else self.roll_back(key, start))
@@ -284,9 +288,8 @@ class Leaders(Store):
             home.latches = [other for other in home.latches if other is not latch]
             return
 
-    def latch_writes(self, latches, again, t):
-        """Latches all writes, range by range in key order. Readers still pass."""
-        left = sorted(t.writes)
+    def latch_writes(self, latches, again, left):
+        """Latches sorted keys, range by range. Readers still pass."""
         while left:
             home = self.home(left[:1])
             part = {key for key in left if home.holds([key])}
@@ -312,9 +315,9 @@ class Leaders(Store):
             yield
         return None
 
-    def commit_latched(self, latches, again, t, joint):
-        """Commits in one range, or writes all intents of an async commit, while it validates reads elsewhere."""
-        yield from self.latch_writes(latches, again, t)
+    def commit_latched(self, latches, again, t, joint, keys):
+        """Commits in one range, or writes an async commit's intents at `keys`, while it validates reads elsewhere."""
+        yield from self.latch_writes(latches, again, keys)
         for latch in latches if self.bug != 'late_readers' else []:
             latch.visible = 0
         at = self.now()
@@ -329,13 +332,15 @@ class Leaders(Store):
             return found[0]
         refusals = [TWO_PHASES if isinstance(own, Intent) else own for own in answers]
         refusal = next((own for own in refusals if own <= ROLLED_BACK), None)
-        refusal = (yield from self.validate_latched(t, at)) if refusal is None else refusal
+        if refusal is None and (self.bug != 'one_validator' or min(t.writes) in keys):
+            refusal = yield from self.validate_latched(t, at)
         if refusal is not None:
             return UNKNOWN if again and (joint or refusal != ROLLED_BACK) else refusal
         source = min(latches[0].home, self.rng.choice(self.ranges), key=lambda home: home.first)
         is_carried = source is not latches[0].home
         links = [self.link(source, latch.home) for latch in latches if latch.home is not source]
-        if links and all(links) and not self.unsettled(source) and not any(key in self.intents for key in t.writes):
+        may_link = len(keys) == len(t.writes) and not any(key in self.intents for key in keys)
+        if may_link and links and all(links) and not self.unsettled(source):
             if is_carried:
                 latches.insert(0, SimpleNamespace(home=source, writes=set(), reads=set(), again=again, at=at,
                                                   visible=at, apply=None, sure=False, over=False))
@@ -392,10 +397,10 @@ class Leaders(Store):
         self.links = [other for other in self.links if other is not link]
         link.target.latches = [latch for latch in link.target.latches if getattr(latch, 'link', None) is not link]
 
-    def serve_latched(self, reply, again, t, joint):
+    def serve_latched(self, reply, again, t, joint, keys):
         """Serves such a commit. Each of its ranges may lose its leader alone."""
         latches = []
-        reply.append((yield from self.commit_latched(latches, again, t, joint)))
+        reply.append((yield from self.commit_latched(latches, again, t, joint, keys)))
         for latch in latches:
             yield
             if not latch.over:
@@ -532,6 +537,7 @@ class World(Leaders):
         """Prewrites, takes the commit timestamp, validates and decides. An async commit only prewrites."""
         early = self.now()
         mark = self.rng.choice(['plain', 'open'] if t.unchecked() else ['plain', 'open', 'async', 'async', 'async'])
+        mark = 'plain' if any(self.own(key, t.start) for key in t.writes) else mark  # A joint prewrite is not large.
         t.since = FOREVER if mark == 'open' else t.since
         try:
             commit = yield from self.prewrite_all(t, mark)
@@ -550,6 +556,23 @@ class World(Leaders):
             ending = UNKNOWN if mark == 'async' and self.bug != 'believed_conflict' else ROLLED_BACK
         return ending if ending != UNKNOWN else (yield from self.outcome(primary, t.start))
 
+    def ask_leaders(self, t, joint):
+        """Sends its writes to one leader or, side by side, to several. A certain refusal precedes other answers."""
+        parts, answers = {}, []
+        leaders = self.rng.randint(1, 3) if joint and t.unchecked() else 1
+        for key in sorted(t.writes):
+            parts.setdefault(self.ranges.index(self.home([key])) % leaders, []).append(key)
+        sends = [self.send(lambda reply, again, keys=keys: self.serve_latched(reply, again, t, joint, keys), False)
+                 for keys in parts.values()]
+        while sends:
+            send = self.rng.choice(sends)
+            try:
+                yield next(send)
+            except StopIteration as done:
+                sends.remove(send)
+                answers.append(done.value)
+        return next((first for first in (ROLLED_BACK, TWO_PHASES, UNKNOWN) if first in answers), max(answers))
+
     def commit(self, t):
         """Commits in one round while one range holds everything."""
         while self.home(t.writes.keys() | t.unchecked()):
@@ -561,7 +584,7 @@ class World(Leaders):
                 return
         joint, found = not self.home(t.writes), TWO_PHASES
         if self.chance(.5 if t.unchecked() else .2 * joint):
-            found = yield from self.send(lambda reply, again: self.serve_latched(reply, again, t, joint), False)
+            found = yield from self.ask_leaders(t, joint)
         if joint and found == UNKNOWN:
             mixes = self.bug == 'mixed_protocols'
             found = TWO_PHASES if mixes else (yield from self.outcome(min(t.writes), t.start))

@@ -112,6 +112,8 @@ struct Request {
     wake: Option<oneshot::Sender<()>>,
     /// The commit timestamp, once the request has taken it.
     commit: Option<Timestamp>,
+    /// The transaction whose validations pass it.
+    owner: Option<Timestamp>,
     /// The term in which it was proposed.
     term: Option<u64>,
     /// Success has been acknowledged to the client.
@@ -408,6 +410,7 @@ impl Latches {
             readers: Vec::new(),
             wake,
             commit: None,
+            owner: None,
             term: None,
             acknowledged: false,
             is_linked: false,
@@ -505,13 +508,13 @@ impl Latches {
         self.blocks_read_among(None, read, at)
     }
 
-    /// Waits until none of the present requests [blocks](Self::blocks_read) a read.
+    /// Waits until none of the present requests [blocks](Self::blocks_read) a read, but those of the transaction `own`.
     ///
     /// Invariant: the wait ends although a busy span is never free of requests. A later one could as well arrive after
     /// it, and prolongs it only for a transaction that is known to lie at or below `at`.
-    pub async fn wait_for_present_writers(&self, read: &ReadSpan, at: Timestamp) {
+    pub async fn wait_for_present_writers(&self, read: &ReadSpan, own: Timestamp, at: Timestamp) {
         let last = self.table.lock().last_id;
-        while let Some(signal) = self.blocks_read_among(Some(last), read, at) {
+        while let Some(signal) = self.blocks_read_among(Some((last, own)), read, at) {
             // A dropped sender means that the request has completed.
             let _ = signal.await;
         }
@@ -534,10 +537,10 @@ impl Latches {
         }
     }
 
-    /// [`Self::blocks_read`]. `last` is set for a reader that waits, and has arrived after that request.
+    /// [`Self::blocks_read`]. `waiter` is set for a reader that waits: the last request before it, and its transaction.
     fn blocks_read_among(
         &self,
-        last: Option<Id>,
+        waiter: Option<(Id, Timestamp)>,
         read: &ReadSpan,
         at: Timestamp,
     ) -> Option<oneshot::Receiver<()>> {
@@ -551,12 +554,15 @@ impl Latches {
         let mut blocker = None;
         table.writers_in(read, |id, request| {
             let is_known_below = at < Timestamp::MAX && request.commit.is_some();
-            if (last.is_none_or(|last| id <= last) || is_known_below) && request.may_commit_by(at) {
+            let counts = waiter.is_none_or(|(last, own)| {
+                (id <= last || is_known_below) && request.owner != Some(own)
+            });
+            if counts && request.may_commit_by(at) {
                 blocker = Some(id);
             }
         });
         let request = table.requests.get_mut(&blocker?)?;
-        if last.is_some() {
+        if waiter.is_some() {
             request.note_waiter();
         }
         Some(request.add_reader())
@@ -605,6 +611,13 @@ impl LatchGuard {
             if has_reader || !request.dependents.is_empty() {
                 request.note_waiter();
             }
+        }
+    }
+
+    /// Lets the validations of this transaction pass, also those that its other leaders make.
+    pub(crate) fn set_owner(&self, start: Timestamp) {
+        if let Some(request) = self.latches.table.lock().requests.get_mut(&self.id) {
+            request.owner = Some(start);
         }
     }
 

@@ -159,7 +159,7 @@ fn later_writers_do_not_starve_the_reader_of_a_span() {
         (Timestamp(5), Some(4), false),
     ] {
         let earlier = hold("b");
-        let mut wait = Box::pin(latches.wait_for_present_writers(&span, at));
+        let mut wait = Box::pin(latches.wait_for_present_writers(&span, Timestamp(1), at));
         assert!(ready(&mut wait).is_none());
         let later = hold("c");
         if let Some(commit) = later_commit {
@@ -168,6 +168,19 @@ fn later_writers_do_not_starve_the_reader_of_a_span() {
         drop(earlier);
         assert_eq!(ready(&mut wait).is_some(), is_ready);
     }
+}
+
+#[test]
+fn only_its_own_transaction_passes_a_latch() {
+    let latches = Arc::new(Latches::default());
+    let held = ready(&mut Box::pin(latches.acquire(request(&["b"], vec![])))).unwrap();
+    held.set_owner(Timestamp(1));
+    let span = range("a", "z");
+    let passes = |own| {
+        let wait = latches.wait_for_present_writers(&span, Timestamp(own), Timestamp(5));
+        ready(&mut Box::pin(wait)).is_some()
+    };
+    assert_eq!([1, 2].map(passes), [true, false]);
 }
 
 #[test]

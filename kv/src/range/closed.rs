@@ -40,7 +40,7 @@ impl Replica {
         let all = ReadSpan::Range(self.state().descriptor().span);
         let waits = !self.state().planted.has(Fault::ClosesEarly);
         if waits {
-            self.wait_for_commits(&all, upto).await?;
+            self.wait_for_commits(&all, NO_TXN, upto).await?;
         }
         let applied = self.state().applied().position;
         match (self.leadership(), self.state().serves_span(&all)) {

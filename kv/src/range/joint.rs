@@ -71,6 +71,7 @@ impl Replica {
         let (Some(guard), Some(leadership)) = (guard, self.leadership()) else {
             return Err(Refusal::NeedsTwoPhases);
         };
+        guard.set_owner(request.start);
         guard.admit_readers();
         Ok(LatchedPrewrite {
             replica: self,

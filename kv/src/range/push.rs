@@ -80,7 +80,7 @@ pub enum Probe {
     Intent(Timestamp),
     /// The intent is already resolved: the transaction committed at this timestamp.
     Committed(Timestamp),
-    /// No intent exists, and none can be written any more.
+    /// No intent of an async commit exists, and none can be written any more.
     Never,
 }
 
@@ -194,11 +194,14 @@ impl Replica {
         let evaluate = || {
             self.check_serves_first_and_last(Some(key), None)?;
             if let Some(intent) = self.state().intents.get(key, start)? {
-                let from = match intent.mark {
-                    CommitProtocolMark::Async { from, .. } => from,
-                    CommitProtocolMark::None | CommitProtocolMark::Open => Timestamp::ZERO,
-                };
-                return Ok(Evaluated::Done(Probe::Intent(from)));
+                return Ok(Evaluated::Done(match intent.mark {
+                    CommitProtocolMark::Async { from, .. } => Probe::Intent(from),
+                    _ if self.state().planted.has(Fault::CountsPlainIntents) => {
+                        Probe::Intent(Timestamp::ZERO)
+                    }
+                    // The commit has gone on in two phases, and no prewrite replaces an intent.
+                    CommitProtocolMark::None | CommitProtocolMark::Open => Probe::Never,
+                }));
             }
             if let Some(at) = mvcc::committed_by(&*self.state().engine, key, start)? {
                 return Ok(Evaluated::Done(Probe::Committed(at)));

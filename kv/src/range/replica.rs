@@ -326,7 +326,7 @@ impl Replica {
             self.await_leadership().await?;
         }
         if !self.state.latches.is_empty() {
-            self.wait_for_commits(span, at).await?;
+            self.wait_for_commits(span, own_txn, at).await?;
         }
         self.check_readable(span, own_txn, at)
     }
@@ -410,7 +410,8 @@ impl Replica {
         Ok(VersionScan::skipping(snapshot, skipper, at).without(deleted.unwrap_or_default()))
     }
 
-    /// Waits until every commit at or below `at` that writes to the span is applied here.
+    /// Waits until every commit at or below `at` that writes to the span is applied here, but for the joint prewrites
+    /// of `own_txn`.
     ///
     /// Invariant: a subsequent read at `at` sees all of them. A commit that arrives later takes its latches
     /// later, and so gets a later timestamp.
@@ -420,12 +421,16 @@ impl Replica {
     pub(crate) async fn wait_for_commits(
         &self,
         span: &ReadSpan,
+        own_txn: Timestamp,
         at: Timestamp,
     ) -> Result<(), Refusal> {
         if self.state.latches.blocks_read(span, at).is_none() {
             return Ok(());
         }
-        let applied = self.state.latches.wait_for_present_writers(span, at);
+        let applied = self
+            .state
+            .latches
+            .wait_for_present_writers(span, own_txn, at);
         let waited = self.while_leading(applied).boxed().await;
         waited.ok_or_else(|| Refusal::NotLeader(self.group.leader_hint()))
     }

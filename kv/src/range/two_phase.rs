@@ -33,7 +33,7 @@ use crate::oracle::{OracleReading, TimestampSource};
 use crate::range::command::{Body, Prewrite, RecordChange, Resolve};
 use crate::range::intents::ForeignIntent;
 use crate::range::proposal::ProposalOutcome;
-use crate::range::replica::{ATTEMPTS_MAX, RETRY, Refusal, Replica};
+use crate::range::replica::{ATTEMPTS_MAX, NO_TXN, RETRY, Refusal, Replica};
 use crate::range::writes::Writes;
 use crate::storage::{Lookup, Space};
 use crate::timestamp::Timestamp;
@@ -70,7 +70,7 @@ pub enum DecidedBy {
     RecordLater,
     /// The presence of all its intents (async commit).
     AllIntents {
-        /// All keys that it writes but the primary one.
+        /// All keys that it writes but the primary one, in order.
         others: Arc<[Bytes]>,
         /// The timestamp at which it read the SQL catalog. The prewrite fails if that may have changed since.
         catalog_at: Option<Timestamp>,
@@ -78,15 +78,16 @@ pub enum DecidedBy {
 }
 
 impl DecidedBy {
-    /// [`Self::AllIntents`] for a transaction with these writes.
-    pub(crate) fn all_intents(
-        writes: &Writes,
+    /// [`Self::AllIntents`] for a transaction that writes these keys.
+    pub(crate) fn all_intents<'k>(
+        keys: impl Iterator<Item = &'k Bytes>,
         primary: &Bytes,
         catalog_at: Option<Timestamp>,
     ) -> Self {
-        let others = writes.keys().filter(|key| *key != primary);
+        let mut others = Vec::from_iter(keys.filter(|key| *key != primary).cloned());
+        others.sort_unstable();
         Self::AllIntents {
-            others: others.cloned().collect(),
+            others: others.into(),
             catalog_at,
         }
     }
@@ -539,7 +540,8 @@ impl Replica {
             unresolved.start = unresolved.start.max(from.clone());
             if !self.state().latches.is_empty() {
                 let in_progress = ReadSpan::Range(unresolved.clone());
-                self.wait_for_commits(&in_progress, Timestamp::MAX).await?;
+                self.wait_for_commits(&in_progress, NO_TXN, Timestamp::MAX)
+                    .await?;
             }
             let leads = self.leadership().is_some();
             let mut keys = self

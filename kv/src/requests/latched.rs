@@ -1,5 +1,5 @@
-//! Requests that commit with one round of consensus although reads in several ranges need validation. The node that
-//! leads all written ranges validates them while it holds the latches of the writes. Both need
+//! Requests that commit with one round of consensus although reads in several ranges need validation. A node that
+//! leads written ranges validates them while it holds the latches of its writes. Both need
 //! [`crate::Feature::LatchedCommits`].
 
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub(crate) trait OtherRanges: Sync {
         commit: Timestamp,
     ) -> BoxFuture<'a, Result<(), Refusal>>;
 
-    /// Commits through links, or writes all intents. Only [`crate::Error::Ambiguous`] may follow an effect.
+    /// Commits through links, or writes the intents. Only [`crate::Error::Ambiguous`] may follow an effect.
     fn prewrite_jointly<'a>(
         &'a self,
         request: &'a JointPrewrite,
@@ -101,13 +101,15 @@ impl Evaluate for CommitWithReads {
     }
 }
 
-/// Commits in ranges with one leader, unless its reads have changed: through their links, or by writing all intents of an
-/// async commit.
+/// Commits in ranges with one leader, unless its reads have changed: through their links, or by writing the intents of an
+/// async commit. Those of other leaders may be needed too.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct JointPrewrite {
     pub(crate) start: Timestamp,
     pub(crate) primary: Bytes,
     pub(crate) writes: Arc<Writes>,
+    /// The keys that the transaction writes under other leaders.
+    pub(crate) elsewhere: Vec<Bytes>,
     pub(crate) reads: Vec<ReadEntry>,
     /// The timestamp at which it read the SQL catalog. The request fails if that may have changed since.
     pub(crate) catalog_at: Option<Timestamp>,

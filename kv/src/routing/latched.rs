@@ -4,7 +4,8 @@
 //!  latch the writes, range by range --> timestamp c --> validate the reads below c --> propose in all ranges
 //! ```
 //!
-//! Ranges that are [linked](crate::range::link) need a proposal only in the first.
+//! Ranges that are [linked](crate::range::link) need a proposal only in the first, unless other nodes lead further
+//! writes of the commit.
 //!
 //! Invariant: every intent or version is proposed after a validation up to its timestamp, and its key is latched
 //! from before that timestamp is taken.
@@ -31,7 +32,8 @@ const VALIDATION_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Router {
     async fn commit_under_latches(&self, joint: &JointPrewrite) -> Result<CommitReceipt, Refusal> {
-        let by = DecidedBy::all_intents(&joint.writes, &joint.primary, joint.catalog_at);
+        let keys = joint.writes.keys().chain(&joint.elsewhere);
+        let by = DecidedBy::all_intents(keys, &joint.primary, joint.catalog_at);
         let request = |writes| PrewriteRequest {
             start: joint.start,
             primary: joint.primary.clone(),
@@ -53,16 +55,19 @@ impl Router {
         if !self.planted.has(Fault::AdmitsLateReaders) {
             latched.iter().for_each(LatchedPrewrite::block_readers);
         }
-        let (timestamp, has_intents) =
-            match LatchedPrewrite::check_links(&mut latched, &*self.timestamps)? {
-                LinkCheck::Committed(at) => (at, true),
-                LinkCheck::NeedsIntents => (self.write_intents(latched, joint).await?, true),
-                LinkCheck::Linked(links) => {
-                    let time = self.time_linked_commit(&latched, joint).await?;
-                    let committed = LatchedPrewrite::commit_linked(latched, links, time);
-                    (committed.await?, false)
-                }
-            };
+        let check = match joint.elsewhere.is_empty() {
+            true => LatchedPrewrite::check_links(&mut latched, &*self.timestamps)?,
+            false => LinkCheck::NeedsIntents,
+        };
+        let (timestamp, has_intents) = match check {
+            LinkCheck::Committed(at) => (at, true),
+            LinkCheck::NeedsIntents => (self.write_intents(latched, joint).await?, true),
+            LinkCheck::Linked(links) => {
+                let time = self.time_linked_commit(&latched, joint).await?;
+                let committed = LatchedPrewrite::commit_linked(latched, links, time);
+                (committed.await?, false)
+            }
+        };
         Ok(CommitReceipt {
             timestamp,
             unlocked: Vec::new(),

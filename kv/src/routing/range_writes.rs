@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use pontoon_raft::NodeId;
+
 use crate::keys::{Span, after};
 use crate::range::{Refusal, Writes};
 use crate::routing::{Route, Router};
@@ -45,16 +47,23 @@ impl Router {
         Ok(parts)
     }
 
-    /// Whether one node is presumed to lead all the ranges.
-    pub(crate) fn have_one_leader(&self, parts: &[RangeWrites]) -> bool {
-        let leader = |part: &RangeWrites| match part.route.local_replica() {
-            Some(replica) if self.is_presumed_leader(replica) => Some(self.id()),
-            _ => self.led_by(&part.route),
-        };
-        let mut leaders = parts.iter().map(leader);
-        leaders
-            .next()
-            .flatten()
-            .is_some_and(|first| leaders.all(|other| other == Some(first)))
+    /// Groups the parts by the nodes that are presumed to lead them. One without a known leader stays alone.
+    pub(crate) fn group_by_leader<'p>(
+        &self,
+        parts: &'p [RangeWrites],
+    ) -> Vec<Vec<&'p RangeWrites>> {
+        let mut groups = Vec::<(Option<NodeId>, Vec<_>)>::new();
+        for part in parts {
+            let leader = match part.route.local_replica() {
+                Some(replica) if self.is_presumed_leader(replica) => Some(self.id()),
+                _ => self.led_by(&part.route),
+            };
+            let mut known = groups.iter_mut();
+            match known.find(|(node, _)| leader.is_some() && *node == leader) {
+                Some((_, group)) => group.push(part),
+                None => groups.push((leader, vec![part])),
+            }
+        }
+        groups.into_iter().map(|(_, group)| group).collect()
     }
 }

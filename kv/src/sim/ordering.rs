@@ -348,9 +348,12 @@ fn assert_missed_commit(fault: Fault, known: u64, mode: Mode) {
             | Fault::ReleasesUndelivered
             | Fault::ReleasesCarried
     );
-    let is_missed = |what: &str| {
-        what.starts_with("a read misses") || (may_trip && what.contains("Invariant: "))
+    let symptom = match fault {
+        Fault::CountsPlainIntents => "a read sees a failed write",
+        _ => "a read misses",
     };
+    let is_missed =
+        |what: &str| what.starts_with(symptom) || (may_trip && what.contains("Invariant: "));
     assert!(found.is_some_and(|(_, what)| is_missed(&what)));
 }
 
@@ -361,10 +364,16 @@ fn faults_of_commits_under_latches_are_found() {
 }
 
 #[test]
+fn faults_of_commits_under_several_leaders_are_found() {
+    assert_missed_commit(Fault::ValidatesAtOneLeader, 2, Mode::Plain);
+    assert_missed_commit(Fault::CountsPlainIntents, 18, Mode::Plain);
+}
+
+#[test]
 fn faults_of_early_starts_are_found() {
-    assert_missed_commit(Fault::TrustsEarlyReads, 13, Mode::EarlyStarts);
-    assert_missed_commit(Fault::OverlooksCommitsInFlight, 136, Mode::EarlyStarts);
-    assert_missed_commit(Fault::IgnoresLeases, 15, Mode::EarlyStarts);
+    assert_missed_commit(Fault::TrustsEarlyReads, 57, Mode::EarlyStarts);
+    assert_missed_commit(Fault::OverlooksCommitsInFlight, 138, Mode::EarlyStarts);
+    assert_missed_commit(Fault::IgnoresLeases, 23, Mode::EarlyStarts);
 }
 
 #[test]

@@ -10,6 +10,7 @@ use crate::keys;
 use crate::range::LINKED_BYTES_MAX;
 use crate::traffic::CommitKind;
 use crate::txn::Txn;
+use crate::txn::joint::VALIDATING_LEADERS_MAX;
 use crate::txn::large::UNDIVIDED_KEYS_MAX;
 use crate::txn::multi_range::suit_async_commit;
 use crate::txn::reading::reads::needs_validation;
@@ -42,19 +43,21 @@ impl Txn {
             }
         } else if suit_async_commit(written.iter().copied()) && !is_fenced && !changes_catalog {
             let leader = |key: &&Bytes| router.led_by(&router.route(key).ok()?);
-            let has_one_leader = written.iter().all(|key| leader(key) == leader(first));
+            let leaders = BTreeSet::from_iter(written.iter().map(leader)).len();
             let is_linked = |key: &&Bytes| {
                 let target = router.ranges.at(key);
                 span.contains(key)
                     || target.is_some_and(|own| own.state().links.is_linked_from(&span.start))
             };
-            if has_one_leader
+            if leaders == 1
                 && state.writes.bytes() as u64 <= LINKED_BYTES_MAX
                 && written.iter().all(is_linked)
             {
                 return Some(CommitKind::Linked);
             }
-            if reads.next().is_none() || validates_under_latches && has_one_leader {
+            if reads.next().is_none()
+                || validates_under_latches && leaders <= VALIDATING_LEADERS_MAX
+            {
                 return Some(CommitKind::Async);
             }
         }

@@ -37,6 +37,7 @@ mod early;
 mod events;
 mod feature;
 mod forecast;
+mod joint;
 mod large;
 mod locking;
 mod multi_range;

@@ -14,8 +14,8 @@
 //!
 //! With few keys and nothing to validate, the client waits only for step 1 (*async commit*): each range takes
 //! a timestamp under its prewrite latches, the largest is c, and the record is written after the
-//! acknowledgement. If one node leads all written ranges, it gets one request, a *joint prewrite*, and
-//! validates any reads under its latches. Through [links](crate::range::link) that leaves nothing to clean up.
+//! acknowledgement. Reads allow that too, if the leaders validate them under their latches: each gets one request, a
+//! [joint prewrite](super::joint). Through [links](crate::range::link) that leaves nothing to clean up.
 //! Spilled writes are prewritten in batches ([`super::large`]).
 //!
 //! Invariant: c is taken when all intents are applied or latched. So of two transactions, the one with the
@@ -48,7 +48,7 @@ use crate::range::{
     DecidedBy, HEARTBEAT_INTERVAL, PrewriteRequest, Prewritten, Push, ReadEntry, Refusal, Status,
     Writes, commit_reading, into_error,
 };
-use crate::requests::{CommitReceipt, Decide, HeartbeatTxn, JointPrewrite, TimedPrewrite};
+use crate::requests::{Decide, HeartbeatTxn, JointPrewrite, TimedPrewrite};
 use crate::routing::{Deadline, PushPolicy, RangeWrites, Router, unambiguous};
 use crate::timestamp::Timestamp;
 use crate::traffic::{CommitKind, Traffic};
@@ -146,9 +146,9 @@ pub(super) struct Commit {
     /// Its keys in the range of the primary key.
     primary_range_keys: Mutex<Arc<[Bytes]>>,
     /// How it ended, once that is known here.
-    known_outcome: Option<Outcome>,
+    pub(super) known_outcome: Option<Outcome>,
     /// It is a successful async commit whose record is not written yet.
-    unrecorded: bool,
+    pub(super) unrecorded: bool,
     /// It has few keys, so its clean-up delays no other.
     is_small: bool,
 }
@@ -198,6 +198,7 @@ pub(super) async fn commit(
             start,
             primary: commit.primary.clone(),
             writes: Arc::clone(writes),
+            elsewhere: Vec::new(),
             reads: reads.to_vec(),
             catalog_at: dependencies.as_ref().map(|dependencies| dependencies.at),
             locks: locks.remote_ranges(),
@@ -235,47 +236,6 @@ impl Commit {
     fn is_catalog_unchanged(&self, dependencies: Option<&CatalogDependencies>) -> bool {
         let catalog_changed_at = self.txn_context.last_catalog_change();
         dependencies.is_none_or(|dependencies| catalog_changed_at <= dependencies.at)
-    }
-
-    /// An async commit in one request, if one node leads all written ranges. `None` if it needs two phases.
-    ///
-    /// Invariant: two phases follow only if no joint prewrite has had or can have an effect. Recovery would take
-    /// their unvalidated intents for those of the async commit.
-    async fn prewrite_jointly(
-        &mut self,
-        request: JointPrewrite,
-    ) -> Result<Option<CommitReceipt>, Error> {
-        let txn_context = Arc::clone(&self.txn_context);
-        let (router, primary) = (&txn_context.router, request.primary.clone());
-        let parts = router.group_by_range(&request.writes).unwrap_or_default();
-        if parts.len() < 2 || !router.have_one_leader(&parts) {
-            return Ok(None);
-        }
-        let part = self.note_parts(&parts).map_err(into_error)?;
-        let (heartbeats, deadline) = (
-            send_txn_heartbeats(&txn_context, &primary, self.start),
-            router.deadline(),
-        );
-        match while_sending(heartbeats, router.send(&part.route, request, &deadline)).await {
-            Ok(receipt) => {
-                self.unrecorded = receipt.has_intents;
-                if !receipt.has_intents {
-                    self.spans.lock().clear();
-                }
-                self.end(Outcome::Committed(receipt.timestamp))?;
-                Ok(Some(receipt))
-            }
-            Err(Refusal::Error(Error::Ambiguous)) => {
-                Ok(Some(self.resolve_outcome(Error::Ambiguous).await?.into()))
-            }
-            Err(refusal) => {
-                self.spans.lock().clear();
-                match refusal {
-                    Refusal::Error(error) => Err(error),
-                    _ => Ok(None),
-                }
-            }
-        }
     }
 
     async fn run(
@@ -344,7 +304,7 @@ impl Commit {
         dependencies: Option<&CatalogDependencies>,
     ) -> Result<Outcome, Error> {
         let catalog_at = dependencies.map(|dependencies| dependencies.at);
-        let by = DecidedBy::all_intents(writes, &self.primary, catalog_at);
+        let by = DecidedBy::all_intents(writes.keys(), &self.primary, catalog_at);
         let latest = self.prewrite_all(writes, PrewriteMode::Plain(&by)).await?;
         Ok(Outcome::Committed(latest.ok_or(Error::Ambiguous)?.at))
     }
@@ -467,7 +427,10 @@ impl Commit {
     }
 
     /// Notes all parts of the writes for the cleanup, and returns that of the primary key.
-    fn note_parts<'p>(&self, parts: &'p [RangeWrites]) -> Result<&'p RangeWrites, Refusal> {
+    pub(super) fn note_parts<'p>(
+        &self,
+        parts: &'p [RangeWrites],
+    ) -> Result<&'p RangeWrites, Refusal> {
         self.record_spans(parts);
         let part = parts
             .iter()
@@ -492,6 +455,11 @@ impl Commit {
         let known = spans.entry(range).or_insert_with(|| span.clone());
         known.start = span.start.min(known.start.clone());
         known.end = span.end.max(known.end.clone());
+    }
+
+    /// Notes that it has no intents.
+    pub(super) fn forget_spans(&self) {
+        self.spans.lock().clear();
     }
 
     fn spans(&self) -> Vec<Span> {
@@ -523,10 +491,13 @@ impl Commit {
                 PrewriteMode::Timed => router.send(route, TimedPrewrite(request), deadline).await?,
             };
             match prewritten {
-                Prewritten::Written(Timestamp::ZERO) => return Ok(reading),
-                Prewritten::Written(at) => {
+                Prewritten::Written(at)
+                    if matches!(by, PrewriteMode::Plain(DecidedBy::AllIntents { .. })) =>
+                {
                     return Ok(Some(OracleReading::with_unknown_catalog(at)));
                 }
+                // The timestamp in the intents of a joint prewrite may precede the latches of other keys.
+                Prewritten::Written(_) => return Ok(reading),
                 Prewritten::Blocked(foreign) => {
                     let policy = PushPolicy {
                         upto: Timestamp::MAX,
@@ -544,7 +515,7 @@ impl Commit {
 
     /// Determines the outcome of a commit that failed with `error`. If it did not commit, returns `error`, or
     /// a conflict in place of [`Error::Ambiguous`].
-    async fn resolve_outcome(&mut self, error: Error) -> Result<Timestamp, Error> {
+    pub(super) async fn resolve_outcome(&mut self, error: Error) -> Result<Timestamp, Error> {
         match self
             .txn_context
             .router
@@ -560,9 +531,9 @@ impl Commit {
     }
 }
 
-enum Never {}
+pub(super) enum Never {}
 
-async fn while_sending<T>(
+pub(super) async fn while_sending<T>(
     heartbeats: impl Future<Output = Never>,
     work: impl Future<Output = T>,
 ) -> T {
@@ -592,7 +563,11 @@ impl Drop for HeartbeatTask {
 }
 
 /// Sends transaction heartbeats until dropped.
-async fn send_txn_heartbeats(txn_context: &TxnContext, primary: &Bytes, start: Timestamp) -> Never {
+pub(super) async fn send_txn_heartbeats(
+    txn_context: &TxnContext,
+    primary: &Bytes,
+    start: Timestamp,
+) -> Never {
     loop {
         txn_context.runtime.sleep(HEARTBEAT_INTERVAL).await;
         if txn_context.is_abandoned(start) {

@@ -524,6 +524,25 @@ async fn an_async_commit_with_a_missing_intent_is_rolled_back() {
     assert!(late.is_ok(), "{late:?}");
 }
 
+/// One leader has validated the reads and written its intent, another has refused, and two phases have followed.
+#[tokio::test(start_paused = true)]
+async fn a_commit_that_has_gone_on_in_two_phases_needs_its_record() {
+    let db = split_at(&["h"]).await;
+    for (validated, refused) in [("a", "x"), ("x", "a")] {
+        let start = db.now().await.unwrap();
+        let left = leave_intent_of(&db, start, "a", validated, async_commit());
+        left.await.unwrap();
+        for name in [validated, refused] {
+            leave_intent(&db, start, "a", name).await.unwrap();
+        }
+        let pushed = db.node().router.push(&key("a"), start, Push::End).await;
+        assert_eq!(pushed.unwrap(), Status::Ended(Outcome::RolledBack));
+        for name in ["a", "x"] {
+            assert_eq!(get(&begin(&db).await, name).await, None);
+        }
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_large_transaction_blocks_readers_only_after_its_prewrites_finish() {
     let db = split_at(&["h"]).await;
