@@ -49,6 +49,21 @@ pub struct Executable {
     is_repeatable: OnceLock<bool>,
 }
 
+fn is_repeatable(statement: &BoundStatement) -> bool {
+    match statement {
+        BoundStatement::Query(query) => !query.takes_locks && !is_volatile_rel(&query.rel),
+        BoundStatement::Insert(insert) => {
+            let updates = insert.on_conflict.iter().flat_map(|on| &on.update);
+            !updates
+                .flat_map(|update| &update.set)
+                .any(|(_, value)| is_volatile(value))
+        }
+        BoundStatement::Update(update) => !is_volatile_rel(&update.source),
+        BoundStatement::Delete(delete) => !is_volatile_rel(&delete.source),
+        BoundStatement::Steps(all) => all.steps.iter().all(|step| is_repeatable(&step.statement)),
+    }
+}
+
 #[cfg(test)]
 impl From<BoundStatement> for Executable {
     fn from(statement: BoundStatement) -> Self {
@@ -106,18 +121,7 @@ impl Executable {
     /// Whether a run in vain leaves no trace, if the next run takes the same values from sequences. An UPDATE that has
     /// waited for a row must draw new ones.
     pub fn is_repeatable(&self) -> bool {
-        *self.is_repeatable.get_or_init(|| match &self.statement {
-            BoundStatement::Query(query) => !query.takes_locks && !is_volatile_rel(&query.rel),
-            BoundStatement::Insert(insert) => {
-                let updates = insert.on_conflict.iter().flat_map(|on| &on.update);
-                !updates
-                    .flat_map(|update| &update.set)
-                    .any(|(_, value)| is_volatile(value))
-            }
-            BoundStatement::Update(update) => !is_volatile_rel(&update.source),
-            BoundStatement::Delete(delete) => !is_volatile_rel(&delete.source),
-            BoundStatement::Steps(_) => false,
-        })
+        *(self.is_repeatable).get_or_init(|| is_repeatable(&self.statement))
     }
 
     /// The statement compiled to direct key access, which bypasses the planner; `None` if it needs a plan.

@@ -38,6 +38,8 @@ impl Session {
                     | Statement::Insert(..)
                     | Statement::Update(..)
                     | Statement::Delete(..)
+                    | Statement::Merge(..)
+                    | Statement::WithWrites(..)
             )
             && self.demand == RowDemand::All
             && self.is_client()

@@ -83,6 +83,24 @@ fn a_statement_sees_what_another_node_has_just_committed() {
                 ("INSERT INTO users VALUES (-#, 'u#')", "23505"),
                 ("UPDATE users SET visits = 1 WHERE id = #", "UPDATE 1"),
                 ("SELECT 1 / visits FROM users WHERE id = #", "1"),
+                (
+                    "WITH seen AS (UPDATE users SET visits = 2 WHERE id = # AND visits = 1 RETURNING id)
+                     INSERT INTO orders (user_id, note) SELECT id, 'b' FROM seen",
+                    "INSERT 0 1",
+                ),
+                (
+                    "WITH gone AS (DELETE FROM orders WHERE user_id = # RETURNING note) SELECT note FROM gone",
+                    "b",
+                ),
+                (
+                    "MERGE INTO users USING (VALUES (#)) AS v (n) ON id = n
+                     WHEN MATCHED AND visits = 2 THEN UPDATE SET visits = 3 WHEN NOT MATCHED THEN DO NOTHING",
+                    "MERGE 1",
+                ),
+                (
+                    "WITH idle AS (UPDATE users SET visits = 9 WHERE id = # AND visits = 0) SELECT visits FROM users WHERE id = #",
+                    "3",
+                ),
             ] {
                 let sql = sql.replace('#', &id.to_string());
                 assert_eq!(run(&sql), expected, "{level}: {sql}");

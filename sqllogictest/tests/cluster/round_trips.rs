@@ -76,21 +76,21 @@ fn statements_report_their_round_trips_and_commits() {
         ),
         (
             "DELETE FROM orders WHERE id = 1000 + #",
-            [3, 2],
-            Some("two-phase"),
-            "0 0 1",
+            [1, 1],
+            Some("async"),
+            "0 1 0",
         ),
         (
             "WITH sold AS (UPDATE products SET stock = 0 WHERE id = #) UPDATE users SET visits = 2 WHERE id = #",
-            [4, 7],
+            [1, 1],
             Some("async"),
             "0 1 0",
         ),
         (
             "WITH sold AS (UPDATE products SET stock = 0 WHERE id = #) INSERT INTO orders VALUES (-#, #)",
-            [5, 8],
-            Some("two-phase"),
-            "0 0 1",
+            [2, 2],
+            Some("async"),
+            "0 1 0",
         ),
     ] {
         for (node, trips_max) in [0, 2].into_iter().zip(trips) {
@@ -129,21 +129,53 @@ fn statements_report_their_round_trips_and_commits() {
 }
 
 #[test]
-fn the_reads_of_a_locked_table_count_for_the_kind_of_commit() {
+fn a_block_that_validates_reads_takes_one_round_unless_it_holds_an_advisory_lock() {
     let cluster = cluster_apart();
     let mut client = cluster.client(0);
-    let begin = "BEGIN ISOLATION LEVEL READ COMMITTED; LOCK orders IN SHARE MODE; SELECT count(*) FROM orders;
-                 UPDATE products SET stock = 0 WHERE id = 1";
-    client.query_all(begin).unwrap();
-    let plan = text(
-        &mut client,
-        "EXPLAIN (ANALYZE, DIST) UPDATE users SET visits = 1 WHERE id = 1",
-    );
-    assert!(plan.contains("Commit: two-phase"), "{plan}");
-    client.query_all("COMMIT").unwrap();
-    let commits =
-        "SELECT sum(two_phase_commits) FROM pontoon_internal.round_trips WHERE query ~ '^EXPLAIN'";
-    assert_eq!(text(&mut client, commits), "1");
+    for (first, kind, commits) in [
+        ("LOCK orders IN SHARE MODE", "async", "1 0"),
+        ("SELECT pg_advisory_xact_lock(1)", "two-phase", "0 1"),
+    ] {
+        text(&mut client, "SELECT pg_stat_statements_reset()");
+        let begin = format!(
+            "BEGIN; {first}; SELECT count(*) FROM orders; UPDATE products SET stock = 0 WHERE id = 1"
+        );
+        client.query_all(&begin).unwrap();
+        let plan = text(
+            &mut client,
+            "EXPLAIN (ANALYZE, DIST) UPDATE users SET visits = 1 WHERE id = 1",
+        );
+        assert!(plan.contains(&format!("Commit: {kind}")), "{plan}");
+        client.query_all("COMMIT").unwrap();
+        let seen =
+            "SELECT sum(async_commits), sum(two_phase_commits) FROM pontoon_internal.round_trips
+                    WHERE query ~ '^EXPLAIN'";
+        assert_eq!(text(&mut client, seen), commits);
+    }
+}
+
+#[test]
+fn writes_under_several_leaders_keep_a_limit_that_only_their_reads_protect() {
+    let cluster = cluster_apart();
+    // No two sales write the same row. Each counts the others, and writes under two leaders.
+    let sale = "WITH sold AS (UPDATE products SET stock = 0 WHERE id = # AND (SELECT count(*) FROM orders WHERE id < 0) < 12
+                              RETURNING id)
+                INSERT INTO orders SELECT -id, id FROM sold";
+    std::thread::scope(|scope| {
+        for (first, node) in [(1, 0), (11, 1), (21, 2), (31, 2)] {
+            let mut client = cluster.client(node);
+            scope.spawn(move || {
+                for id in first..first + 10 {
+                    while let Err(error) = client.query(&sale.replace('#', &id.to_string())) {
+                        assert_eq!(error.code(), Some("40001"), "{error}");
+                    }
+                }
+            });
+        }
+    });
+    let totals =
+        "SELECT count(*), (SELECT count(*) FROM orders WHERE id < 0) FROM products WHERE stock = 0";
+    assert_eq!(text(&mut cluster.client(1), totals), "12 12");
 }
 
 #[test]
@@ -164,7 +196,7 @@ fn round_trips_are_shown_to_monitors_only() {
 }
 
 #[test]
-fn a_lock_that_a_two_phase_commit_releases_still_protects_its_writes() {
+fn a_lock_that_a_commit_under_several_leaders_releases_still_protects_its_writes() {
     let cluster = cluster_apart();
     // Only the lock on the user, whose row is never written, keeps the stock and the orders in step.
     let sale = "BEGIN ISOLATION LEVEL READ COMMITTED; SELECT FROM users WHERE id = 1 FOR UPDATE;
