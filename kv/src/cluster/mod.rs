@@ -36,6 +36,7 @@ mod peers;
 mod report_changes;
 mod row;
 mod rule;
+mod survival;
 mod trouble;
 mod version;
 mod view_cache;

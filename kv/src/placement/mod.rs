@@ -13,10 +13,10 @@
 //! nodes and the leader preference. A replica on another node is replaced as if that node were
 //! being decommissioned.
 //!
-//! Repairs come first. Then the planner moves leaders to their request sources (`follow_workload`), equalizes
-//! replica and leader counts (`balance`), spreads load (`load`), separates the leaders of large neighbours
-//! (`interleave`), and colocates small ones (`colocate`). Each of these runs only if the earlier ones have nothing
-//! to do. Beside them, one colocated pair is merged per round (`merge`).
+//! Repairs come first. Then the planner spreads replicas over regions and zones (`localities`), moves leaders to their
+//! request sources (`follow_workload`), equalizes replica and leader counts (`balance`), spreads load (`load`),
+//! separates the leaders of large neighbours (`interleave`), and colocates small ones (`colocate`). Each of these runs
+//! only if the earlier ones have nothing to do. Beside them, one colocated pair is merged per round (`merge`).
 //!
 //! The module also validates admin requests (`operator`), explains violated rules (`unmet`), and decides
 //! how a range reacts to full disks (`full`).
@@ -47,6 +47,7 @@ mod interleave;
 mod load;
 #[cfg(test)]
 mod load_tests;
+mod localities;
 mod merge;
 mod movable;
 mod moves;
@@ -70,4 +71,6 @@ pub(crate) use full::{AVOIDED_FOR, FullDisks};
 pub(crate) use groups::fold_groups;
 pub use operator::{is_fulfilled, objection};
 pub use plan::{PlacementConfig, PlannerInput, Step, plan, stuck};
+#[cfg(test)]
+pub(crate) use tests::test_node;
 pub use unmet::{unmet, unsatisfiable_reason};

@@ -54,6 +54,11 @@ impl PlanningState<'_> {
     /// Whether the balance may move a replica between two nodes now.
     pub(super) fn may_even_out(&self, from: &PlannedNode<'_>, to: &PlannedNode<'_>) -> bool {
         to.replicas + self.unreported_ranges + 2 + from.moves.may_leave <= from.replicas
-            && to.moves.incoming_bytes < INCOMING_BYTES_MAX * u64::from(self.rounds)
+            && self.has_room_for_move(to)
+    }
+
+    /// Whether a node receives little enough for another replica.
+    pub(super) fn has_room_for_move(&self, to: &PlannedNode<'_>) -> bool {
+        to.moves.incoming_bytes < INCOMING_BYTES_MAX * u64::from(self.rounds)
     }
 }

@@ -524,7 +524,10 @@ impl<'a> PlanningState<'a> {
                 || is_in_transfer
         };
         let stable = Movable::of(healthy.iter().filter(|range| !is_exempt(range)).copied());
-        let mut planned = self.plan_steps(&stable, Self::follow_workload);
+        let mut planned = self.spread_over_localities(&stable);
+        if planned.is_empty() {
+            planned = self.plan_steps(&stable, Self::follow_workload);
+        }
         if planned.is_empty() {
             let fewest = self.receivers().map(|node_state| node_state.replicas).min();
             planned = self.plan_steps(&stable, |plan, range| plan.even_out_counts(range, fewest));

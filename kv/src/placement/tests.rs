@@ -611,6 +611,38 @@ fn replicas_are_spread_over_zones() {
     }
 }
 
+pub(crate) fn test_node(n: u64) -> NodeStatus {
+    node(n).0
+}
+
+#[test]
+fn no_region_keeps_a_majority_after_nodes_of_others_have_joined() {
+    let regions = ["b", "a", "a", "a", "b", "c", "c"];
+    let in_region = |n: u64| {
+        let (mut status, age) = node(n);
+        let tiers = [
+            ("region", regions[n as usize - 1]),
+            ("zone", &n.to_string()),
+        ];
+        status.row.locality = Vec::from(tiers.map(|(tier, name)| (tier.into(), name.into())));
+        (status, age)
+    };
+    let mut model = Model::new(1, 3);
+    model.planner_input.nodes.clear();
+    for n in 1..=7 {
+        model.planner_input.nodes.push(in_region(n));
+        model.settle();
+    }
+    for range in &model.planner_input.ranges {
+        let members = &range.membership.members;
+        for region in ["a", "b", "c"] {
+            let nodes = members.values().map(|member| member.node.0 as usize);
+            let there = nodes.filter(|n| regions[n - 1] == region).count();
+            assert!(there * 2 < members.len(), "{region}: {range:?}");
+        }
+    }
+}
+
 #[test]
 fn leaders_in_transfer_count_for_their_targets() {
     let mut model = Model::of(3, &vec![vec![1, 2, 3]; 6]);

@@ -96,11 +96,13 @@ pub(super) async fn run_links(store: Weak<Store>) {
     }
 }
 
-/// The nodes of a range's members, and the number of its voters.
-fn members(replica: &Replica) -> (BTreeSet<NodeId>, usize) {
+/// The nodes of a range's members, and those of its voters.
+fn members(replica: &Replica) -> (BTreeSet<NodeId>, BTreeSet<NodeId>) {
     let membership = replica.group().status().membership;
     let nodes = membership.members.values().map(|member| member.node);
-    (nodes.collect(), membership.voters().len())
+    let node_of = |voter| Some(membership.members.get(&voter)?.node);
+    let voters = membership.voters().into_iter().filter_map(node_of);
+    (nodes.collect(), voters.collect())
 }
 
 impl LinkContext {
@@ -120,14 +122,17 @@ impl LinkContext {
         run.boxed()
     }
 
-    /// Whether the source may hold the target's writes: it has as many voters, on nodes where those rows may lie.
+    /// Whether the source may hold the target's writes: it has as many voters, on nodes where those rows may lie, and
+    /// survives what the target survives.
     fn may_link(&self, source: &Replica, target: &Replica) -> bool {
         let version = self.router.view_cache.cluster_version();
         let ((nodes, voters), (target_nodes, target_voters)) = (members(source), members(target));
         let span = target.state().descriptor().span;
         version.supports(Feature::Links)
-            && voters >= target_voters
+            && voters.len() >= target_voters.len()
             && (nodes.is_subset(&target_nodes) || self.metadata.is_unconstrained(&span))
+            && (voters == target_voters
+                || (self.router.view_cache.view()).survive_as_much(&voters, &target_voters))
     }
 
     async fn run_link(&self, source: u64, target: &Replica) -> Result<(), Error> {
