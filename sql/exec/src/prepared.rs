@@ -60,7 +60,16 @@ fn is_repeatable(statement: &BoundStatement) -> bool {
         }
         BoundStatement::Update(update) => !is_volatile_rel(&update.source),
         BoundStatement::Delete(delete) => !is_volatile_rel(&delete.source),
-        BoundStatement::Steps(all) => all.steps.iter().all(|step| is_repeatable(&step.statement)),
+        BoundStatement::Steps(all) => {
+            let steps = || all.steps.iter().map(|step| &step.statement);
+            let may_wait_for_row = |step: &BoundStatement| match step {
+                BoundStatement::Insert(insert) => insert.on_conflict.is_some(),
+                other => other.target_table().is_some(),
+            };
+            // An insert after such a wait draws its values in the order of the lock.
+            let draws = |step: &BoundStatement| matches!(step, BoundStatement::Insert(insert) if is_volatile_rel(&insert.source));
+            steps().all(is_repeatable) && !(steps().any(may_wait_for_row) && steps().any(draws))
+        }
     }
 }
 

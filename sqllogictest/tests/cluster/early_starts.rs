@@ -85,7 +85,7 @@ fn a_statement_sees_what_another_node_has_just_committed() {
                 ("SELECT 1 / visits FROM users WHERE id = #", "1"),
                 (
                     "WITH seen AS (UPDATE users SET visits = 2 WHERE id = # AND visits = 1 RETURNING id)
-                     INSERT INTO orders (user_id, note) SELECT id, 'b' FROM seen",
+                     INSERT INTO orders SELECT -id, id, 'b' FROM seen",
                     "INSERT 0 1",
                 ),
                 (
@@ -127,6 +127,31 @@ fn ids_ascend_and_skip_locked_sees_the_newest_row_across_nodes() {
     }
     let numbers = Vec::from_iter((0..40).map(|n| n.to_string()));
     assert_eq!(run("SELECT n FROM log"), numbers.join(" "));
+}
+
+#[test]
+fn an_insert_after_an_update_draws_its_id_in_the_order_of_the_lock() {
+    let cluster = cluster_with_schema();
+    answer(&mut cluster.client(0), "INSERT INTO users VALUES (1)");
+    let append = "WITH head AS (UPDATE users SET visits = visits + 1 WHERE id = 1 RETURNING visits)
+                  INSERT INTO orders (note) SELECT visits FROM head";
+    thread::scope(|scope| {
+        for mut client in [2; 4].map(|node| cluster.client(node)) {
+            scope.spawn(move || {
+                answer(
+                    &mut client,
+                    "SET default_transaction_isolation = 'read committed'",
+                );
+                (0..15).for_each(|_| assert_eq!(answer(&mut client, append), "INSERT 0 1"));
+            });
+        }
+    });
+    let numbers = Vec::from_iter((1..=60).map(|n| n.to_string()));
+    let notes = answer(
+        &mut cluster.client(1),
+        "SELECT note FROM orders ORDER BY id",
+    );
+    assert_eq!(notes, numbers.join(" "));
 }
 
 #[test]
