@@ -252,6 +252,11 @@ impl Replica {
     ) -> Result<Prewritten, Refusal> {
         let keys = request.admit(self)?;
         let is_async = matches!(request.by, DecidedBy::AllIntents { .. });
+        if self.state().planted.has(Fault::IntentAfterRollback)
+            && !request.writes.contains_key(&request.primary)
+        {
+            self.runtime.sleep(PLANTED_STALL).await;
+        }
         let timestamps = is_async.then_some(timestamps);
         let evaluate = |reading| self.evaluate_prewrite(request, reading);
         self.under_latches_at(&write_latches(keys), timestamps, evaluate)

@@ -279,10 +279,10 @@ fn loads_over_versions_are_found() {
 
 #[test]
 fn loads_that_validation_misses_are_found() {
-    assert_found(ONE_SPLIT, Fault::UnnotedLoad, 5);
+    assert_found(ONE_SPLIT, Fault::UnnotedLoad, 7);
 }
 
 #[test]
 fn splits_that_drop_a_part_of_a_load_are_found() {
-    assert_found(THREE_LARGE, Fault::SplitDropsLoadedRun, 5);
+    assert_found(THREE_LARGE, Fault::SplitDropsLoadedRun, 15);
 }

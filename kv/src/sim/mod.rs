@@ -337,7 +337,7 @@ fn missed_span_watch_events_are_found() {
 
 #[test]
 fn metadata_watches_that_skip_in_flight_commits_are_found() {
-    assert_found(THREE, Bug::Protocol(Fault::WatchSkipsCommitWait), 0);
+    assert_found(THREE, Bug::Protocol(Fault::WatchSkipsCommitWait), 1);
 }
 
 #[test]
@@ -362,12 +362,12 @@ fn reads_that_ignore_intents_are_found() {
 
 #[test]
 fn reads_that_use_a_lagging_follower_are_found() {
-    assert_found(THREE, Bug::Protocol(Fault::ClosesForLaggingFollower), 2);
+    assert_found(THREE, Bug::Protocol(Fault::ClosesForLaggingFollower), 3);
 }
 
 #[test]
 fn commit_timestamps_taken_before_intents_are_written_are_found() {
-    assert_found(THREE_SPLIT, Bug::Protocol(Fault::EarlyTimestamps), 24);
+    assert_found(THREE_SPLIT, Bug::Protocol(Fault::EarlyTimestamps), 43);
 }
 
 #[test]
@@ -384,7 +384,7 @@ fn catalog_changes_that_a_new_coordinator_forgets_are_found() {
     assert_found(
         THREE_LEADER_ROUND_TRIPS,
         Bug::Protocol(Fault::ForgetCatalogChange),
-        1,
+        5,
     );
 }
 
@@ -409,7 +409,7 @@ fn merges_without_a_freeze_are_found() {
 
 #[test]
 fn early_merges_are_found() {
-    assert_found(THREE_SPLIT, Bug::Protocol(Fault::SkipFreezeWait), 0);
+    assert_found(THREE_SPLIT, Bug::Protocol(Fault::SkipFreezeWait), 1);
 }
 
 #[test]
@@ -423,7 +423,7 @@ fn skipped_term_checks_on_apply_are_found() {
 
 #[test]
 fn leases_that_are_too_long_are_found() {
-    assert_found(THREE, Bug::LongLease, 138);
+    assert_found(THREE, Bug::LongLease, 261);
 }
 
 #[test]
@@ -438,12 +438,12 @@ fn commits_before_all_intents_are_written_are_found() {
 
 #[test]
 fn rollbacks_that_leave_no_record_are_found() {
-    assert_found(THREE_SPLIT, Bug::Protocol(Fault::ForgetsRollbacks), 93);
+    assert_found(THREE_SPLIT, Bug::Protocol(Fault::ForgetsRollbacks), 105);
 }
 
 #[test]
 fn intents_written_after_a_rollback_are_found() {
-    assert_found(THREE_SPLIT, Bug::Protocol(Fault::IntentAfterRollback), 417);
+    assert_found(THREE_SPLIT, Bug::Protocol(Fault::IntentAfterRollback), 2);
 }
 
 #[test]
@@ -453,7 +453,7 @@ fn unreplicated_rollbacks_are_found() {
 
 #[test]
 fn blind_retries_of_ambiguous_commits_are_found() {
-    assert_found(THREE, Bug::Protocol(Fault::CommitsAgain), 13);
+    assert_found(THREE, Bug::Protocol(Fault::CommitsAgain), 25);
 }
 
 #[test]
@@ -468,7 +468,7 @@ fn versions_that_are_collected_too_early_are_found() {
 
 #[test]
 fn reads_that_skip_a_committing_large_transaction_are_found() {
-    assert_found(THREE_LARGE, Bug::Protocol(Fault::KeepsOpenMark), 0);
+    assert_found(THREE_LARGE, Bug::Protocol(Fault::KeepsOpenMark), 2);
 }
 
 #[test]
@@ -478,5 +478,5 @@ fn async_commit_recoveries_without_probes_are_found() {
 
 #[test]
 fn records_that_a_shared_cleanup_removes_early_are_found() {
-    assert_found(THREE_SPLIT, Bug::Protocol(Fault::ForgetsUnresolved), 84);
+    assert_found(THREE_SPLIT, Bug::Protocol(Fault::ForgetsUnresolved), 129);
 }

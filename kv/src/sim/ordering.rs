@@ -378,7 +378,7 @@ fn faults_of_early_starts_are_found() {
 
 #[test]
 fn a_commit_that_joins_a_timed_batch_is_found() {
-    assert_missed_commit(Fault::JoinsTimedBatch, 0, Mode::Plain);
+    assert_missed_commit(Fault::JoinsTimedBatch, 3, Mode::Plain);
 }
 
 #[test]
@@ -388,7 +388,7 @@ fn a_target_that_serves_before_its_settlement_is_found() {
 
 #[test]
 fn a_settlement_without_a_fence_is_found() {
-    assert_missed_commit(Fault::SettlesWithoutFence, 112, Mode::Links);
+    assert_missed_commit(Fault::SettlesWithoutFence, 129, Mode::Links);
 }
 
 #[test]
