@@ -31,7 +31,6 @@ impl Executor {
         outer: Option<&'a Env<'a>>,
         wanted: Option<u64>,
     ) -> Result<Vec<Values>, SqlError> {
-        // SKIP LOCKED does not validate the rows that it passes.
         self.cx.txn.require_fresh_start()?;
         let mut rows = self.run(input, outer, wanted).await?;
         rows.truncate(
@@ -51,6 +50,10 @@ impl Executor {
         slots: &Slots,
     ) -> Result<Vec<Values>, SqlError> {
         let txn = &self.cx.txn;
+        debug_assert!(
+            !txn.is_early(),
+            "Invariant: a lock operator reads at a timestamp from after its statement's arrival"
+        );
         for lock in locks {
             let keys = rows
                 .iter()

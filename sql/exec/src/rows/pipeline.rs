@@ -314,6 +314,10 @@ impl<'a> Pipeline<'a> {
     /// Chooses the source. Returns the rows of a plan that runs at once.
     async fn open(&mut self) -> Result<Vec<Values>, SqlError> {
         let (executor, plan, outer) = (self.executor, self.plan, self.outer);
+        if let Op::Lock { .. } = plan.op {
+            // SKIP LOCKED does not validate the rows that it passes.
+            executor.cx.txn.require_fresh_start()?;
+        }
         executor.register_subplans(plan);
         self.is_exact = plan.is_interleaved
             || calls_on_demand(plan)
