@@ -76,7 +76,7 @@ fn statements_report_their_round_trips_and_commits() {
         ),
         (
             "DELETE FROM orders WHERE id = 1000 + #",
-            [1, 1],
+            [1, 2],
             Some("async"),
             "0 1 0",
         ),
@@ -129,11 +129,12 @@ fn statements_report_their_round_trips_and_commits() {
 }
 
 #[test]
-fn a_block_that_validates_reads_takes_one_round_unless_it_holds_an_advisory_lock() {
+fn a_block_that_validates_reads_takes_one_round_unless_a_lock_fences_it() {
     let cluster = cluster_apart();
     let mut client = cluster.client(0);
     for (first, kind, commits) in [
-        ("LOCK orders IN SHARE MODE", "async", "1 0"),
+        ("SELECT", "async", "1 0"),
+        ("LOCK orders IN SHARE MODE", "two-phase", "0 1"),
         ("SELECT pg_advisory_xact_lock(1)", "two-phase", "0 1"),
     ] {
         text(&mut client, "SELECT pg_stat_statements_reset()");
