@@ -284,5 +284,5 @@ fn loads_that_validation_misses_are_found() {
 
 #[test]
 fn splits_that_drop_a_part_of_a_load_are_found() {
-    assert_found(THREE_LARGE, Fault::SplitDropsLoadedRun, 15);
+    assert_found(THREE_LARGE, Fault::SplitDropsLoadedRun, 23);
 }

@@ -365,13 +365,13 @@ fn faults_of_commits_under_latches_are_found() {
 
 #[test]
 fn faults_of_commits_under_several_leaders_are_found() {
-    assert_missed_commit(Fault::ValidatesAtOneLeader, 2, Mode::Plain);
-    assert_missed_commit(Fault::CountsPlainIntents, 18, Mode::Plain);
+    assert_missed_commit(Fault::ValidatesAtOneLeader, 6, Mode::Plain);
+    assert_missed_commit(Fault::CountsPlainIntents, 25, Mode::Plain);
 }
 
 #[test]
 fn faults_of_early_starts_are_found() {
-    assert_missed_commit(Fault::TrustsEarlyReads, 57, Mode::EarlyStarts);
+    assert_missed_commit(Fault::TrustsEarlyReads, 74, Mode::EarlyStarts);
     assert_missed_commit(Fault::OverlooksCommitsInFlight, 138, Mode::EarlyStarts);
     assert_missed_commit(Fault::IgnoresLeases, 23, Mode::EarlyStarts);
 }
@@ -383,12 +383,12 @@ fn a_commit_that_joins_a_timed_batch_is_found() {
 
 #[test]
 fn a_target_that_serves_before_its_settlement_is_found() {
-    assert_missed_commit(Fault::ServesUnsettled, 5, Mode::Links);
+    assert_missed_commit(Fault::ServesUnsettled, 6, Mode::Links);
 }
 
 #[test]
 fn a_settlement_without_a_fence_is_found() {
-    assert_missed_commit(Fault::SettlesWithoutFence, 129, Mode::Links);
+    assert_missed_commit(Fault::SettlesWithoutFence, 229, Mode::Links);
 }
 
 #[test]

@@ -235,7 +235,7 @@ fn foreign_keys_leave_no_orphan_rows() {
 
 #[test]
 fn skipped_foreign_key_validation_is_found() {
-    for (fault, known) in [(Fault::IgnoresRemovals, 121), (Fault::IgnoresChildren, 49)] {
+    for (fault, known) in [(Fault::IgnoresRemovals, 138), (Fault::IgnoresChildren, 49)] {
         let failure =
             |seed| simulate(run(seed, Bug::Protocol(fault), &mut Counts::default())).err();
         let found = super::search_from(known).find_map(|seed| Some((seed, failure(seed)?)));

@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use futures::stream::{BoxStream, Stream};
+use futures::stream::{BoxStream, Stream, StreamExt, unfold};
 use openraft::RPCTypes;
 use openraft::errors::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
 };
-use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
+use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     VoteRequest as RaftVoteRequest, VoteResponse,
@@ -31,7 +31,7 @@ use super::unanswered::Unanswered;
 use super::withdrawal::Withdrawal;
 use crate::clock::runtime_now;
 use crate::counts::Counters;
-use crate::group::pacer::{AppendPacer, paced};
+use crate::group::pacer::{AppendPacer, paced, send_next};
 use crate::ids::{GroupId, LogPosition, ReplicaId};
 use crate::membership::{NodeAndStore, Peer};
 use crate::snapshot::SnapshotData;
@@ -193,6 +193,19 @@ impl Connection {
                 self.to.node_store.node
             );
         }
+    }
+
+    /// openraft sends no heartbeat while the last one is in flight, so a lost one must end after `ttl`.
+    async fn append_within(
+        &self,
+        request: AppendEntriesRequest<Types>,
+        ttl: Duration,
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        if !self.sends_heartbeats {
+            return self.append(request).await;
+        }
+        let answer = tokio::time::timeout(ttl, self.append(request)).await;
+        answer.map_err(|_| self.failure(TransportError::Timeout, RPCTypes::AppendEntries, ttl))?
     }
 
     async fn append(
@@ -413,13 +426,7 @@ impl RaftNetworkV2<Types> for Connection {
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendResult<Types>, RPCError<Types>> {
-        if !self.sends_heartbeats {
-            return self.append(request).await;
-        }
-        // openraft sends no heartbeat while the last one is in flight, so a lost one must end in time.
-        let ttl = option.hard_ttl();
-        let answer = tokio::time::timeout(ttl, self.append(request)).await;
-        answer.map_err(|_| self.failure(TransportError::Timeout, RPCTypes::AppendEntries, ttl))?
+        self.append_within(request, option.hard_ttl()).await
     }
 
     fn stream_append<'s, S>(&'s mut self, input: S, option: RPCOption) -> AppendResponsesFuture<'s>
@@ -427,7 +434,20 @@ impl RaftNetworkV2<Types> for Connection {
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
         let requests = paced(input, Arc::clone(&self.pacer), self.to.replica);
-        stream_append_sequential(self, requests, option)
+        let (connection, ttl) = (&*self, option.hard_ttl());
+        let send = move |request: AppendEntriesRequest<Types>| async move {
+            let last = request.entries.last().map(|entry| entry.log_id);
+            let last = last.or(request.prev_log_id);
+            (connection.append_within(request, ttl).await, last)
+        };
+        let responses = unfold(Some(requests), move |requests| async move {
+            let mut requests = requests?;
+            let (response, last) = send_next(&mut requests, send).await?;
+            // The next request follows all entries of this one.
+            let goes_on = matches!(&response, Ok(Ok(stored)) if *stored == last);
+            Some((response, goes_on.then_some(requests)))
+        });
+        Box::pin(async move { Ok(responses.boxed()) })
     }
 
     async fn vote(

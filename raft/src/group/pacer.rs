@@ -3,7 +3,7 @@
 //!
 //! * **A commit-only request is superseded by one with entries.** openraft issues it as soon as the commit
 //!   index advances. Under load, new entries follow moments later and would wait for its response: without
-//!   pacing, one message in four is empty and delays another.
+//!   pacing, one message in four is empty and delays another. That also holds once it is in flight.
 //! * **Appends to followers outside the quorum are batched.** With three members a commit needs one follower.
 //!   The slower one receives its entries up to [`BATCH_DELAY`] later, many per request. If the faster
 //!   follower stops responding, the other overtakes it with its next response and is no longer delayed.
@@ -37,8 +37,7 @@ const BATCH_DELAY: Duration = Duration::from_millis(4);
 const QUEUEING_FACTOR: u32 = 16;
 /// The most that it grows.
 const EXTRA_DELAY_MAX: Duration = Duration::from_millis(100);
-/// The delay of a commit-only request grows this many times less. The later it leaves, the likelier it is in flight
-/// when a client's next write needs that peer.
+/// The delay of a commit-only request grows this many times less. Follower reads wait for it.
 const COMMIT_ONLY_DIVISOR: u32 = 4;
 /// A spared peer counts as so many entries behind. That many commits wait for it when the other followers stall.
 const SPARED_HANDICAP: u64 = 2;
@@ -189,6 +188,22 @@ where
     )
     .fuse()
     .boxed()
+}
+
+/// Sends the next request, and returns its response or that of a request that supersedes it. `None` at the end.
+pub(super) async fn send_next<F: Future>(
+    requests: &mut BoxStream<'static, RaftAppendRequest>,
+    send: impl Fn(RaftAppendRequest) -> F,
+) -> Option<F::Output> {
+    let mut request = requests.next().await?;
+    loop {
+        let is_commit_only = request.entries.is_empty();
+        tokio::select! {
+            biased;
+            response = send(request) => return Some(response),
+            Some(later) = requests.next(), if is_commit_only => request = later,
+        }
+    }
 }
 
 /// Whether the request is so large that more entries are probably waiting to be sent.
@@ -399,14 +414,23 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_commit_only_request_to_a_slow_peer_leaves_before_a_pause_of_its_client_ends() {
-        let (pacer, ms) = (Arc::new(AppendPacer::default()), Duration::from_millis);
-        pacer.note_round_trip(PEER, ms(1));
-        (0..50).for_each(|_| pacer.note_round_trip(PEER, ms(500)));
-        let (send, requests) = mpsc::channel(4);
-        let mut sent = stream_of(requests, &pacer);
-        send.send(request(2, 0)).await.unwrap();
-        assert!(timeout(ms(40), sent.next()).await.is_ok());
+    async fn entries_wait_for_entries_in_flight_and_not_for_a_commit_only_request() {
+        let ms = Duration::from_millis;
+        for (first, answered, after) in [(0, 3, ms(60)), (1, 1, ms(40))] {
+            let (send, requests) = mpsc::channel(4);
+            let mut sent = stream_of(requests, &Arc::default());
+            let round_trip = |request: RaftAppendRequest| async move {
+                tokio::time::sleep(ms(40)).await;
+                request.entries.len()
+            };
+            let write = async {
+                send.send(request(2, first)).await.unwrap();
+                tokio::time::sleep(ms(20)).await;
+                send.send(request(2 + first, 3)).await.unwrap();
+            };
+            let response = timeout(after + ms(3), send_next(&mut sent, round_trip));
+            assert_eq!(tokio::join!(response, write).0, Ok(Some(answered)));
+        }
     }
 
     #[tokio::test(start_paused = true)]
