@@ -373,7 +373,7 @@ fn faults_of_commits_under_several_leaders_are_found() {
 fn faults_of_early_starts_are_found() {
     assert_missed_commit(Fault::TrustsEarlyReads, 74, Mode::EarlyStarts);
     assert_missed_commit(Fault::OverlooksCommitsInFlight, 138, Mode::EarlyStarts);
-    assert_missed_commit(Fault::IgnoresLeases, 23, Mode::EarlyStarts);
+    assert_missed_commit(Fault::IgnoresLeases, 24, Mode::EarlyStarts);
 }
 
 #[test]

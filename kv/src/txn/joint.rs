@@ -119,14 +119,11 @@ impl Commit {
             if answers.receipt.is_none() && !answers.is_uncertain {
                 self.forget_spans();
             }
-            let Refusal::Error(error) = refusal else {
-                return Ok(None);
+            // The clean-up records the rollback: a waiter on another node asks only the primary key.
+            return match refusal {
+                Refusal::Error(error) => Err(error),
+                _ => Ok(None),
             };
-            // No intent can arrive later, so the clean-up needs no record that refuses it.
-            if !answers.is_uncertain {
-                self.known_outcome = Some(Outcome::RolledBack);
-            }
-            return Err(error);
         }
         let Some(receipt) = answers.receipt.filter(|_| !answers.is_uncertain) else {
             return Ok(Some(self.resolve_outcome(Error::Ambiguous).await?.into()));
