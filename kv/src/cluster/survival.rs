@@ -51,7 +51,7 @@ mod tests {
     fn survive_as_much(down: u64, voters: [u64; 3], others: [u64; 3]) -> bool {
         let places = ["a1", "a1", "a2", "b1", "b2", "c1", "c2"];
         let nodes = (1..).zip(places).map(|(n, place)| {
-            let (mut status, (region, zone)) = (test_node(n), place.split_at(1));
+            let (mut status, (region, zone)) = (test_node(n).0, place.split_at(1));
             status.alive = n != down;
             status.row.locality = vec![
                 ("region".into(), region.into()),

@@ -5,7 +5,7 @@
 
 use crate::cluster::{ChangeKind, NodeStatus, RangeReport};
 use crate::placement::movable::Movable;
-use crate::placement::plan::{Planned, PlanningState, common_tiers};
+use crate::placement::plan::{Planned, PlanningState, shared_tiers};
 use crate::range::SYSTEM_RANGE;
 
 /// The maximum number of rebalancing moves per round.
@@ -85,19 +85,9 @@ impl PlanningState<'_> {
         new: &NodeStatus,
         old: &NodeStatus,
     ) -> bool {
-        let others: Vec<_> = range
-            .membership
-            .members
-            .values()
+        let others = (range.membership.members.values())
             .filter(|node_store| node_store.node != old.row.node_store.node)
-            .filter_map(|node_store| self.node_states.get(&node_store.node))
-            .collect();
-        let shared_tiers = |node: &NodeStatus| -> usize {
-            others
-                .iter()
-                .map(|other| common_tiers(node, other.status))
-                .sum()
-        };
-        shared_tiers(new) <= shared_tiers(old)
+            .filter_map(|node_store| Some(self.node_states.get(&node_store.node)?.status));
+        shared_tiers(new, others.clone()) <= shared_tiers(old, others)
     }
 }

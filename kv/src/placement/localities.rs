@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::cluster::{ChangeKind, NodeStatus, RangeReport};
 use crate::placement::movable::Movable;
-use crate::placement::plan::{Planned, PlanningState, common_tiers};
+use crate::placement::plan::{Planned, PlanningState, common_tiers, shared_tiers};
 
 impl PlanningState<'_> {
     /// Plans a few such moves. As in the balance, the surplus voter leaves in a later round.
@@ -43,18 +43,18 @@ impl PlanningState<'_> {
             return None;
         }
         let leaving = self.surplus(range, &range.membership.voters(), &Default::default())?;
-        let shared_tiers = |node: &NodeStatus| -> usize {
+        let crowding = |node: &NodeStatus| -> usize {
             let staying = members().filter(|(replica, _)| *replica != leaving);
-            staying.map(|(_, other)| common_tiers(node, other)).sum()
+            shared_tiers(node, staying.map(|(_, other)| other))
         };
-        let now = shared_tiers(self.node_state(range, leaving)?.status);
-        if localities.iter().all(|node| shared_tiers(node) >= now) {
+        let now = crowding(self.node_state(range, leaving)?.status);
+        if localities.iter().all(|node| crowding(node) >= now) {
             return None;
         }
         let (node, target) = (self.candidates(range))
-            .min_by_key(|(node, state)| (shared_tiers(state.status), state.replicas, **node))?;
+            .min_by_key(|(node, state)| (crowding(state.status), state.replicas, **node))?;
         let why = "its replicas can lie in more localities";
-        (shared_tiers(target.status) < now && self.has_room_for_move(target))
+        (crowding(target.status) < now && self.has_room_for_move(target))
             .then_some((ChangeKind::Add(*node), why))
     }
 }

@@ -72,5 +72,5 @@ pub(crate) use groups::fold_groups;
 pub use operator::{is_fulfilled, objection};
 pub use plan::{PlacementConfig, PlannerInput, Step, plan, stuck};
 #[cfg(test)]
-pub(crate) use tests::test_node;
+pub(crate) use tests::node as test_node;
 pub use unmet::{unmet, unsatisfiable_reason};

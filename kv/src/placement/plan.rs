@@ -654,13 +654,9 @@ impl<'a> PlanningState<'a> {
             .min_by_key(|(node, node_state)| {
                 let is_preferred_voter =
                     rule.is_none_or(|rule| rule.prefers(&node_state.status.row));
-                let shared_tiers: usize = others
-                    .iter()
-                    .map(|o| common_tiers(node_state.status, o))
-                    .sum();
                 (
                     !is_preferred_voter,
-                    shared_tiers,
+                    shared_tiers(node_state.status, others.iter().copied()),
                     node_state.replicas,
                     **node,
                 )
@@ -695,15 +691,13 @@ impl<'a> PlanningState<'a> {
         voters: &BTreeSet<ReplicaId>,
         new: &BTreeSet<ReplicaId>,
     ) -> Option<ReplicaId> {
-        let shared_tiers = |replica: ReplicaId| -> usize {
+        let crowding = |replica: ReplicaId| -> usize {
             let Some(node_state) = self.node_state(range, replica) else {
                 return usize::MAX;
             };
             let others = voters.iter().filter(|other| **other != replica);
             let others = others.filter_map(|other| self.node_state(range, *other));
-            others
-                .map(|other| common_tiers(node_state.status, other.status))
-                .sum()
+            shared_tiers(node_state.status, others.map(|other| other.status))
         };
         voters
             .iter()
@@ -719,7 +713,7 @@ impl<'a> PlanningState<'a> {
                     to_replace,
                     is_down,
                     !is_only_preferred,
-                    shared_tiers(**replica),
+                    crowding(**replica),
                     node_state.is_none_or(|node_state| !self.keeps_replica(range, node_state)),
                     replica_count,
                     follows,
@@ -734,4 +728,12 @@ impl<'a> PlanningState<'a> {
 pub(super) fn common_tiers(one: &NodeStatus, other: &NodeStatus) -> usize {
     let pairs = one.row.locality.iter().zip(&other.row.locality);
     pairs.take_while(|(a, b)| a == b).count()
+}
+
+/// The [`common_tiers`] of a node with each of the `others`, summed. A higher sum means less diversity.
+pub(super) fn shared_tiers<'n>(
+    node: &NodeStatus,
+    others: impl Iterator<Item = &'n NodeStatus>,
+) -> usize {
+    others.map(|other| common_tiers(node, other)).sum()
 }

@@ -25,7 +25,7 @@ fn node_store(node: u64) -> NodeAndStore {
 }
 
 /// A live node, and the time since its last heartbeat.
-pub(super) fn node(number: u64) -> (NodeStatus, Duration) {
+pub(crate) fn node(number: u64) -> (NodeStatus, Duration) {
     let status = NodeStatus {
         row: NodeRow {
             node_store: node_store(number),
@@ -609,10 +609,6 @@ fn replicas_are_spread_over_zones() {
             .collect();
         assert_eq!(zones.len(), 3, "{range:?}");
     }
-}
-
-pub(crate) fn test_node(n: u64) -> NodeStatus {
-    node(n).0
 }
 
 #[test]
