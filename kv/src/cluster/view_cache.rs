@@ -2,7 +2,7 @@
 //!
 //! Range 1, the system range, stores the cluster metadata; the node that leads it is the coordinator.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use bytes::Bytes;
@@ -102,6 +102,15 @@ impl ViewCache {
     /// The newest view.
     pub fn view(&self) -> View {
         self.view.read().clone()
+    }
+
+    /// [`View::survive_as_much`] in the newest view.
+    pub(crate) fn survive_as_much(
+        &self,
+        voters: &BTreeSet<NodeId>,
+        others: &BTreeSet<NodeId>,
+    ) -> bool {
+        self.view.read().survive_as_much(voters, others)
     }
 
     /// Records the address that a node reports for itself.

@@ -132,7 +132,10 @@ impl LinkContext {
             && voters.len() >= target_voters.len()
             && (nodes.is_subset(&target_nodes) || self.metadata.is_unconstrained(&span))
             && (voters == target_voters
-                || (self.router.view_cache.view()).survive_as_much(&voters, &target_voters))
+                || self
+                    .router
+                    .view_cache
+                    .survive_as_much(&voters, &target_voters))
     }
 
     async fn run_link(&self, source: u64, target: &Replica) -> Result<(), Error> {
