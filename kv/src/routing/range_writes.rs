@@ -47,6 +47,14 @@ impl Router {
         Ok(parts)
     }
 
+    /// The node that a commit presumes to lead a range.
+    pub(crate) fn leader_for_commit(&self, route: &Route) -> Option<NodeId> {
+        match route.local_replica() {
+            Some(replica) if self.is_presumed_leader(replica) => Some(self.id()),
+            _ => self.led_by(route),
+        }
+    }
+
     /// Groups the parts by the nodes that are presumed to lead them. One without a known leader stays alone.
     pub(crate) fn group_by_leader<'p>(
         &self,
@@ -54,10 +62,7 @@ impl Router {
     ) -> Vec<Vec<&'p RangeWrites>> {
         let mut groups = Vec::<(Option<NodeId>, Vec<_>)>::new();
         for part in parts {
-            let leader = match part.route.local_replica() {
-                Some(replica) if self.is_presumed_leader(replica) => Some(self.id()),
-                _ => self.led_by(&part.route),
-            };
+            let leader = self.leader_for_commit(&part.route);
             let mut known = groups.iter_mut();
             match known.find(|(node, _)| leader.is_some() && *node == leader) {
                 Some((_, group)) => group.push(part),

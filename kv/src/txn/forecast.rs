@@ -42,7 +42,11 @@ impl Txn {
                 return Some(CommitKind::SingleRange);
             }
         } else if suit_async_commit(written.iter().copied()) && !is_fenced && !changes_catalog {
-            let leader = |key: &&Bytes| router.led_by(&router.route(key).ok()?);
+            // A range without a known leader counts alone.
+            let leader = |key: &&Bytes| {
+                let route = router.route(key).ok()?;
+                Some(router.leader_for_commit(&route).ok_or(route.range()))
+            };
             let leaders = BTreeSet::from_iter(written.iter().map(leader)).len();
             let is_linked = |key: &&Bytes| {
                 let target = router.ranges.at(key);
