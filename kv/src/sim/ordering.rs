@@ -16,6 +16,7 @@ use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys::{CATALOG_VERSION, Key, Span, table_prefix};
 use crate::sim::cluster::{Bug, Cluster, Shape};
+use crate::sim::locks::without_faults;
 use crate::sim::run::{faults, heal, simulate, start_cluster};
 use crate::sim::{
     FOUR_MOVES, ONE_SPLIT, THREE, THREE_LEADER_ROUND_TRIPS, THREE_LOSSY, THREE_SPLIT,
@@ -59,6 +60,7 @@ struct Record {
     is_early: bool,
     is_linked: bool,
     is_optimistic: bool,
+    took: Duration,
 }
 
 /// The path that a run is about.
@@ -155,8 +157,9 @@ async fn operation(
 async fn work(clients: Clients, seed: u64, until: Instant) -> Vec<Record> {
     let (mut rng, mut records) = (SmallRng::seed_from_u64(seed), Vec::new());
     while Instant::now() < until {
-        let mut record = Record::default();
+        let (mut record, began) = (Record::default(), Instant::now());
         let ended = timeout(TIMEOUT, operation(&clients, &mut rng, &mut record)).await;
+        record.took = began.elapsed();
         record.has_failed = matches!(ended, Ok(Err(error)) if !error.is_ambiguous());
         records.push(record);
         let is_calm = matches!(clients.mode, Mode::Links | Mode::Optimism);
@@ -334,6 +337,31 @@ fn the_order_of_real_time_holds_for_optimistic_statements() {
         [THREE, THREE_SPLIT, FOUR_MOVES, THREE_LOSSY],
         Mode::Optimism,
     );
+}
+
+#[test]
+fn without_faults_no_client_waits_for_a_failed_commit_to_expire() {
+    for seed in 0..3 {
+        without_faults(seed, |cluster| async move {
+            let (mode, ended) = (Mode::Plain, Arc::default());
+            let (shared, until) = (
+                Clients {
+                    cluster,
+                    mode,
+                    ended,
+                },
+                Instant::now() + WORK_TIME,
+            );
+            let clients =
+                (0..CLIENTS).map(|client| work(shared.clone(), seed * CLIENTS + client, until));
+            let records = futures::future::join_all(clients).await;
+            let records = Vec::from_iter(records.into_iter().flatten());
+            assert!(records.iter().any(|record| record.has_failed));
+            let slowest = records.iter().max_by_key(|record| record.took).unwrap();
+            assert!(slowest.took < TIMEOUT / 2, "seed {seed}: {slowest:?}");
+            assert_eq!(check(&records), Ok(()));
+        });
+    }
 }
 
 fn assert_missed_commit(fault: Fault, known: u64, mode: Mode) {
