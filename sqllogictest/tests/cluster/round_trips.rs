@@ -199,18 +199,27 @@ fn round_trips_are_shown_to_monitors_only() {
 #[test]
 fn a_lock_that_a_commit_under_several_leaders_releases_still_protects_its_writes() {
     let cluster = cluster_apart();
-    // Only the lock on the user, whose row is never written, keeps the stock and the orders in step.
-    let sale = "BEGIN ISOLATION LEVEL READ COMMITTED; SELECT FROM users WHERE id = 1 FOR UPDATE;
-                INSERT INTO orders SELECT max(id) + 1, 2 FROM orders;
-                UPDATE products SET stock = (SELECT count(*) FROM orders WHERE id > 2000) WHERE id = 1; COMMIT";
-    std::thread::scope(|scope| {
-        for node in [0, 2, 0, 2] {
-            let mut client = cluster.client(node);
-            scope.spawn(move || (0..10).for_each(|_| drop(client.query_all(sale).unwrap())));
-        }
-    });
-    let totals = "SELECT stock, (SELECT max(id) FROM orders) FROM products WHERE id = 1";
-    assert_eq!(text(&mut cluster.client(1), totals), "40 2040");
+    // Only the lock keeps the stock and the orders in step. The user's row is never written. An advisory lock makes the
+    // commit take two phases.
+    for (lock, expected) in [
+        ("SELECT FROM users WHERE id = 1 FOR UPDATE", "40 2040"),
+        ("SELECT pg_advisory_xact_lock(1)", "80 2080"),
+        ("LOCK users IN SHARE ROW EXCLUSIVE MODE", "120 2120"),
+    ] {
+        let sale = &format!(
+            "BEGIN ISOLATION LEVEL READ COMMITTED; {lock};
+             INSERT INTO orders SELECT max(id) + 1, 2 FROM orders;
+             UPDATE products SET stock = (SELECT count(*) FROM orders WHERE id > 2000) WHERE id = 1; COMMIT"
+        );
+        std::thread::scope(|scope| {
+            for node in [0, 2, 0, 2] {
+                let mut client = cluster.client(node);
+                scope.spawn(move || (0..10).for_each(|_| drop(client.query_all(sale).unwrap())));
+            }
+        });
+        let totals = "SELECT stock, (SELECT max(id) FROM orders) FROM products WHERE id = 1";
+        assert_eq!(text(&mut cluster.client(1), totals), expected, "{lock}");
+    }
 }
 
 #[test]
