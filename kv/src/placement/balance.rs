@@ -34,10 +34,29 @@ impl PlanningState<'_> {
         planned
     }
 
+    /// Plans steps that even out the replica and leader counts. It reads a range's members only if the counts of the
+    /// nodes allow a step: no step lowers the least count, and only uneven replica counts change.
+    pub(super) fn even_out_counts<'r>(&mut self, stable: &Movable<'r>) -> Vec<Planned<'r>> {
+        let fewest = self.receivers().map(|node| node.replicas).min();
+        let nodes = || self.node_states.values();
+        let has_surplus =
+            fewest.is_some_and(|fewest| nodes().any(|node| fewest + 2 <= node.replicas));
+        let successors = nodes().filter(|node| node.may_lead && node.is_responsive);
+        let fewest_led = successors
+            .map(|node| node.leaders)
+            .min()
+            .unwrap_or_default();
+        self.plan_steps(stable, |plan, range| {
+            let leads_many = (plan.node_states.get(&range.leader.node_store.node))
+                .is_some_and(|leader| leader.leaders >= fewest_led + LEADER_IMBALANCE_MAX);
+            (has_surplus || leads_many).then(|| plan.evening_step(range, fewest))?
+        })
+    }
+
     /// A step that evens out the replica or leader counts, and its reason. A replica move only adds the new
     /// replica here; the planner removes the surplus voter in a later round. No node that accepts replicas has
     /// less than `fewest`.
-    pub(super) fn even_out_counts(
+    fn evening_step(
         &self,
         range: &RangeReport,
         fewest: Option<usize>,

@@ -3,7 +3,7 @@
 //! Invariant: a step lowers the sum of [`Neighbours::crowding`], and makes neither the counts of leaders less even nor
 //! a load that [`super::load`] would move. So the three kinds of balance do not undo each other.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pontoon_raft::{NodeId, ReplicaId};
 
@@ -58,6 +58,15 @@ impl Neighbours {
             .sum()
     }
 
+    /// The ids of the ranges whose transfer could lower the crowding.
+    fn crowded(&self) -> BTreeSet<u64> {
+        let crowded = self
+            .positions
+            .iter()
+            .filter(|(_, at)| self.crowding(**at) > 0);
+        crowded.map(|(range, _)| *range).collect()
+    }
+
     /// Changes the leader of a range. Returns what that adds to the crowding.
     fn lead(&mut self, range: &RangeReport, node: NodeId) -> i32 {
         let Some(at) = self.positions.get(&range.descriptor.range).copied() else {
@@ -95,8 +104,10 @@ impl PlanningState<'_> {
             return Vec::new();
         }
         let mut neighbours = Neighbours::of(&planner_input.ranges);
-        let large = stable.iter().filter(|range| range.bytes >= LARGE_BYTES);
-        let mut moves = large.flat_map(|range| self.next_leaders(range).map(move |to| (range, to)));
+        let crowded = neighbours.crowded();
+        let crowded = (stable.iter()).filter(|range| crowded.contains(&range.descriptor.range));
+        let mut moves =
+            crowded.flat_map(|range| self.next_leaders(range).map(move |to| (range, to)));
         moves
             .find_map(|(range, to)| self.transfers(range, to, stable, &mut neighbours))
             .unwrap_or_default()

@@ -93,9 +93,14 @@ impl<'a> PlanningState<'a> {
         let mut remaining = stable.clone();
         let mut planned: Vec<Planned<'r>> = Vec::new();
         let mut moves = 0;
+        // No move leaves a node with less than this.
+        let least_load = self.node_states.values().map(|node| node.load).min();
         for range in stable.iter() {
             if moves >= self.balancing_max {
                 break;
+            }
+            if self.busy_leader(range, least_load).is_none() {
+                continue;
             }
             let range_id = range.descriptor.range;
             if planned
@@ -117,6 +122,18 @@ impl<'a> PlanningState<'a> {
             moves += 1;
         }
         planned
+    }
+
+    /// The node that leads a range, if its load is significantly above `least_load`. It is checked first, since reading
+    /// the members of all ranges takes most of a plan's time.
+    fn busy_leader(
+        &self,
+        range: &RangeReport,
+        least_load: Option<u64>,
+    ) -> Option<&PlannedNode<'a>> {
+        let leader = self.node_states.get(&range.leader.node_store.node)?;
+        NodeLoad::of(leader).significant_excess(least_load?)?;
+        Some(leader)
     }
 
     /// The least loaded member to which a leadership transfer is worthwhile, if any.
@@ -222,17 +239,12 @@ impl<'a> PlanningState<'a> {
         let in_progress = nodes_in_change(planner_input);
         let least_load = self.receivers().map(|node_state| node_state.load).min();
         let mut best = Vec::new();
-        for range in stable
-            .iter()
-            .filter(|range| can_move_replicas(range) && !is_led_by_top_requester(range))
-        {
-            let from = range.leader.node_store.node;
-            let Some(leader) = self.node_states.get(&from) else {
+        for range in stable.iter() {
+            let Some(leader) = self.busy_leader(range, least_load) else {
                 continue;
             };
-            let excess =
-                least_load.and_then(|least| NodeLoad::of(leader).significant_excess(least));
-            if excess.is_none() || in_progress.contains(&from) {
+            let may_move = can_move_replicas(range) && !is_led_by_top_requester(range);
+            if !may_move || in_progress.contains(&range.leader.node_store.node) {
                 continue;
             }
             for (node, node_state) in self.candidates(range) {

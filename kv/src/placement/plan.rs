@@ -529,8 +529,7 @@ impl<'a> PlanningState<'a> {
             planned = self.plan_steps(&stable, Self::follow_workload);
         }
         if planned.is_empty() {
-            let fewest = self.receivers().map(|node_state| node_state.replicas).min();
-            planned = self.plan_steps(&stable, |plan, range| plan.even_out_counts(range, fewest));
+            planned = self.even_out_counts(&stable);
         }
         if planned.is_empty() {
             planned = self.spread_leaders(&stable);
