@@ -125,7 +125,7 @@ impl<'a> PlanningState<'a> {
     }
 
     /// The node that leads a range, if its load is significantly above `least_load`. It is checked first, since reading
-    /// the members of all ranges takes most of a plan's time.
+    /// the members of all ranges is slow in a large cluster.
     fn busy_leader(
         &self,
         range: &RangeReport,
