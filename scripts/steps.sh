@@ -31,6 +31,12 @@ skip() {
   exit "$SKIPPED"
 }
 
+# corpus FLAG...: a suite whose failures must be the listed ones. A corpus that lacks the suite is a failure.
+corpus() {
+  [ -d "$PONTOON_CORPUS" ] || skip "the whole suite, because there is no $PONTOON_CORPUS"
+  slt --known sqllogictest/known "$@"
+}
+
 # skip_tests REASON ARGUMENT...: counts the tests that these arguments of nextest choose as skipped.
 skip_tests() {
   local count

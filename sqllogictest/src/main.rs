@@ -451,7 +451,7 @@ fn judge(
     }
     let failed = comparison.differences.len();
     if failed > 0 && !rewrites_lists() {
-        println!("To accept these changes: PONTOON_REWRITE=1 scripts/test-second {suite}");
+        println!("To accept these changes: PONTOON_REWRITE=1 scripts/test-suites {suite}");
     }
     println!(
         "{title}: {} passed, {failed} failed, {} known, {} skipped",
