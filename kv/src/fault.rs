@@ -117,6 +117,12 @@ pub(crate) enum Fault {
     UnloggedLoad,
     /// A change log that has just turned on counts as complete for earlier commits too.
     TrustsNewChangeLog,
+    /// A round of the stream orders its commits by their start.
+    SequencesByStart,
+    /// A round of the stream writes its log although another round has preceded it.
+    SequencesTwice,
+    /// A rollback to a savepoint leaves the undone changes in the change record.
+    KeepsUndoneChanges,
     /// A commit under latches does not validate its reads through the router.
     SkipsOutsideReads,
     /// Readers pass a joint prewrite until it has its timestamp.

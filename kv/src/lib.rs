@@ -9,6 +9,7 @@
 //! * `coordinator`: tracks node liveness and moves replicas.
 //! * `placement`: plans those moves. `requests`: the requests to a range. `routing`: sends them to its leader.
 //! * `events`: the cluster's log of what an operator must know afterwards.
+//! * `stream`: the change records of transactions, in the order of their commits.
 //! * `traffic`: counts the round trips of a task.
 //! * `shell`: the interface to the operating system and the async runtime.
 //! * `fault`: injected bugs that the simulator (`sim`) must detect.
@@ -57,6 +58,7 @@ pub mod shell;
 mod sim;
 pub mod storage;
 pub mod store;
+pub mod stream;
 mod traffic;
 pub mod txn;
 
@@ -74,7 +76,7 @@ pub use range::{PrefetchLock, PrefetchRow, StoredBytes, Watch};
 pub use storage::DiskStats;
 pub use traffic::{CommitKind, Traffic};
 pub use txn::{
-    AllocatedRowIds, CatalogCacheEntry, CommitInfo, FIRST_PRIVATE_TABLE_ID,
+    AllocatedRowIds, CatalogCacheEntry, ChangeDefinition, CommitInfo, FIRST_PRIVATE_TABLE_ID,
     ForeignKeyMarkerPrefixes, IsolationLevel, KvBatch, LeaderSpan, LongWait, ObjectLocks,
     ParentLookup, ParentSnapshot, PrivateRows, RequestStats, RowChanges, Savepoint, Scan,
     ScanOptions, SessionLock, SpanGuard, Txn, TxnOptions, UnsortedRows, WaitObserver, WrittenScan,

@@ -55,6 +55,7 @@ impl ClusterVersion {
             Feature::TimedPrewrites => Self(4),
             Feature::CleanupBatches => Self(4),
             Feature::TenantGroups => Self(4),
+            Feature::ChangeStream => Self(4),
         }
     }
 
@@ -162,6 +163,8 @@ pub enum Feature {
     CleanupBatches,
     /// A placement rule names the tenant group of its table.
     TenantGroups,
+    /// Writers record their changes for the stream, and the catalog holds publications and subscriptions.
+    ChangeStream,
 }
 
 impl NodeRow {

@@ -99,6 +99,8 @@ kinds! {
     JobFailed = "job_failed", Warning;
     /// A transaction has been open for a day.
     OldTransaction = "old_transaction", Warning;
+    /// A replication slot has lost its changes, or a subscription cannot go on.
+    ReplicationFault = "replication_fault", Warning;
 
     /// A backup is complete, has expired or is restored, or a series begins.
     Backup = "backup", Info;

@@ -26,6 +26,7 @@
 //!  0x12    else chosen by the SQL layer               2..    other state of the SQL layer
 //!  0x13    name                                       2..    holders of a session lock
 //!  0x20    table id (4) ‖ index id (4) ‖ columns      2..    rows and index entries
+//!  0x20    0x7fffffff ‖ part (4) ‖ rest               2..    the stream of changes; see `stream`
 //!  0x21    end of the keyspace
 //! ```
 //!
@@ -55,6 +56,7 @@ pub mod meta;
 mod packer;
 mod space;
 mod span;
+pub mod stream;
 
 pub use decode::{
     Malformed, decode_bool, decode_bytes, decode_f32, decode_f64, decode_fixed16, decode_i16,

@@ -132,6 +132,12 @@ impl VersionScan {
         reason = "a failed step is not an item"
     )]
     pub fn next(&mut self) -> Result<Option<(Bytes, Bytes)>, Error> {
+        Ok(self.next_committed()?.map(|(key, value, _)| (key, value)))
+    }
+
+    /// The next visible row, with the timestamp of its commit.
+    #[inline]
+    pub(crate) fn next_committed(&mut self) -> Result<Option<(Bytes, Bytes, Timestamp)>, Error> {
         while let Some((key, stored)) = self.cursor.next()? {
             let header = Header::decode(&stored)?;
             let is_dead = header.tombstone && header.commit <= self.at;
@@ -141,13 +147,13 @@ impl VersionScan {
                 continue;
             } else if header.commit <= self.at {
                 if !header.tombstone {
-                    return Ok(Some((key, stored.slice(HEADER_LEN..))));
+                    return Ok(Some((key, stored.slice(HEADER_LEN..), header.commit)));
                 }
             } else {
                 self.saw_newer_version = true;
                 let old = older(&*self.snapshot, &key, self.at, header)?;
-                if let Some(value) = old.and_then(Version::into_value) {
-                    return Ok(Some((key, value)));
+                if let Some(Version { header, value }) = old.filter(|old| !old.header.tombstone) {
+                    return Ok(Some((key, value, header.commit)));
                 }
             }
         }

@@ -18,10 +18,10 @@ use crate::range::{
 use crate::requests::{
     CheckCurrent, CleanUp, CloseLink, CloseTimestamp, CombinedRead, CombinedReply, CommitInRange,
     CommitReceipt, CommitWithReads, Decide, DecideMerge, FinishPrewrites, Freeze, Get, GetMany,
-    GetWriter, HasLink, HeartbeatTxn, JointPrewrite, LastWritten, ListBlockers, ListWriters,
-    ListWritten, MeasureSpan, OtherRanges, ProbeKey, PushTxn, RaiseMinCommit, ReadOrClose,
-    ReleaseLocks, RemoveRecord, ResolveIntents, RowPage, SampleSpan, ScanPage, ScanPages,
-    SplitRange, TimedPrewrite, Unfreeze, Validate,
+    GetWriter, HasLink, HeartbeatTxn, JointPrewrite, LastWritten, ListBlockers, ListCommitted,
+    ListWriters, ListWritten, MeasureSpan, OtherRanges, ProbeKey, PushTxn, RaiseMinCommit,
+    ReadOrClose, ReleaseLocks, RemoveRecord, ResolveIntents, RowPage, SampleSpan, ScanPage,
+    ScanPages, SplitRange, TimedPrewrite, Unfreeze, Validate,
 };
 use crate::timestamp::Timestamp;
 
@@ -91,6 +91,7 @@ pub enum Request {
     CheckLocks(DeferredLocks),
     TimedPrewrite(TimedPrewrite),
     CleanUp(CleanUp),
+    ListCommitted(ListCommitted),
 }
 
 /// Any reply of a range.
@@ -205,6 +206,7 @@ replies! {
     CheckLocks(DeferredLocks) -> Done,
     TimedPrewrite(TimedPrewrite) -> TimedPrewritten,
     CleanUp(CleanUp) -> CleanedUp,
+    ListCommitted(ListCommitted) -> Written,
 }
 
 impl Request {

@@ -46,7 +46,7 @@ pub(crate) use message::{Evaluate, Leader, RangeRequest};
 pub use message::{Request, Response};
 pub(crate) use read::FollowerRead;
 pub use read::{
-    CloseTimestamp, Get, GetMany, GetWriter, LastWritten, ListWritten, MeasureSpan, ReadOrClose,
-    RowPage, SampleSpan, ScanPage, ScanPages, Validate,
+    CloseTimestamp, Get, GetMany, GetWriter, LastWritten, ListCommitted, ListWritten, MeasureSpan,
+    ReadOrClose, RowPage, SampleSpan, ScanPage, ScanPages, Validate,
 };
 pub use split_merge::{DecideMerge, Freeze, SplitRange, Unfreeze};

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::Error;
 use crate::keys::{Span, after};
 use crate::mvcc::VersionScan;
-use crate::mvcc::{WrittenBounds, WrittenPage};
+use crate::mvcc::{PAGE_BYTES, WrittenBounds, WrittenPage, WrittenVersion};
 use crate::range::{ReadEntry, Refusal, SamplePage, StoredBytes};
 use crate::requests::{Evaluate, Leader, Response};
 use crate::timestamp::Timestamp;
@@ -189,6 +189,33 @@ impl Evaluate for ListWritten {
 
     async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
         Box::pin(leader.replica.written(self.0, &**leader.timestamps)).await
+    }
+}
+
+/// Reads the first rows of a span, each with the timestamp of its commit. Needs [`crate::Feature::ChangeStream`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ListCommitted {
+    pub(crate) span: Span,
+    pub(crate) at: Timestamp,
+}
+
+impl Evaluate for ListCommitted {
+    type Reply = WrittenPage;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        let mut scan = leader.replica.scan(&self.span, false, self.at).await?;
+        let (mut page, mut bytes) = (WrittenPage::default(), 0);
+        while let Some((key, value, commit)) = scan.next_committed()? {
+            if bytes >= PAGE_BYTES {
+                page.next = Some((key, Timestamp::ZERO));
+                break;
+            }
+            let value = Some(value);
+            let version = WrittenVersion { key, commit, value };
+            bytes += version.bytes();
+            page.versions.push(version);
+        }
+        Ok(page)
     }
 }
 

@@ -68,6 +68,7 @@ mod queue;
 mod references;
 mod run;
 mod session_locks;
+mod stream;
 mod table_locks;
 mod watcher;
 mod written;

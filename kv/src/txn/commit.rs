@@ -141,6 +141,7 @@ impl Txn {
         locks: &mut HeldLocks<'a>,
         fence: &[Arc<SessionLock>],
     ) -> Result<CommitInfo, Error> {
+        self.write_record()?;
         if self.would_block_others() {
             // If spilling fails for lack of space, the writes stay in memory; one command may still be
             // admitted.

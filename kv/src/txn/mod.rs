@@ -71,6 +71,8 @@ pub use reading::scan::Scan;
 pub use reading::written::WrittenScan;
 pub use references::{ForeignKeyMarkerPrefixes, ParentLookup, ParentSnapshot, SpanGuard};
 pub use transaction::Txn;
+pub use writing::change_record::ChangeDefinition;
+pub(crate) use writing::change_record::RecordHead;
 pub use writing::private::{FIRST_PRIVATE_TABLE_ID, PrivateRows};
 pub use writing::row_changes::{CommittedRowChanges, RowChanges};
 pub use writing::row_ids::AllocatedRowIds;

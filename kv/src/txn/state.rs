@@ -29,6 +29,7 @@ use crate::txn::optimistic::Optimism;
 use crate::txn::reading::reads::ReadSet;
 use crate::txn::reading::request_stats::RequestCounters;
 use crate::txn::writing::buffer::{WriteBuffer, WriteView};
+use crate::txn::writing::change_record::{ChangeRecord, RecordMark};
 use crate::txn::writing::private::{PrivateBuffers, PrivateRows};
 use crate::txn::writing::row_changes::RowChanges;
 use crate::txn::writing::row_ids::UnusedRowIds;
@@ -44,6 +45,7 @@ pub(super) struct SavepointState {
     /// The rows of the session's temporary tables.
     pub(super) private: PrivateRows,
     pub(super) locks: LockMark,
+    pub(super) record: RecordMark,
     /// [`ReadSet::covered_count`] at the savepoint.
     pub(super) covered_reads: usize,
     /// What the constraints of the writes since then have read, which a rollback makes irrelevant.
@@ -77,6 +79,8 @@ pub(super) struct State {
     pub(super) row_changes: SmallVec<(u32, RowChanges), 2>,
     /// The events that it has recorded.
     pub(super) events: Vec<UncommittedEvent>,
+    /// `None` until it records a change for the stream.
+    pub(super) record: Option<Box<ChangeRecord>>,
     pub(super) locked_table_reads: LockedTableReads,
     /// Keys locked at local leaders, in order of acquisition.
     pub(super) locks: Vec<Bytes>,
@@ -127,6 +131,7 @@ impl State {
     pub(super) fn end(&mut self) {
         self.finished = true;
         self.savepoints.clear();
+        self.record = None;
         (self.background_spill, self.buffer_share) = (None, None);
         self.writes = WriteBuffer::default();
     }

@@ -12,6 +12,7 @@ use smallvec::SmallVec;
 
 use crate::concurrency::Owner;
 use crate::error::Error;
+use crate::fault::Fault;
 use crate::keys::{self, Key, Span, Value};
 use crate::oracle::OracleReading;
 use crate::range::{VALUE_BYTES_MAX, WriteEntry};
@@ -219,6 +220,7 @@ impl Txn {
             provisional_reads: None,
             row_changes: SmallVec::new(),
             events: Vec::new(),
+            record: None,
             locked_table_reads: LockedTableReads::default(),
             locks: Vec::new(),
             has_compressed_locks: false,
@@ -568,8 +570,10 @@ impl Txn {
         let id = state.next_savepoint;
         let (writes, locks) = (state.writes.view(), state.lock_mark());
         let (private, covered_reads) = (state.private.view(), state.reads.covered_count());
+        let record = state.record.as_ref().map(|record| record.mark());
         state.savepoints.push(SavepointState {
             id,
+            record: record.unwrap_or_default(),
             writes,
             private,
             locks,
@@ -593,6 +597,12 @@ impl Txn {
             return Err(Error::Finished);
         };
         saved.constraint_reads = None;
+        let planted = &self.inner.txn_context.router.planted;
+        if let Some(record) = &mut state.record
+            && !(planted.has(Fault::KeepsUndoneChanges) && record.is_in_first_piece())
+        {
+            record.roll_back_to(&mut saved.record);
+        }
         state.writes.restore(&saved.writes);
         state.private.restore(&saved.private);
         state.reads.uncover(saved.covered_reads);
@@ -616,9 +626,12 @@ impl Txn {
             .savepoints
             .iter()
             .position(|saved| saved.id == savepoint.0);
-        let Some(saved) = at.and_then(|at| state.savepoints.drain(at..).next()) else {
+        let Some(mut saved) = at.and_then(|at| state.savepoints.drain(at..).next()) else {
             return Err(Error::Finished);
         };
+        if let Some(record) = &mut state.record {
+            record.roll_back_to(&mut saved.record);
+        }
         state.writes.restore(&saved.writes);
         state.private.restore(&saved.private);
         state.referenced.clear();

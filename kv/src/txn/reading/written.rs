@@ -5,7 +5,7 @@ use futures::future::BoxFuture;
 use crate::error::Error;
 use crate::keys::Span;
 use crate::mvcc::{WrittenBounds, WrittenVersion};
-use crate::requests::ListWritten;
+use crate::requests::{ListCommitted, ListWritten};
 use crate::timestamp::Timestamp;
 use crate::txn::Txn;
 
@@ -31,6 +31,28 @@ impl Txn {
             },
             txn: self.clone(),
         }
+    }
+}
+
+impl Txn {
+    /// The first rows of `rest` as of the read timestamp, with the timestamps of their commits. Removes their keys from
+    /// `rest`, which is empty at the end. The read is not validated.
+    pub(crate) async fn committed_rows(
+        &self,
+        rest: &mut Span,
+    ) -> Result<Vec<WrittenVersion>, Error> {
+        let (router, at) = (&self.txn_context().router, self.read_timestamp());
+        let (deadline, whole) = (&router.deadline(), &*rest);
+        let list_first_part = || async {
+            let (route, span) = router.route_part(whole, false)?;
+            let end = span.end.clone();
+            let request = ListCommitted { span, at };
+            Ok((router.send(&route, request, deadline).await?, end))
+        };
+        let (page, end) =
+            Box::pin(router.retry_past_intents(at, deadline, list_first_part)).await?;
+        rest.start = page.next.map_or(end, |(next, _)| next);
+        Ok(page.versions)
     }
 }
 
