@@ -3,8 +3,9 @@
 //! [`cli`] runs the commands and builds the node's configuration, [`node`] opens and shuts down the data
 //! directory and the listeners, [`pgwire`] serves SQL clients, [`admin`] serves operators, [`rpc`] connects
 //! nodes, [`certs`] holds their certificates, and [`health`] diagnoses the cluster. `diagnosis` holds
-//! the findings of `health` and words them for operators. `files` imports and exports files, as a client that
-//! `sql_client` connects. [`console`] serves the web console and its API, whose charts show `history`.
+//! the findings of `health` and words them for operators. `files` imports and exports files, and `migration`
+//! moves a database in, both as clients. `publishers` connects subscriptions. [`console`] serves the web console
+//! and its API, whose charts show `history`.
 
 // Nested async state machines exceed the default recursion limit.
 #![recursion_limit = "256"]
@@ -19,10 +20,11 @@ mod files;
 mod health;
 mod history;
 mod metrics;
+mod migration;
 mod node;
 mod pgwire;
+mod publishers;
 mod rpc;
-mod sql_client;
 
 pub use cli::run;
 

@@ -3,7 +3,7 @@
 //! Owns: throw-away servers ([`server`]), the runner of our own cases ([`cases`]), the generator of statements
 //! ([`generate`]), the runners of other projects' suites ([`corpus`]), the replay of recorded
 //! introspection queries ([`introspection`]), and the tally that orders failures by frequency ([`tally`]).
-//! The client ([`wire`]) and the checkers of isolation ([`verify`]) are those of `pontoon verify`.
+//! Its client ([`wire`]) builds frames by hand. The checkers of isolation ([`verify`]) are those of `pontoon verify`.
 //!
 //! It uses only the wire protocol and the binary's command line, so its checks also run against PostgreSQL 15.
 //!
@@ -21,5 +21,6 @@ pub mod scripts;
 pub mod server;
 pub mod tally;
 pub mod target;
+pub mod wire;
 
-pub use pontoon_verify::{verify, wire};
+pub use pontoon_verify::verify;

@@ -12,6 +12,8 @@ mod any_node;
 mod batches;
 #[path = "cluster/bulk_loads.rs"]
 mod bulk_loads;
+#[path = "cluster/changes.rs"]
+mod changes;
 #[path = "cluster/clock.rs"]
 mod clock;
 #[path = "cluster/damage.rs"]

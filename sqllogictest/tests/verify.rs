@@ -14,7 +14,7 @@ use pontoon_sqllogictest::verify::{self, Level, Options, Verdict};
 /// Runs the checkers for `secs` seconds. `pair` is the level to run at and the level to verify against.
 fn verify_for(secs: u64, server: &Server, pair: (Level, Level), only: &[&str]) -> Vec<Verdict> {
     let options = Options {
-        addresses: vec![server.address()],
+        addresses: vec![server.address().into()],
         level: pair.0,
         verified_level: pair.1,
         clients: 4,

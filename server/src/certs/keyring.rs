@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use parking_lot::RwLock;
+use pontoon_client::provider;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::client::{
     ClientConfig, Resumption, verify_server_cert_signed_by_trust_anchor,
 };
-use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use tokio_rustls::rustls::server::{
     NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier,
@@ -167,15 +167,6 @@ impl LoadedCertificate {
             provider().signature_verification_algorithms.all,
         )
     }
-}
-
-/// The ciphers of every TLS connection.
-#[expect(
-    deprecated,
-    reason = "ring lacks post-quantum key exchange, but needs no second library of ciphers"
-)]
-pub(crate) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
 }
 
 /// The TLS 1.3 builder shared by all RPC clients.

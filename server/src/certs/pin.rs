@@ -21,7 +21,8 @@ use tokio_rustls::rustls::{
     CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
 
-use super::keyring::{client, configure_client, provider};
+use super::keyring::{client, configure_client};
+use super::provider;
 use super::token::JoinToken;
 
 /// A TLS client configuration that trusts one CA, identified by its fingerprint.

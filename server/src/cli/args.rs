@@ -43,7 +43,8 @@ pub(crate) enum Command {
     Clock(super::clock::ClockCommand),
     /// Inspect, split, merge and move the ranges of a cluster.
     Range(RangeCommand),
-    /// Print nodes, ranges, settings, requested split keys or placement rules, and then follow their changes.
+    /// Print nodes, ranges, settings, requested split keys or placement rules, and then follow their changes;
+    /// or follow the rows of a table.
     Watch(WatchCommand),
     /// Print the event log: lost nodes, damage, repairs, upgrades, failed jobs, changes of roles and settings.
     Events(super::events::EventsCommand),
@@ -59,6 +60,8 @@ pub(crate) enum Command {
     Import(ImportCommand),
     /// Write a table or the result of a query as CSV, JSON lines or Parquet.
     Export(ExportCommand),
+    /// Move a database in from PostgreSQL while it runs, cut over, and keep the way back.
+    Migrate(super::migrate::MigrateCommand),
     /// Print a link that logs in to the console of a node on this machine, once. Works without a majority.
     Console(super::console::ConsoleCommand),
     /// Collect information for a bug report.
@@ -125,7 +128,11 @@ pub(crate) struct NodeCommand {
 
 /// Flags of `pontoon watch`.
 #[derive(Args, Debug)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub(crate) struct WatchCommand {
+    /// Given instead of the topics.
+    #[command(subcommand)]
+    pub(crate) table: Option<WatchTable>,
     /// The connection to the cluster.
     #[command(flatten)]
     pub(crate) contact: ContactArguments,
@@ -144,6 +151,13 @@ pub(crate) struct WatchCommand {
     /// Print one JSON object per line.
     #[arg(long)]
     pub(crate) json: bool,
+}
+
+/// The command of `pontoon watch` that is an SQL client.
+#[derive(Subcommand, Debug)]
+pub(crate) enum WatchTable {
+    /// Print each committed change of a table with its old and new row, until interrupted.
+    Rows(super::watch_rows::WatchRowsCommand),
 }
 
 /// The commands of `pontoon node`.

@@ -9,16 +9,15 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
+use pontoon_client::WireError;
 use pontoon_sql::SqlError;
 use pontoon_sql::backup::{list_backups, verify_backups};
 use pontoon_sql::catalog::names::always_quoted;
 use pontoon_sql::types::defined::catalog_text::string_literal;
-use pontoon_verify::wire::WireError;
 
 use super::config::backup_passphrase;
 use super::sql_connection::SqlConnection;
 use crate::node::{Failure, Password};
-use crate::sql_client;
 
 /// Interval at which the progress of a job is read.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
@@ -213,7 +212,7 @@ impl JobArguments {
         });
         let rows = outcome.map_err(|error| {
             Failure::Message(match error {
-                WireError::Server(error) => sql_client::explain(&error),
+                WireError::Server(error) => error.explain(),
                 other => format!("{other}\nThe {kind} may go on; pontoon_internal.jobs shows it."),
             })
         })?;

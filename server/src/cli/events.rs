@@ -4,15 +4,14 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
+use pontoon_client::WireError;
 use pontoon_kv::EventKind;
 use pontoon_sql::types::defined::catalog_text::string_literal;
-use pontoon_verify::wire::WireError;
 
 use super::contact::print_flushed;
 use super::sql_connection::SqlConnection;
 use super::units::duration;
 use crate::node::Failure;
-use crate::sql_client;
 
 const SEVERITIES: [&str; 3] = ["info", "warning", "error"];
 
@@ -78,7 +77,7 @@ pub(super) fn run(command: &EventsCommand) -> Result<(), Failure> {
     let answer = command.connection.connect()?.query(&command.query());
     let mut rows = answer
         .map_err(|error| match error {
-            WireError::Server(error) => Failure::Message(sql_client::explain(&error)),
+            WireError::Server(error) => Failure::Message(error.explain()),
             other => Failure::Message(other.to_string()),
         })?
         .rows;

@@ -9,7 +9,8 @@
 //! * `log`: logging setup. `units`: parses sizes and durations.
 //! * `clock`: shows and confirms the nodes' clocks.
 //! * `salvage`: founds a new cluster from surviving data directories, offline.
-//! * `watch`: streams changes of the cluster metadata. `verify`: checks for isolation anomalies.
+//! * `watch`: streams changes of the cluster metadata, and `watch_rows` those of a table.
+//! * `migrate`: moves a database in. `verify`: checks for isolation anomalies.
 
 mod args;
 mod backup;
@@ -26,6 +27,7 @@ mod files;
 mod log;
 mod log_output;
 mod manual;
+mod migrate;
 mod nodes;
 mod range_args;
 mod ranges;
@@ -36,5 +38,6 @@ mod sql_connection;
 mod units;
 mod verify;
 mod watch;
+mod watch_rows;
 
 pub use run::run;

@@ -42,6 +42,7 @@ fn execute(command: Command) -> Result<(), Failure> {
         Command::Verify(command) => return verify::run(command),
         Command::Import(command) => return files::import(command),
         Command::Export(command) => return files::export(command),
+        Command::Migrate(command) => return super::migrate::run(command),
         Command::Console(command) => return super::console::run(command),
         Command::Debug(command) => return super::bundle::run(command),
         Command::Manual { folder } => return super::manual::write_pages(folder),

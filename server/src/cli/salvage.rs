@@ -5,6 +5,7 @@
 
 use std::io::IsTerminal;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use clap::Args;
 use pontoon_kv::db::salvage::{SalvageReport, salvage};
@@ -18,6 +19,7 @@ use super::contact::print_flushed;
 use super::{log, salvage_report};
 use crate::allocator;
 use crate::node::{Failure, LogFormat, SalvageDir, share_open_files};
+use crate::publishers::Publishers;
 
 /// Flags of `pontoon salvage`.
 #[derive(Args, Debug)]
@@ -108,7 +110,11 @@ async fn report_and_check(
     let mut incomplete = report.spans.iter().filter(|span| !span.is_complete());
     let catalog_may_lag = incomplete.any(|span| below_tables.contains(&span.span.start.as_ref()));
     let checks = engine.check_salvaged(catalog_may_lag).await;
-    let checks = salvage_report::checks(&checks.map_err(sql_failure)?);
+    let mut checks = checks.map_err(sql_failure)?;
+    pontoon_replication::start(&engine, Arc::new(Publishers));
+    let of_streams = Box::pin(pontoon_replication::after_salvage(&engine)).await;
+    checks.findings.extend(of_streams.map_err(sql_failure)?);
+    let checks = salvage_report::checks(&checks);
     print_flushed(&checks);
     Ok(losses + &checks)
 }

@@ -6,10 +6,9 @@
 use std::convert::Infallible;
 
 use clap::Args;
-use pontoon_verify::wire::{Client, ServerError};
+use pontoon_client::{Client, ConnectError, ConnectionParameters, SSL_MODES, ServerError};
 
 use crate::node::{Failure, Password};
-use crate::sql_client::{self, ConnectionParameters, SSL_MODES};
 
 /// The SQL connection to a node.
 #[derive(Args, Clone, Debug)]
@@ -39,7 +38,7 @@ pub(crate) struct SqlConnection {
 }
 
 /// Hides a URL from `Debug`. It is parsed later, because clap's errors repeat the value.
-fn secret(url: &str) -> Result<Password, Infallible> {
+pub(super) fn secret(url: &str) -> Result<Password, Infallible> {
     Ok(Password(url.to_owned()))
 }
 
@@ -67,7 +66,18 @@ impl SqlConnection {
         connected.map_or_else(|| self.connect_to(last), Ok)
     }
 
-    fn connect_to(&self, host: &str) -> Result<Client, Failure> {
+    /// What the flags and the URL say, for the first host.
+    pub(crate) fn parameters(&self) -> Result<ConnectionParameters, Failure> {
+        self.parameters_of(
+            self.host
+                .iter()
+                .flat_map(|list| list.split(','))
+                .next()
+                .unwrap_or_default(),
+        )
+    }
+
+    fn parameters_of(&self, host: &str) -> Result<ConnectionParameters, Failure> {
         let mut parameters = ConnectionParameters::default();
         if host.contains(['@', '/']) {
             let message = "--host takes HOST:PORT; give a URL with --url";
@@ -85,14 +95,26 @@ impl SqlConnection {
         if let Some(Password(url)) = &self.url {
             parameters.add_url(url).map_err(Failure::Message)?;
         }
+        Ok(parameters)
+    }
+
+    fn connect_to(&self, host: &str) -> Result<Client, Failure> {
+        let mut parameters = self.parameters_of(host)?;
         parameters.add_environment();
-        let mut client = sql_client::connect(&parameters).map_err(Failure::Message)?;
+        let mut client = Client::open(&parameters).map_err(refusal)?;
         client.on_notice(print_notice);
         Ok(client)
     }
 }
 
+fn refusal(error: ConnectError) -> Failure {
+    Failure::Message(match error.is_unreachable {
+        true => format!("{error}\nGive the --listen-sql of a running node: --host HOST:PORT"),
+        false => error.to_string(),
+    })
+}
+
 fn print_notice(notice: &ServerError) {
     let severity = notice.severity.to_lowercase();
-    eprintln!("{severity}: {}", sql_client::explain(notice));
+    eprintln!("{severity}: {}", notice.explain());
 }

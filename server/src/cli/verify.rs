@@ -4,8 +4,8 @@
 use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
+use pontoon_client::{Address, WireError};
 use pontoon_verify::verify::{self, Level, Options, Verdict};
-use pontoon_verify::wire::{Address, WireError};
 
 use super::contact::print_flushed;
 use crate::node::Failure;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
-use super::args::WatchCommand;
+use super::args::{WatchCommand, WatchTable};
 use super::contact::{Contact, POLL_INTERVAL, block_on, host, keyring};
 use crate::certs::Credentials;
 use crate::node::Failure;
@@ -22,6 +22,14 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Runs the command.
 pub(super) fn run(command: &WatchCommand) -> Result<(), Failure> {
+    if let Some(WatchTable::Rows(rows)) = &command.table {
+        let contact = &command.contact;
+        if contact.data_dir.is_some() || contact.certs.is_some() || contact.insecure {
+            let message = "watch rows connects as an SQL client, without --data-dir, --certs or --insecure\nGive --host or --url.";
+            return Err(Failure::Message(message.to_owned()));
+        }
+        return super::watch_rows::run(rows);
+    }
     block_on(async {
         if command.json || !command.topics.iter().any(|topic| topic == "nodes") {
             return follow(command).await;

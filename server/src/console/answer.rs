@@ -7,8 +7,11 @@ use std::fmt::Write;
 use std::io;
 use std::time::Instant;
 
+use pgwire::messages::data::RowDescription;
+use pgwire::messages::response::ErrorResponse;
+use pgwire::messages::{DecodeContext, Message};
+use pontoon_client::{Column, ServerError, messages};
 use pontoon_sql::SqlState;
-use pontoon_verify::wire::{Column, ServerError, message, row_description};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -61,6 +64,24 @@ fn ended() -> ServerError {
     }
 }
 
+fn decoded<M: Message>(body: &[u8]) -> Option<M> {
+    M::decode_body(&mut body.into(), body.len() + 4, &DecodeContext::default()).ok()
+}
+
+/// An error or a notice, which have one layout. The zero bytes end a body that was cut off.
+fn server_error(body: &[u8]) -> ServerError {
+    let error = decoded::<ErrorResponse>(&[body, &[0, 0]].concat());
+    ServerError::of_fields(error.map(|own| own.fields).unwrap_or_default())
+}
+
+/// Runs statements of this program without their results; returns their error.
+pub(super) async fn run(session: &mut LocalClient, sql: &str) -> Option<ServerError> {
+    match messages::query(sql) {
+        Ok(request) => exchange(session, &request, 0).await.error,
+        Err(_) => Some(ended()),
+    }
+}
+
 /// Waits for the start of the session.
 pub(super) async fn await_ready(session: &mut LocalClient) -> Result<(), ApiError> {
     let answer = exchange(session, &[], 0).await;
@@ -92,7 +113,7 @@ pub(super) async fn exchange(
 /// Ends the session, which rolls back its open transaction.
 pub(super) async fn close(mut session: LocalClient) {
     // An error means that it has ended already.
-    let _ = session.pipe.write_all(&message(b'X', &[])).await;
+    let _ = session.pipe.write_all(&messages::terminate()).await;
     let _ = tokio::io::copy(&mut session.pipe, &mut tokio::io::sink()).await;
 }
 
@@ -127,11 +148,11 @@ impl SqlAnswer {
             .await?;
             match kind {
                 b'D' => self.open.is_truncated = true,
-                b'T' => self.open.columns = Some(row_description(&body)),
+                b'T' => self.open.columns = decoded::<RowDescription>(&body).map(messages::columns),
                 b'C' => self.end_result(String::from_utf8_lossy(&body).trim_end_matches('\0')),
                 // PortalSuspended.
                 b's' => self.end_result(""),
-                b'E' => drop(self.error.get_or_insert_with(|| ServerError::parse(&body))),
+                b'E' => drop(self.error.get_or_insert_with(|| server_error(&body))),
                 b'N' => self.add_notice(&body),
                 b'Z' => {
                     self.is_in_transaction = body != b"I";
@@ -216,7 +237,7 @@ impl SqlAnswer {
             self.is_incomplete = true;
             return;
         }
-        let notice = ServerError::parse(body);
+        let notice = server_error(body);
         self.notices
             .push(json!({"severity": notice.severity, "message": notice.message}));
     }

@@ -9,11 +9,11 @@ use futures::future::join_all;
 use pontoon_sql::engine::SessionStart;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use super::answer::{await_ready, exchange};
+use super::answer::{await_ready, run};
 use super::caller::ROLES_WAIT;
 use super::error::ApiError;
 use super::state::Console;
-use super::statements::{query_message, session_settings};
+use super::statements::session_settings;
 use crate::pgwire::local::LocalClient;
 
 const ACCOUNTS: u32 = 600;
@@ -69,7 +69,7 @@ impl DemoLoad {
             format!("INSERT INTO demo_accounts SELECT generate_series(0, {ACCOUNTS} - 1), 1000 ON CONFLICT DO NOTHING"),
             format!("ALTER TABLE demo_accounts SPLIT AT VALUES {}", Vec::from_iter(bounds).join(", ")),
         ] {
-            if let Some(error) = exchange(&mut session, &query_message(&sql), 0).await.error {
+            if let Some(error) = run(&mut session, &sql).await {
                 return Err(ApiError::of_session(error));
             }
         }
@@ -105,11 +105,7 @@ async fn transfer_until_failure(mut session: LocalClient, counts: &LoadCounts) {
             transfer,
             format!("SELECT balance FROM demo_accounts WHERE id = {to}"),
         ] {
-            if exchange(&mut session, &query_message(&sql), 0)
-                .await
-                .error
-                .is_some()
-            {
+            if run(&mut session, &sql).await.is_some() {
                 return;
             }
         }

@@ -4,8 +4,8 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
+use pontoon_client::ServerError;
 use pontoon_sql::{SqlError, SqlState};
-use pontoon_verify::wire::ServerError;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 

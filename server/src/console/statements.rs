@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
+use bytes::BytesMut;
 use parking_lot::Mutex;
+use pontoon_client::messages;
 use pontoon_sql::engine::SessionStart;
 use pontoon_sql::types::context::backend::Endpoints;
-use pontoon_verify::wire::{bind_body, message};
 use serde::Deserialize;
 
 use super::answer;
@@ -72,13 +73,9 @@ impl Drop for RunningRequest<'_> {
     }
 }
 
-pub(super) fn query_message(sql: &str) -> Vec<u8> {
-    message(b'Q', &[sql.as_bytes(), &[0]].concat())
-}
-
 impl SqlBody {
     /// The frontend messages that run it, for results of at most `rows_sent`.
-    fn messages(&self, rows_sent: u32) -> Result<Vec<u8>, ApiError> {
+    fn messages(&self, rows_sent: u32) -> Result<BytesMut, ApiError> {
         let invalid = |message: String| Err(ApiError::malformed(StatusCode::BAD_REQUEST, message));
         if self.rows_max.is_some_and(|rows| rows > ROWS_MAX) {
             return invalid(format!("rows_max must be at most {ROWS_MAX}"));
@@ -86,21 +83,14 @@ impl SqlBody {
         if self.sql.contains('\0') {
             return invalid("sql must not contain the character U+0000".to_owned());
         }
-        let Some(parameters) = &self.parameters else {
-            return Ok(query_message(&self.sql));
+        let request = match &self.parameters {
+            None => messages::query(&self.sql),
+            Some(parameters) => {
+                let parameters = Vec::from_iter(parameters.iter().map(Option::as_deref));
+                messages::extended(&self.sql, &parameters, rows_sent.cast_signed())
+            }
         };
-        if u16::try_from(parameters.len()).is_err() {
-            return invalid(format!("there must be at most {} parameters", u16::MAX));
-        }
-        let parameters = Vec::from_iter(parameters.iter().map(Option::as_deref));
-        let messages = [
-            message(b'P', &[&[0], self.sql.as_bytes(), &[0, 0, 0]].concat()),
-            message(b'B', &bind_body("", "", &parameters)),
-            message(b'D', b"P\0"),
-            message(b'E', &[&[0][..], &rows_sent.to_be_bytes()].concat()),
-            message(b'S', &[]),
-        ];
-        Ok(messages.concat())
+        request.or_else(|error| invalid(error.explain()))
     }
 }
 

@@ -1,7 +1,7 @@
 //! [`ColumnType`]: the classes of SQL types that files treat differently, looked up in the server's catalog.
 
+use pontoon_client::Client;
 use pontoon_sql::types::Oid;
-use pontoon_verify::wire::Client;
 
 use super::error::FileError;
 
@@ -83,7 +83,7 @@ impl ColumnType {
             .describe(&format!("SELECT CAST(NULL AS {name})"))?
             .as_slice()
         {
-            [(column, typmod)] => Self::of(client, column.type_oid, *typmod),
+            [column] => Self::of(client, column.type_oid, column.typmod),
             _ => Err(FileError::Invalid(format!("{name} is not a type"))),
         }
     }

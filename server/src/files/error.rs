@@ -3,9 +3,7 @@
 use std::fmt;
 use std::io;
 
-use pontoon_verify::wire::WireError;
-
-use crate::sql_client::explain;
+use pontoon_client::WireError;
 
 /// The characters of a value that a message shows.
 const SHOWN_CHARS_MAX: usize = 60;
@@ -66,7 +64,7 @@ impl FileError {
 
 fn explain_wire(error: &WireError) -> String {
     match error {
-        WireError::Server(error) => explain(error),
+        WireError::Server(error) => error.explain(),
         other => other.to_string(),
     }
 }

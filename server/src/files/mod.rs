@@ -21,3 +21,4 @@ mod spreadsheet;
 pub(crate) use error::FileError;
 pub(crate) use export::{ExportOptions, export};
 pub(crate) use import::{ImportOptions, import};
+pub(crate) use report::{Amount, Report};

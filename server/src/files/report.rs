@@ -4,28 +4,29 @@ use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 
 /// The amount of work in a phase.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Amount {
+pub(crate) enum Amount {
     Bytes(u64),
     Rows(u64),
     UnknownRows,
+    Objects(u64),
 }
 
 /// What a command tells the user while it runs.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Report {
-    pub(super) is_quiet: bool,
+pub(crate) struct Report {
+    pub(crate) is_quiet: bool,
 }
 
 impl Report {
     /// States an assumption or an omission.
-    pub(super) fn note(self, text: &str) {
+    pub(crate) fn note(self, text: &str) {
         if !self.is_quiet {
             eprintln!("note: {text}");
         }
     }
 
     /// The bar of a phase, which disappears when it is dropped.
-    pub(super) fn bar(self, phase: &'static str, amount: Amount) -> ProgressBar {
+    pub(crate) fn bar(self, phase: &'static str, amount: Amount) -> ProgressBar {
         let (bar, template) = match amount {
             _ if self.is_quiet => return ProgressBar::hidden(),
             Amount::Bytes(bytes) => (
@@ -35,6 +36,10 @@ impl Report {
             Amount::Rows(rows) => (
                 ProgressBar::new(rows),
                 "{msg} [{wide_bar}] {human_pos} of {human_len} rows, {eta} left",
+            ),
+            Amount::Objects(count) => (
+                ProgressBar::new(count),
+                "{msg} [{wide_bar}] {human_pos} of {human_len}",
             ),
             Amount::UnknownRows => (
                 ProgressBar::no_length(),

@@ -386,6 +386,7 @@ async fn open(
         engine.set_peers(Arc::new(network));
     }
     engine.note_data_directory(data_dir);
+    pontoon_replication::start(&engine, Arc::new(crate::publishers::Publishers));
     engine.start_jobs();
     pontoon_sql::start_migrating_definitions(&engine).await;
     slot.get_or_init(|| Arc::downgrade(&engine));

@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 
 use futures::FutureExt;
 use pgwire::messages::PgWireFrontendMessage as Frontend;
+use pontoon_replication::Walsender;
 use pontoon_sql::error::Severity;
 use pontoon_sql::result::{Format, SideMessage, TransactionStatus};
 use pontoon_sql::session::{CancelHandle, Session};
@@ -76,6 +77,8 @@ pub(crate) struct Connection<S> {
     /// Set for a session of the console: a SELECT of the simple protocol ends after this many rows, and COPY
     /// with the client is refused.
     pub(crate) console_rows_max: Option<usize>,
+    /// Set for a replication connection.
+    pub(crate) walsender: Option<Box<Walsender>>,
     /// Frames are dropped up to the next Sync.
     skipping: bool,
     /// Shutdown or termination has interrupted the statement: only the FATAL error remains to be sent.
@@ -113,6 +116,7 @@ impl<S: Stream> Connection<S> {
             idle_until: None,
             is_finished_early: false,
             console_rows_max: None,
+            walsender: None,
             skipping: false,
             ending: false,
         }

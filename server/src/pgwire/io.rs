@@ -3,11 +3,13 @@
 //! While a statement runs, [`Io::run_cancellable`] keeps reading: new input is buffered, and a disconnect or a
 //! shutdown of the node cancels the statement.
 
-use std::future::Future;
-use std::pin::pin;
+use std::future::{Future, poll_fn};
+use std::io::ErrorKind;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Buf, BytesMut};
 use pontoon_sql::SqlError;
 use pontoon_sql::engine::Termination;
 use pontoon_sql::session::CancelHandle;
@@ -72,6 +74,21 @@ pub(crate) struct Io<S> {
     pub(crate) termination: Termination,
     /// The client is gone; nothing more is read or written.
     pub(crate) closed: bool,
+}
+
+/// Writes and flushes `out`, and removes from it what is written.
+fn poll_write_all(
+    socket: &mut impl Stream,
+    out: &mut BytesMut,
+    cx: &mut Context<'_>,
+) -> Poll<std::io::Result<()>> {
+    while !out.is_empty() {
+        match ready!(Pin::new(&mut *socket).poll_write(cx, out))? {
+            0 => return Poll::Ready(Err(ErrorKind::WriteZero.into())),
+            count => out.advance(count),
+        }
+    }
+    Pin::new(socket).poll_flush(cx)
 }
 
 impl<S: Stream> Io<S> {
@@ -192,6 +209,36 @@ impl<S: Stream> Io<S> {
         }
     }
 
+    /// Reads what has arrived, and writes output until all is sent, input arrives or `limit` passes. What remains
+    /// may begin within a message: call [`Self::end_exchange`] before any other way of sending.
+    pub(crate) async fn exchange(&mut self, limit: Duration) {
+        self.set_encoding(self.encoding);
+        let transfer = poll_fn(|cx| {
+            self.input.reserve(READ_BYTES);
+            let read = match self.input.len() < READ_AHEAD_BYTES_MAX {
+                true => pin!(self.socket.read_buf(&mut self.input)).poll(cx)?,
+                false => Poll::Pending,
+            };
+            if read == Poll::Ready(0) {
+                return Poll::Ready(Err(ErrorKind::UnexpectedEof.into()));
+            }
+            match poll_write_all(&mut self.socket, &mut self.out, cx) {
+                Poll::Pending => read.map(|_| Ok(())),
+                written => written,
+            }
+        });
+        self.closed |= matches!(tokio::time::timeout(limit, transfer).await, Ok(Err(_)));
+        self.converted = self.out.len();
+    }
+
+    /// Sends the rest of the output, or gives the client up after `limit`.
+    pub(crate) async fn end_exchange(&mut self, limit: Duration) {
+        if tokio::time::timeout(limit, self.flush()).await.is_err() {
+            self.closed = true;
+            self.out.clear();
+        }
+    }
+
     /// Flushes if the output has reached the size threshold.
     pub(crate) async fn flush_if_large(&mut self) {
         if self.out.len() >= FLUSH_BYTES {
@@ -207,7 +254,7 @@ impl<S: Stream> Io<S> {
     ) -> F::Output {
         let mut work = pin!(work);
         // The usual case: the work completes at once, without a poll of the socket or the shutdown signal.
-        if let std::task::Poll::Ready(done) = futures::poll!(work.as_mut()) {
+        if let Poll::Ready(done) = futures::poll!(work.as_mut()) {
             return done;
         }
         let mut saw_shutdown = false;

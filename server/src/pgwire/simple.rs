@@ -45,6 +45,14 @@ impl<S: Stream> Connection<S> {
         self.unnamed = None;
         self.session.close_statement("");
         self.session.admit_text(sql).await?;
+        if self.walsender.is_some()
+            && let Some(outcome) = Box::pin(self.replication_command(sql)).await?
+        {
+            if let Completion::Tag(tag) = Box::pin(self.answer(outcome, Format::Text)).await? {
+                out::complete(&mut self.io.out, tag);
+            }
+            return Ok(());
+        }
         let statements = self.session.split(sql)?;
         if statements.is_empty() {
             self.session.finish().await?;

@@ -15,6 +15,8 @@ use pgwire::messages::startup::{
     Authentication, BackendKeyData, GssEncRequest, NegotiateProtocolVersion, SecretKey, SslRequest,
     Startup as StartupMessage,
 };
+use pontoon_client::ALPN_PROTOCOL;
+use pontoon_replication::Walsender;
 use pontoon_sql::catalog::access::host_rules::LoginRequest;
 use pontoon_sql::engine::SessionStart;
 use pontoon_sql::error::Severity;
@@ -33,7 +35,7 @@ use super::io::{Io, Stream};
 use super::listener::{AUTHENTICATION_TIME_MAX, SqlListener};
 use super::out;
 use super::socket::{DisconnectProbe, Socket};
-use super::tls::{self, Channel};
+use super::tls::Channel;
 
 /// Longest start-up packet, PostgreSQL's number.
 const PACKET_BYTES_MAX: usize = 10_000;
@@ -65,7 +67,7 @@ pub(crate) async fn serve(mut socket: Socket, slot: StartupSlot, sql_listener: &
             scheduling::move_to_pool().await;
             let secured = async {
                 let mut socket = tls.acceptor.accept(socket).await.ok()?;
-                if is_direct && socket.get_ref().1.alpn_protocol() != Some(tls::PROTOCOL) {
+                if is_direct && socket.get_ref().1.alpn_protocol() != Some(ALPN_PROTOCOL) {
                     return None;
                 }
                 let packet = packet(&mut socket, &mut input).await?;
@@ -226,6 +228,17 @@ struct Startup {
     user: String,
     database: String,
     settings: Vec<(String, String)>,
+    /// The kind of replication that the client asks for.
+    replication: Option<String>,
+}
+
+/// A session past its login.
+struct Opened {
+    session: Session,
+    /// The secret for cancel requests.
+    secret: Vec<u8>,
+    slot: SessionSlot,
+    walsender: Option<Box<Walsender>>,
 }
 
 /// Handles a cancel request, or opens a session and serves it to its end. A client of protocol 2 gets no
@@ -271,10 +284,17 @@ async fn session<S: Stream>(
         Err(e) => Err(e),
     };
     match opened {
-        Ok((session, secret, slot)) => {
+        Ok(Opened {
+            session,
+            secret,
+            slot,
+            walsender,
+        }) => {
             drop(startup_slot);
             sql_listener.metrics.sessions_started.add();
-            let connection = Connection::new(io, session, slot, Arc::clone(&sql_listener.metrics));
+            let mut connection =
+                Connection::new(io, session, slot, Arc::clone(&sql_listener.metrics));
+            connection.walsender = walsender;
             let hung_up = Box::new(move || client.disconnect_probe.is_hung_up());
             connection.cancel.watch_client(hung_up);
             let registration =
@@ -293,15 +313,14 @@ async fn session<S: Stream>(
     }
 }
 
-/// Authenticates the client, opens the session and appends the start-up response to the output. The returned
-/// bytes are the secret for cancel requests.
+/// Authenticates the client, opens the session and appends the start-up response to the output.
 async fn open<S: Stream>(
     io: &mut Io<S>,
     startup: Startup,
     pid: i32,
     (client, startup_slot): (&Client, &StartupSlot),
     sql_listener: &SqlListener,
-) -> Result<(Session, Vec<u8>, SessionSlot), SqlError> {
+) -> Result<Opened, SqlError> {
     let Startup {
         minor,
         negotiate,
@@ -309,6 +328,7 @@ async fn open<S: Stream>(
         user,
         database,
         settings,
+        replication,
     } = startup;
     let (engine, channel) = (&sql_listener.engine, client.channel.as_ref());
     let request = LoginRequest {
@@ -352,7 +372,19 @@ async fn open<S: Stream>(
         encryption: channel.map(|channel| channel.encryption.clone()),
     };
     let session = engine.open_session(login, start).await?;
-    let answer = &mut io.out;
+    let admit = |mode: String| Walsender::admit(&session, &mode).map(Box::new);
+    let walsender = replication.map(admit).transpose()?;
+    let secret = welcome(&mut io.out, &session, pid, minor);
+    Ok(Opened {
+        session,
+        secret,
+        slot,
+        walsender,
+    })
+}
+
+/// Appends the start-up response, and returns the secret for cancel requests.
+fn welcome(answer: &mut BytesMut, session: &Session, pid: i32, minor: u16) -> Vec<u8> {
     out::send(answer, &Authentication::Ok);
     for (name, value) in session.parameter_statuses() {
         out::parameter_status(answer, name, &value);
@@ -361,7 +393,7 @@ async fn open<S: Stream>(
     rand::rng().fill_bytes(&mut secret);
     let key = SecretKey::Bytes(secret.clone().into());
     out::send(answer, &BackendKeyData::new(pid, key));
-    Ok((session, secret, slot))
+    secret
 }
 
 /// Checks the version, the terminators and the encoding of a start-up packet. Returns its names and values in
@@ -395,13 +427,11 @@ fn parse_startup(body: &[u8]) -> Result<Startup, SqlError> {
     let pairs = check_startup(body)?;
     let mut message: StartupMessage = decode_whole(&mut body.into())?;
     let minor = message.protocol_number_minor;
-    let [user, database] = ["user", "database"].map(|name| message.parameters.remove(name));
+    let [user, database, replication] =
+        ["user", "database", "replication"].map(|name| message.parameters.remove(name));
     let (mut unknown, mut settings) = (Vec::new(), Vec::new());
     for (name, value) in pairs {
         match name {
-            "replication" if !is_false(value) => {
-                return Err(SqlError::unsupported("the replication protocol"));
-            }
             "user" | "database" | "replication" => {}
             "options" => settings.extend(options(value)?),
             other if other.starts_with("_pq_.") => unknown.push(other.to_owned()),
@@ -425,6 +455,7 @@ fn parse_startup(body: &[u8]) -> Result<Startup, SqlError> {
         user,
         database,
         settings,
+        replication: replication.filter(|value| !is_false(value)),
     })
 }
 

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::RwLock;
+use pontoon_client::{ALPN_PROTOCOL, certificates, end_point_hash};
 use pontoon_sql::types::context::backend::{ClientCertificate, Encryption};
-use ring::digest;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
@@ -13,11 +13,8 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::{ProtocolVersion, RootCertStore, ServerConfig, ServerConnection};
+use x509_certificate::X509Certificate;
 use x509_certificate::rfc3280::Name;
-use x509_certificate::{DigestAlgorithm, X509Certificate};
-
-/// PostgreSQL's ALPN identifier.
-pub(crate) const PROTOCOL: &[u8] = b"postgresql";
 
 /// The TLS configuration of the SQL listener.
 pub(crate) struct Tls {
@@ -74,17 +71,6 @@ pub(super) struct Channel {
     pub(super) encryption: Encryption,
 }
 
-/// The certificates of a PEM file, at least one.
-pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let all = CertificateDer::pem_file_iter(path)
-        .and_then(|certs| certs.collect::<Result<Vec<_>, _>>())
-        .map_err(|e| format!("cannot read the TLS certificate {}: {e}", path.display()))?;
-    match all.is_empty() {
-        true => Err(format!("there is no certificate in {}", path.display())),
-        false => Ok(all),
-    }
-}
-
 /// Accepts a client without a certificate, and one whose certificate an authority in the file has signed.
 fn client_verifier(
     path: &Path,
@@ -101,19 +87,6 @@ fn client_verifier(
         .allow_unauthenticated()
         .build()
         .map_err(|e| invalid(&e))
-}
-
-/// `tls-server-end-point` of RFC 5929; `None` if the hash function of the signature is not known.
-pub(crate) fn end_point_hash(certificate: &CertificateDer<'_>) -> Option<Arc<[u8]>> {
-    let signature = X509Certificate::from_der(certificate)
-        .ok()?
-        .signature_algorithm()?;
-    let algorithm = match signature.digest_algorithm()? {
-        DigestAlgorithm::Sha1 | DigestAlgorithm::Sha256 => &digest::SHA256,
-        DigestAlgorithm::Sha384 => &digest::SHA384,
-        DigestAlgorithm::Sha512 => &digest::SHA512,
-    };
-    Some(digest::digest(algorithm, certificate).as_ref().into())
 }
 
 /// A distinguished name as OpenSSL prints it on one line.
@@ -185,7 +158,7 @@ impl Tls {
             Ok::<_, String>(TlsAcceptor::from(Arc::new(config)))
         };
         Ok(Self {
-            acceptor: acceptor(verifier, PROTOCOL)?,
+            acceptor: acceptor(verifier, ALPN_PROTOCOL)?,
             https_acceptor: acceptor(WebPkiClientVerifier::no_client_auth(), b"http/1.1")?,
             binding,
             checks_clients: client_ca.is_some(),

@@ -1,7 +1,5 @@
-//! The isolation checkers that `pontoon verify` runs ([`verify`]), and their blocking client ([`wire`]).
+//! The isolation checkers that `pontoon verify` runs.
 //!
-//! Both use only the PostgreSQL wire protocol and no other crate of Pontoon, so they also run against
-//! PostgreSQL. The test runner shares them.
+//! They use only the PostgreSQL wire protocol, so they also run against PostgreSQL. The test runner shares them.
 
 pub mod verify;
-pub mod wire;

@@ -13,6 +13,8 @@ use pontoon_types::Oid;
 use pontoon_types::acl::{Acl, Grants, POSTGRES_ROLE, PUBLIC_ROLE};
 use serde::{Deserialize, Serialize};
 
+use crate::replication::desc::Recording;
+
 /// The database `template1`.
 pub const TEMPLATE1: Oid = Oid(1);
 /// The database `template0`.
@@ -80,6 +82,9 @@ pub struct DatabaseDesc {
     /// Its locale.
     #[serde(default)]
     pub locale: DatabaseLocale,
+    /// Which of its tables record their changes.
+    #[serde(default, skip_serializing_if = "Recording::is_unused")]
+    pub recording: Recording,
 }
 
 impl DatabaseDesc {
@@ -96,6 +101,7 @@ impl DatabaseDesc {
             comment: None,
             grants: Grants::default(),
             locale: DatabaseLocale::default(),
+            recording: Recording::default(),
         }
     }
 }

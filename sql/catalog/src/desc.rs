@@ -24,6 +24,7 @@ use crate::relations::inheritance::Inheritance;
 use crate::relations::temporary::TEMPORARY;
 use crate::relations::trigger::TriggerDesc;
 use crate::relations::tuning::{ColumnTuning, TableTuning};
+use crate::replication::desc::{PublicationEntry, ReplicationDesc};
 use crate::store::shared_map::SharedMap;
 use crate::stored_sql::defined_names::DefinedNames;
 use crate::types::extension::ExtensionDesc;
@@ -315,6 +316,9 @@ pub struct TableDesc {
     /// What the names in `view` stand for.
     #[serde(default, with = "crate::store::stored_only")]
     pub view_names: Option<DefinedNames>,
+    /// Its entries in the publications that list it by name.
+    #[serde(default, with = "crate::store::stored_only")]
+    pub publications: Vec<PublicationEntry>,
     /// Its row type, once that is derived.
     #[serde(skip)]
     pub derived_type: BoundCache,
@@ -515,6 +519,8 @@ pub struct CatalogSnapshot {
     pub functions: SharedMap<Oid, Arc<FunctionDesc>>,
     /// The operators, casts and objects of text search among them. The binder consults them for every operation.
     pub non_routines: SharedMap<Oid, Arc<FunctionDesc>>,
+    /// Publications and subscriptions by OID.
+    pub replication: SharedMap<Oid, Arc<ReplicationDesc>>,
     /// OID of a relation (table, view, sequence, index) by schema and name.
     pub names: SharedMap<(Oid, String), Oid>,
     /// OID of the table of each index, constraint and trigger.
@@ -610,6 +616,7 @@ impl CatalogSnapshot {
             collations: SharedMap::default(),
             functions: SharedMap::default(),
             non_routines: SharedMap::default(),
+            replication: SharedMap::default(),
             names: SharedMap::default(),
             owning_tables: SharedMap::default(),
             constraint_names: SharedMap::default(),

@@ -35,6 +35,7 @@ pub mod object;
 pub mod oids;
 pub mod past;
 pub mod relations;
+pub mod replication;
 pub mod settings;
 pub mod statistics;
 pub mod store;

@@ -64,6 +64,10 @@ fn name_keys(object: &Securable, database: Oid) -> Vec<Key> {
         Securable::Schema(_) => RowKind::Schema,
         Securable::Collation(_) => RowKind::Collation,
         Securable::Extension(_) => RowKind::Extension,
+        Securable::Replication(own) => {
+            within.push(Oid(own.end() as u32));
+            RowKind::Replication
+        }
     };
     names
         .into_iter()
@@ -86,6 +90,7 @@ fn as_writers_see(table: &TableDesc) -> TableDesc {
         table.options.clear();
     }
     table.tuning.clustered_index = None;
+    table.publications.clear();
     table.inheritance.children.clear();
     table.inheritance.attached.clear();
     table.inheritance.invalid_indexes.clear();
@@ -198,7 +203,10 @@ fn used_by(object: &Securable, catalog: &CatalogSnapshot) -> BTreeSet<Oid> {
         }
         Securable::Extension(extension) => [extension.schema].into(),
         Securable::Type(_) | Securable::Function(_) => [object.oid()].into(),
-        Securable::Schema(_) | Securable::Database(_) | Securable::Collation(_) => BTreeSet::new(),
+        Securable::Schema(_)
+        | Securable::Database(_)
+        | Securable::Collation(_)
+        | Securable::Replication(_) => BTreeSet::new(),
     };
     let described_in = |oid: Oid| {
         let table = catalog.owning_tables.get(&oid).copied();

@@ -38,6 +38,7 @@ impl CatalogSnapshot {
             .chain(permanent(&self.collations))
             .chain(permanent(&self.functions))
             .chain(permanent(&self.default_acls))
+            .chain(permanent(&self.replication))
             .chain(self.databases.0.keys().map(|oid| (RowKind::Database, *oid)))
             .chain(self.roles.by_oid.keys().map(|oid| (RowKind::Role, *oid)))
             .chain([LOGIN])
@@ -58,6 +59,7 @@ impl CatalogSnapshot {
             RowKind::Extension => is_same(both.map(|s| s.extensions.get(&oid))),
             RowKind::Collation => is_same(both.map(|s| s.collations.get(&oid))),
             RowKind::Function => is_same(both.map(|s| s.functions.get(&oid))),
+            RowKind::Replication => is_same(both.map(|s| s.replication.get(&oid))),
         }
     }
 
@@ -96,6 +98,7 @@ impl CatalogSnapshot {
             RowKind::Extension => Descriptor::set(self, oid, from.extensions.get(&oid).cloned()),
             RowKind::Collation => Descriptor::set(self, oid, from.collations.get(&oid).cloned()),
             RowKind::Function => Descriptor::set(self, oid, from.functions.get(&oid).cloned()),
+            RowKind::Replication => Descriptor::set(self, oid, from.replication.get(&oid).cloned()),
         }
     }
 
@@ -116,6 +119,11 @@ impl CatalogSnapshot {
             RowKind::Extension => self.extensions.get(&oid).cloned().map(Securable::Extension),
             RowKind::Collation => self.collations.get(&oid).cloned().map(Securable::Collation),
             RowKind::Function => self.functions.get(&oid).cloned().map(Securable::Function),
+            RowKind::Replication => self
+                .replication
+                .get(&oid)
+                .cloned()
+                .map(Securable::Replication),
         }
     }
 }

@@ -55,6 +55,8 @@ pub struct CatalogChange {
     changed_row_types: BTreeMap<Oid, Option<Arc<TableDesc>>>,
     /// The objects that the statement has written or removed.
     written: BTreeSet<Oid>,
+    /// The tables that it has truncated.
+    pub(crate) truncated: BTreeSet<Oid>,
 }
 
 impl CatalogChange {
@@ -68,6 +70,7 @@ impl CatalogChange {
             uncommitted: Some(UncommittedChanges::of(base)),
             changed_row_types: BTreeMap::new(),
             written: BTreeSet::new(),
+            truncated: BTreeSet::new(),
         }
     }
 
@@ -108,7 +111,7 @@ impl CatalogChange {
         self.write_row(kind.key(self.snapshot.database, oid), row)
     }
 
-    fn write_row(&mut self, key: Key, row: Option<Value>) -> Result<(), SqlError> {
+    pub(crate) fn write_row(&mut self, key: Key, row: Option<Value>) -> Result<(), SqlError> {
         let Some(uncommitted) = &mut self.uncommitted else {
             return self.write_at_once(key, row);
         };
@@ -186,6 +189,7 @@ impl CatalogChange {
             Securable::Function(function) => self.put(Arc::unwrap_or_clone(function)).map(drop),
             Securable::Collation(collation) => self.put(Arc::unwrap_or_clone(collation)).map(drop),
             Securable::Extension(extension) => self.put(Arc::unwrap_or_clone(extension)).map(drop),
+            Securable::Replication(own) => self.put(Arc::unwrap_or_clone(own)).map(drop),
         }
     }
 
@@ -210,6 +214,9 @@ impl CatalogChange {
         }
         for function in objects.functions.values() {
             nested.remove(&**function)?;
+        }
+        for own in objects.replication.values() {
+            nested.remove(&**own)?;
         }
         for default_acl in objects.default_acls.values() {
             nested.remove(&**default_acl)?;
@@ -253,6 +260,7 @@ impl CatalogChange {
             return Err(pontoon_exec::rerun());
         }
         record_changes(runner, [&self.before, &self.snapshot], &self.changed).await?;
+        self.record_reloads(&self.txn, &self.changed)?;
         self.snapshot.uncommitted = Some(Arc::new(own));
         Ok(Some(self.snapshot_so_far()))
     }

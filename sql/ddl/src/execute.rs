@@ -11,6 +11,7 @@ use pontoon_catalog::names;
 use pontoon_catalog::types::type_scope::TypeScope;
 use pontoon_engine::node::Engine;
 use pontoon_engine::run::Runner;
+use pontoon_engine::session_locks::table_lock::Queueing;
 use pontoon_parse::statement::{Name, SchemaChange};
 use pontoon_plan::result::CommandTag;
 use pontoon_types::Oid;
@@ -43,6 +44,8 @@ pub(crate) struct Ddl {
     pub(crate) notices: Vec<SqlError>,
     /// The statement is the whole transaction, which commits as soon as it returns.
     pub(super) is_whole_txn: bool,
+    /// It runs in a transaction block or in a function.
+    pub(super) is_in_block: bool,
     pub(super) index_build: Option<NewIndexBuild>,
     pub(super) unfilled: Option<Oid>,
     /// Set while ALTER TABLE changes columns.
@@ -59,9 +62,10 @@ pub async fn execute(
     runner: Runner,
     catalog: Arc<CatalogSnapshot>,
     is_whole_txn: bool,
+    is_in_block: bool,
 ) -> Result<DdlResult, SqlError> {
     let mut ddl = Ddl::new(runner, &catalog);
-    ddl.is_whole_txn = is_whole_txn;
+    (ddl.is_whole_txn, ddl.is_in_block) = (is_whole_txn, is_in_block);
     ddl.run(statement).await
 }
 
@@ -72,6 +76,7 @@ impl Ddl {
             runner,
             notices: Vec::new(),
             is_whole_txn: false,
+            is_in_block: false,
             index_build: None,
             unfilled: None,
             column_changes: None,
@@ -134,13 +139,24 @@ impl Ddl {
             SchemaChange::Function(s) => Box::pin(self.change_function(s)).await.map(own_name)?,
             SchemaChange::Trigger(s) => Box::pin(self.change_trigger(s)).await.map(own_name)?,
             SchemaChange::Policy(s) => Box::pin(self.change_policy(s)).await.map(own_name)?,
+            SchemaChange::Replication(s) => return Box::pin(self.run_replication(s)).await,
         };
+        let queueing = self.queueing(statement);
+        let done = self.finish(tag, queueing).await?;
+        Ok(DdlResult { truncated, ..done })
+    }
+
+    /// Completes the changes of the statement, and takes their locks.
+    pub(crate) async fn finish(
+        mut self,
+        tag: CommandTag,
+        queueing: Queueing,
+    ) -> Result<DdlResult, SqlError> {
         self.follow_row_types().await?;
         self.store_definitions().await?;
-        let queueing = self.queueing(statement);
         Ok(DdlResult {
             tag,
-            truncated,
+            truncated: Vec::new(),
             unfilled: self.unfilled,
             catalog: self.change.finish(&self.runner, queueing).boxed().await?,
             notices: self.notices,

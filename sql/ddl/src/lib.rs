@@ -32,6 +32,7 @@ mod locks;
 mod migration;
 mod objects;
 pub mod publish;
+pub mod replication;
 mod rights;
 mod routines;
 pub mod salvage;

@@ -2,8 +2,8 @@
 //! which a statement's SQL functions see the session, the transaction and the catalog.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
@@ -48,6 +48,8 @@ use super::state::{RetryFlags, SessionState};
 use super::termination::Termination;
 use crate::dependencies::UsedTables;
 use crate::node::Engine;
+use crate::replication::SessionReplication;
+use crate::run::Runner;
 use crate::temporary::TemporaryObjects;
 
 /// State that a session shares with its statements.
@@ -83,6 +85,8 @@ pub struct SharedSession {
     /// The rows of `pg_prepared_statements`, by name.
     pub listed_statements: Mutex<BTreeMap<String, ListedStatement>>,
     pub channels: Channels,
+    /// Unset until the session uses logical replication.
+    pub replication: OnceLock<Box<dyn SessionReplication>>,
     /// Notices queued for the client.
     pub(super) messages: Mutex<Vec<SideMessage>>,
     /// Locked before `state`.
@@ -101,6 +105,7 @@ impl SharedSession {
             locks: Arc::new(TransactionLocks::new(&engine.db, pid, database)),
             channels: Channels::new(&engine.notifier, database),
             termination: Termination::default(),
+            replication: OnceLock::new(),
             connection: None,
             encryption: None,
             activity: Mutex::default(),
@@ -329,6 +334,23 @@ impl StatementContext {
         txn.ok_or_else(|| SqlError::unsupported("a function of the transaction here"))
     }
 
+    /// The runner for further statements within this one.
+    pub fn runner(&self) -> Result<Runner, SqlError> {
+        Ok(Runner {
+            shared: Arc::clone(&self.shared),
+            txn: self.txn()?.clone(),
+            values: Arc::clone(&self.values),
+            interrupts: self.interrupts.clone(),
+            transaction_time: self.transaction_time,
+            statement_time: self.statement_time,
+            modes: self.modes,
+            read_only: self.read_only,
+            source_as_of: None,
+            functions: self.functions.clone(),
+            variables: None,
+        })
+    }
+
     /// Value of a variable as SHOW prints it.
     pub(crate) fn show(&self, name: &str) -> Option<String> {
         let mode = self.modes.show(name, self.is_read_only());
@@ -436,6 +458,10 @@ impl SettingSource for StatementContext {
     fn is_replica(&self) -> bool {
         self.values.is_replica
     }
+
+    fn is_applying(&self) -> bool {
+        self.values.is_applying
+    }
 }
 
 pontoon_catalog::user_types_by_scope!(StatementContext);
@@ -520,7 +546,7 @@ impl CatalogLookup for StatementContext {
 }
 
 /// The result of `pg_export_snapshot`: the read timestamp `at`, formatted like PostgreSQL's snapshot ids.
-pub(crate) fn snapshot_name(at: Timestamp) -> String {
+pub fn snapshot_name(at: Timestamp) -> String {
     format!("{:08X}-{:08X}-1", at.0 >> 32, at.0 & 0xffff_ffff)
 }
 

@@ -8,6 +8,7 @@ use pontoon_bind::rights::access::{Protected, Requirement};
 use pontoon_bind::tree::BoundStatement;
 use pontoon_catalog::desc::{CatalogSnapshot, RelationKind, TableDesc};
 use pontoon_catalog::object::ObjectId;
+use pontoon_catalog::replication::desc::Recording;
 use pontoon_catalog::store::rows::{self, RowKind};
 use pontoon_kv::{IsolationLevel, Key, LockMode, Timestamp, Txn};
 use pontoon_types::Oid;
@@ -25,6 +26,8 @@ pub struct Dependencies {
     /// It reads a table of `pg_catalog` or the like. As in PostgreSQL, no schema change conflicts with that.
     pub lists_catalog: bool,
     pub is_write: bool,
+    /// What a write relies on besides, if its transaction keeps its catalog.
+    publications: Option<Key>,
     /// The table to which it only adds rows.
     pub(crate) insert_target: Option<Oid>,
 }
@@ -89,6 +92,7 @@ impl Dependencies {
             insert_target: Some(table.oid),
             ..Self::of_objects(catalog, &catalog.tables_of_write(table), BTreeSet::new())
         }
+        .with_fence(catalog)
     }
 
     /// Those of a statement for which the binder has collected these tables, types and requirements.
@@ -122,6 +126,17 @@ impl Dependencies {
             insert_target,
             ..Self::of_objects(catalog, &tables, types)
         }
+        .with_fence(catalog)
+    }
+
+    /// A write also relies on which tables record their changes.
+    fn with_fence(mut self, catalog: &CatalogSnapshot) -> Self {
+        self.rows
+            .extend(self.is_write.then(|| catalog.recording_fence()));
+        self.publications = self
+            .is_write
+            .then(|| Recording::publications_key(catalog.database));
+        self
     }
 
     pub fn tables(&self) -> impl Iterator<Item = Oid> {
@@ -137,6 +152,9 @@ impl Dependencies {
         if self.is_write || txn.options().isolation == IsolationLevel::Serializable {
             txn.require_unchanged(&self.rows, at);
         }
+        if txn.options().isolation != IsolationLevel::ReadCommitted {
+            txn.require_unchanged(self.publications.as_slice(), at);
+        }
     }
 }
 
@@ -150,6 +168,7 @@ pub fn is_harmless_change(database: Oid, key: &[u8], old: &[u8], new: &[u8]) -> 
 fn relied_on(mut table: TableDesc) -> TableDesc {
     (table.version, table.comment) = (0, None);
     table.constraint_comments.clear();
+    table.publications.clear();
     for column in &mut table.columns {
         column.comment = None;
     }

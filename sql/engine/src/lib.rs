@@ -9,6 +9,7 @@
 //! * `fragments`: serves other nodes' requests, such as for plan fragments.
 //! * `jobs`: long work that any node can continue. `scale`: the sizes of its steps.
 //! * `removal`: deletes the data of dropped objects in the background.
+//! * `replication`: the interface to logical replication.
 //! * `statistics`: the data of `pg_stat_statements`.
 //! * `session_locks`, `temporary`, `cursors`, `notifications`: what a session holds beyond its variables.
 //! * `identity`: the roles that a session assumes. `binding`: caches the bound form of a statement.
@@ -41,6 +42,7 @@ pub mod node;
 pub mod notifications;
 pub mod registry;
 pub mod removal;
+pub mod replication;
 pub mod run;
 pub mod scale;
 mod sequence_blocks;
@@ -58,5 +60,6 @@ pub mod termination;
 pub use jobs::{BackupStatus, ScheduleStatus};
 pub use listener::ListenerSettings;
 pub use node::{Engine, EngineConfig, SessionStart};
+pub use services::transaction_id;
 pub use session_locks::lock_log::STATEMENT_LOG;
 pub use termination::Termination;

@@ -19,6 +19,7 @@ use super::jobs::NodeJobs;
 use super::listener::ListenerSettings;
 use super::notifications::notifier::Notifier;
 use super::registry::OpenSessions;
+use super::replication::ReplicationHost;
 use super::sequences::Sequences;
 use super::statistics::StatementStatsTable;
 
@@ -81,6 +82,7 @@ pub struct Engine {
     pub(super) notifier: Arc<Notifier>,
     /// Unset on a node that accepts no clients.
     pub(super) listener: OnceLock<ListenerSettings>,
+    pub(super) replication: OnceLock<Arc<dyn ReplicationHost>>,
     threads: Arc<LongThreads>,
     /// Wakes the task that removes the data of dropped objects.
     removal: Arc<Notify>,
@@ -88,10 +90,17 @@ pub struct Engine {
 
 /// Expires the column cache's entries and the marks of contended tables.
 async fn sweep(engine: std::sync::Weak<Engine>) {
+    let mut known_dead = 0;
     while let Some(engine) = engine.upgrade() {
         engine.node_resources.column_cache().sweep();
-        // The node of a schema change may have died before it announced its job.
-        if engine.node_resources.contended_tables.expire() {
+        // A node may have died before it announced its job.
+        let dead = engine
+            .other_nodes()
+            .iter()
+            .filter(|(_, is_alive)| !is_alive)
+            .count();
+        let has_lost_node = std::mem::replace(&mut known_dead, dead) < dead;
+        if engine.node_resources.contended_tables.expire() || has_lost_node {
             engine.jobs.wake();
         }
         drop(engine);
@@ -140,6 +149,7 @@ impl Engine {
                 jobs: NodeJobs::default(),
                 node_resources: Arc::new(node_resources),
                 listener: OnceLock::new(),
+                replication: OnceLock::new(),
                 threads,
                 removal: Arc::new(Notify::new()),
             });

@@ -155,7 +155,7 @@ impl LocalSessions for Engine {
 
 impl Engine {
     /// The other nodes that are configured to run queries, each with whether it is alive.
-    pub(super) fn other_nodes(&self) -> Vec<(NodeId, bool)> {
+    pub fn other_nodes(&self) -> Vec<(NodeId, bool)> {
         let (me, nodes) = (self.db.node().id(), self.db.node().router.view().nodes);
         let nodes = nodes
             .iter()

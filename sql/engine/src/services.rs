@@ -24,6 +24,7 @@ use pontoon_types::context::backend::{
 };
 use pontoon_types::context::eval::EvalContext;
 use pontoon_types::context::job::{JobProgress, JobRecord};
+use pontoon_types::context::replication::ReplicationCall;
 use pontoon_types::context::services::{
     ClusterAccess, NotificationAccess, SequenceAccess, SessionAccess, TransactionAccess, UserCode,
     WriteSupport,
@@ -53,7 +54,7 @@ const READING: Privileges = Privileges::USAGE.with(Privileges::SELECT);
 ///
 /// `xmin` has only the low 32 bits, in which a timestamp repeats every 16 seconds. Adding the milliseconds makes
 /// them repeat no more often than random bits.
-fn transaction_id(start: Timestamp) -> Result<i64, SqlError> {
+pub fn transaction_id(start: Timestamp) -> Result<i64, SqlError> {
     i64::try_from(start.0 + start.millis()).map_err(SqlError::internal)
 }
 
@@ -86,7 +87,8 @@ impl StatementContext {
         }
     }
 
-    fn check_writable(&self, function: &str) -> Result<(), SqlError> {
+    /// Fails in a read-only transaction.
+    pub fn check_writable(&self, function: &str) -> Result<(), SqlError> {
         if self.is_read_only() {
             return Err(SqlError::new(
                 SqlState::READ_ONLY_SQL_TRANSACTION,
@@ -298,6 +300,18 @@ impl NotificationAccess for StatementContext {
 }
 
 impl ClusterAccess for StatementContext {
+    fn replication(
+        &self,
+        call: ReplicationCall,
+        args: &[Datum],
+    ) -> Result<Vec<Vec<Datum>>, SqlError> {
+        self.txn.iter().try_for_each(Txn::require_fresh_start)?;
+        match (self.shared.engine.replication(), call) {
+            (Err(_), ReplicationCall::View(_)) => Ok(Vec::new()),
+            (host, _) => host?.call(self, call, args),
+        }
+    }
+
     fn jobs(&self) -> Result<Vec<(JobRecord, JobProgress)>, SqlError> {
         self.shared.prevent_replay();
         wait_blocking(self.interrupts.run(self.shared.engine.all_jobs()))

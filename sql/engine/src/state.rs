@@ -167,6 +167,7 @@ impl SharedSession {
             // Recorded calls. The state has the position in those on sequences.
             advisory,
             sequence_calls: _,
+            replication: _,
             retry: _,
             // Locks, which a retry keeps.
             locks: _,

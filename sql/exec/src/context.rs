@@ -33,8 +33,8 @@ use crate::stages::TaskRegistry;
 use crate::vector::batch_size::context_with;
 use crate::vector::cache::ColumnCache;
 use crate::vector::optimizer::{self, Optimizer};
-use crate::write::BoundRules;
 use crate::write::table_lock::{ContendedTables, TransactionLocks};
+use crate::write::{BoundRules, Captures};
 
 /// The context of one execution of a statement. Cheap to clone.
 #[derive(Clone)]
@@ -268,6 +268,7 @@ pub struct NodeResources {
     threads: OnceLock<Arc<LongThreads>>,
     /// Keyed by storage id (the table id in keys), because databases copied from one template share OIDs.
     tables: Mutex<HashMap<u32, TableCache>>,
+    pub(crate) captures: Captures,
     /// The statistics and sizes of the tables.
     pub statistics: Arc<StatisticsCache>,
     memory_max: usize,
@@ -299,6 +300,7 @@ impl NodeResources {
             cores: std::thread::available_parallelism().map_or(1, usize::from),
             threads: OnceLock::new(),
             tables: Mutex::default(),
+            captures: Captures::default(),
             statistics: Arc::default(),
             memory_max,
             columns,

@@ -114,6 +114,7 @@ fn scalars() -> Vec<Scalar> {
         crate::xml_build::SCALARS,
         server::access::SCALARS,
         server::advisory::SCALARS,
+        server::replication::SCALARS,
         arrays::array::SCALARS,
         arrays::assignment::SCALARS,
         cast::SCALARS,
@@ -138,6 +139,7 @@ fn sets() -> Vec<SetReturning> {
     [
         server::access::SET_FUNCTIONS,
         server::notify::SET_FUNCTIONS,
+        server::replication::SET_FUNCTIONS,
         server::sequence::SET_FUNCTIONS,
         series::SET_FUNCTIONS,
         arrays::array_sets::SET_FUNCTIONS,

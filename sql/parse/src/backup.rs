@@ -15,6 +15,8 @@ use crate::utility::set_value;
 
 /// The first words of the statements with secrets.
 const COMMANDS: [&str; 3] = ["backup", "schedule", "restore"];
+/// The second word of the others.
+const SUBSCRIPTION: &str = "subscription";
 const HIDDEN: &str = "'***'";
 
 /// What a backup or a restore covers. Only a restore gives new names.
@@ -161,10 +163,19 @@ fn option(p: &mut Parser<'_>) -> Parse<(String, Option<String>)> {
 }
 
 fn mentions_command(text: &str) -> bool {
-    let is_command =
-        |word: &[u8]| word.eq_ignore_ascii_case(b"backup") || word.eq_ignore_ascii_case(b"restor");
+    let starts = [b"backup", b"restor", b"bscrip"];
+    let is_command = |word: &[u8]| starts.iter().any(|start| word.eq_ignore_ascii_case(*start));
     let mut words = text.as_bytes().windows(6);
     words.any(|word| matches!(word.first(), Some(b'b' | b'B' | b'r' | b'R')) && is_command(word))
+}
+
+/// Whether a string, such as the body of DO, may have a statement with the password of a subscription.
+fn holds_connection(string: &str) -> bool {
+    let string = string.to_ascii_lowercase();
+    let rest = string
+        .split_once("subscription")
+        .and_then(|(_, rest)| rest.split_once("connection"));
+    rest.is_some_and(|(_, rest)| rest.contains("password") || rest.contains("://"))
 }
 
 /// A query string, or the beginning of one, without the strings of its statements that may hold secrets.
@@ -173,14 +184,18 @@ pub fn without_secrets(text: &str) -> Cow<'_, str> {
         return Cow::Borrowed(text);
     }
     let (mut shown, mut copied, mut end) = (String::new(), 0, 0);
-    // Whether the current statement has secrets; `None` before its first token.
-    let mut has_secrets = None;
+    // Whether the current statement has secrets, and the number of its tokens so far.
+    let (mut has_secrets, mut tokens) = (false, 0);
     for lexed in lex_beginning(text) {
-        let is_command = || text_of(&lexed.token).is_some_and(|word| COMMANDS.contains(&word));
-        let is_secret = *has_secrets.get_or_insert_with(is_command);
-        match lexed.token.token {
-            Token::SemiColon => has_secrets = None,
-            Token::SingleQuotedString(_) if is_secret => {
+        has_secrets |= match (tokens, text_of(&lexed.token)) {
+            (0, Some(word)) => COMMANDS.contains(&word),
+            (1, word) => word == Some(SUBSCRIPTION),
+            _ => false,
+        };
+        tokens += 1;
+        match &lexed.token.token {
+            Token::SemiColon => (has_secrets, tokens) = (false, 0),
+            Token::SingleQuotedString(string) if has_secrets || holds_connection(string) => {
                 shown.extend(text.get(copied..lexed.start));
                 shown.push_str(HIDDEN);
                 copied = lexed.end;
@@ -190,11 +205,8 @@ pub fn without_secrets(text: &str) -> Cow<'_, str> {
         end = lexed.end;
     }
     // What follows the last token may be a string without its end.
-    let end = if has_secrets == Some(true) {
-        end
-    } else {
-        text.len()
-    };
+    has_secrets |= text.get(end..).is_some_and(holds_connection);
+    let end = if has_secrets { end } else { text.len() };
     shown.extend(text.get(copied..end));
     Cow::Owned(shown)
 }
@@ -207,6 +219,10 @@ mod tests {
     fn only_the_strings_of_backups_and_restores_are_hidden() {
         for (text, shown) in [
             ("SELECT 'backup', 'x'", "SELECT 'backup', 'x'"),
+            (
+                "DO $$BEGIN CREATE SUBSCRIPTION s CONNECTION 'password=p'; END$$",
+                "DO '***'",
+            ),
             (
                 "SELECT 'a'; /* */ Schedule BACKUP TO 's3://b?k=v' WITH (passphrase = E'p\\n'); SELECT 'b'",
                 "SELECT 'a'; /* */ Schedule BACKUP TO '***' WITH (passphrase = '***'); SELECT 'b'",

@@ -6,6 +6,7 @@ use sqlparser::tokenizer::Token;
 use crate::backup;
 use crate::cursor::{Parse, ParseError, Parser};
 use crate::ddl::function::RoutineKeyword;
+use crate::ddl::publication::{self, ReplicationEnd};
 use crate::ddl::{
     database, extension, grant, index, object, policy, role, storage, table, trigger, user_type,
 };
@@ -232,6 +233,9 @@ pub(crate) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.eat(&["policy"]) {
         return policy::create(p);
     }
+    if let Some(end) = ReplicationEnd::eat(p) {
+        return publication::create(p, end);
+    }
     if p.eat(&["materialized", "view"]) {
         return object::create_materialized(p);
     }
@@ -260,8 +264,6 @@ pub(crate) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
         "conversion" | "default" => Some("CREATE CONVERSION"),
         "foreign" => Some("CREATE FOREIGN TABLE"),
         "server" => Some("CREATE SERVER"),
-        "publication" => Some("CREATE PUBLICATION"),
-        "subscription" => Some("CREATE SUBSCRIPTION"),
         "tablespace" => Some("CREATE TABLESPACE"),
         "text" => Some("CREATE TEXT SEARCH PARSER or TEMPLATE"),
         "access" => Some("CREATE ACCESS METHOD"),
@@ -307,6 +309,9 @@ fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.eat(&["policy"]) {
         return policy::drop(p);
     }
+    if let Some(end) = ReplicationEnd::eat(p) {
+        return publication::drop(p, end);
+    }
     if let Some(keyword) = RoutineKeyword::eat_any(p) {
         return crate::ddl::function::drop(p, keyword);
     }
@@ -325,8 +330,6 @@ fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
         "rule" => "DROP RULE",
         "statistics" => "DROP STATISTICS",
 
-        "publication" => "DROP PUBLICATION",
-        "subscription" => "DROP SUBSCRIPTION",
         "foreign" => "DROP FOREIGN TABLE",
         "server" => "DROP SERVER",
         "tablespace" => "DROP TABLESPACE",
@@ -364,6 +367,9 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
     }
     if p.eat(&["policy"]) {
         return policy::alter(p);
+    }
+    if let Some(end) = ReplicationEnd::eat(p) {
+        return publication::alter(p, end);
     }
     if let Some(keyword) = RoutineKeyword::eat_any(p) {
         return crate::ddl::function::alter(p, keyword);
@@ -410,8 +416,8 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
             p.expect_words(&["language"])?;
             return extension::alter_language(p);
         }
-        "operator" | "conversion" | "foreign" | "large" | "publication" | "rule" | "server"
-        | "statistics" | "subscription" | "tablespace" | "text" => "ALTER of this kind of object",
+        "operator" | "conversion" | "foreign" | "large" | "rule" | "server" | "statistics"
+        | "tablespace" | "text" => "ALTER of this kind of object",
         _ => return p.unexpected(),
     };
     Ok(skip_unsupported(p, what))

@@ -104,7 +104,11 @@ pub fn split(sql: &str) -> Result<Vec<Parsed>, SqlError> {
         let text = sql.get(first.start..last.end).unwrap_or("");
         out.push(Parsed {
             text: match statement {
-                crate::Statement::Backup(_) => crate::without_secrets(text).into(),
+                crate::Statement::Backup(_)
+                | crate::Statement::Do(_)
+                | crate::Statement::Ddl(crate::statement::SchemaChange::Replication(_)) => {
+                    crate::without_secrets(text).into()
+                }
                 _ => text.into(),
             },
             fingerprint: normal::fingerprint(sql, part),

@@ -294,6 +294,8 @@ pub enum SchemaChange {
     Trigger(Box<TriggerChange>),
     /// CREATE, ALTER or DROP FUNCTION.
     Function(Box<crate::ddl::function::FunctionChange>),
+    /// A statement about a publication or a subscription.
+    Replication(Box<crate::ddl::publication::ReplicationChange>),
 }
 
 impl SchemaChange {
@@ -373,6 +375,7 @@ impl SchemaChange {
             Self::Policy(change) => change.tag(),
             Self::Trigger(change) => change.tag(),
             Self::Function(change) => change.tag(),
+            Self::Replication(change) => change.tag(),
         }
     }
 }

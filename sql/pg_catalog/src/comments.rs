@@ -50,6 +50,13 @@ pub(crate) fn of_object(s: &CatalogSnapshot, oid: Oid, catalog: Option<&str>) ->
                 .comment
         })
         .or_else(|| {
+            let found = s.replication.get(&oid);
+            found
+                .filter(|own| of(crate::replication::class_of(own)))?
+                .comment
+                .clone()
+        })
+        .or_else(|| {
             s.collations
                 .get(&oid)
                 .filter(|_| of(crate::collations::PG_COLLATION))?

@@ -189,6 +189,10 @@ pub(crate) fn pg_description(s: &CatalogSnapshot, listing: &Listing, _: &dyn Eva
             }
         }
     }
+    for own in s.replication.values() {
+        let class = crate::replication::class_of(own);
+        rows.extend(own.comment.iter().map(|text| row(own.oid, class, 0, text)));
+    }
     Ok(rows)
 }
 

@@ -107,6 +107,9 @@ fn parse(line: &'static str) -> Option<VirtualTable> {
             "pg_catalog" if name == "pg_stat_activity" => {
                 VirtualRowSource::Locks(activity::pg_stat_activity)
             }
+            "pg_catalog" if let Some(rows) = crate::replication::rows(name) => {
+                VirtualRowSource::Catalog(rows)
+            }
             _ => match listed_rows(schema, name) {
                 Some((rows, keys)) => VirtualRowSource::Listed(rows, keys),
                 None => VirtualRowSource::Catalog(rows(schema, name)),

@@ -9,6 +9,7 @@ use pontoon_kv::StoredBytes;
 use pontoon_types::context::backend::{Backend, Signal};
 use pontoon_types::context::catalog::CatalogFunction;
 use pontoon_types::context::job::{JobProgress, JobRecord};
+use pontoon_types::context::replication::ReplicationCall;
 use pontoon_types::context::services::{ClusterAccess, SequenceAccess, Services};
 use pontoon_types::context::statistics::{
     StatementConflicts, StatementFilter, StatementStatistics, StatementTraffic,
@@ -50,6 +51,9 @@ impl SequenceAccess for IdleCluster {
 }
 
 impl ClusterAccess for IdleCluster {
+    fn replication(&self, _: ReplicationCall, _: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlError> {
+        Ok(Vec::new())
+    }
     fn jobs(&self) -> Result<Vec<(JobRecord, JobProgress)>, SqlError> {
         Ok(Vec::new())
     }

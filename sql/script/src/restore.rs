@@ -164,7 +164,7 @@ impl<'a> Comparison<'a> {
                 };
                 there.and_then(find).is_some()
             }
-            Securable::Database(_) => true,
+            Securable::Database(_) | Securable::Replication(_) => true,
         };
         if exists {
             return Ok(false);

@@ -155,7 +155,8 @@ impl RowConverter {
                 shown(record.raw)
             ))
         };
-        if record.width() > self.columns.len() {
+        // The row of a table without columns is an empty line.
+        if record.width() > self.columns.len() && !record.raw.is_empty() {
             return Err(at_line(format_error(
                 "extra data after last expected column",
             )));

@@ -22,6 +22,7 @@ mod past;
 mod portals;
 mod redact;
 mod replay;
+mod replication;
 mod salvage;
 mod state;
 mod statement;

@@ -64,9 +64,11 @@ pub trait OperatorCommands {
 
 impl OperatorCommands for Engine {
     fn start_jobs(self: &Arc<Self>) {
-        self.run_jobs(job_kinds(), || {
-            Arc::<super::functions::calls::Caller>::default()
-        });
+        let of_replication = self.replication().map(|host| Arc::clone(host).job_kinds());
+        self.run_jobs(
+            [job_kinds(), of_replication.unwrap_or_default()].concat(),
+            || Arc::<super::functions::calls::Caller>::default(),
+        );
         tokio::spawn(pontoon_ddl::adopt_earlier_builds(Arc::downgrade(self)));
     }
 

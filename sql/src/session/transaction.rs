@@ -415,6 +415,9 @@ impl Session {
 
     async fn commit_once(&mut self, txn: &Txn) -> Result<(), SqlError> {
         self.check_deferred(true).await?;
+        if let Some(replication) = self.shared.replication.get() {
+            replication.before_commit(txn).await?;
+        }
         if txn.has_private_rows() {
             self.apply_on_commit().boxed().await?;
         }

@@ -68,7 +68,12 @@ impl PostgresCluster {
                 "-c",
                 "lc_messages=C",
             ])
-            .args(["-c", "max_prepared_transactions=4"])
+            .args([
+                "-c",
+                "max_prepared_transactions=4",
+                "-c",
+                "wal_level=logical",
+            ])
             .args(["-c", "shared_preload_libraries=pg_stat_statements"])
             .stdin(Stdio::null())
             .stdout(output)

@@ -385,7 +385,7 @@ fn faults_cause_bounded_outages_and_lose_no_write() {
     let mut anomalies = Vec::new();
     if std::env::var_os("PONTOON_FAULT_VERIFY").is_some() {
         let options = Options {
-            addresses: load.addresses(),
+            addresses: load.addresses().into_iter().map(Into::into).collect(),
             level: Level::Serializable,
             verified_level: Level::Strict,
             clients: 2,

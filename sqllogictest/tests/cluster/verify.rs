@@ -81,7 +81,11 @@ fn faults_cause_no_isolation_anomaly() {
     let (mut cluster, clocks) = clock::start_cluster();
     cluster.wait_for_replicas();
     let options = Options {
-        addresses: cluster.nodes.iter().map(|node| node.address()).collect(),
+        addresses: cluster
+            .nodes
+            .iter()
+            .map(|node| node.address().into())
+            .collect(),
         level: Level::Serializable,
         verified_level: Level::Strict,
         clients: 3,

@@ -81,9 +81,16 @@ const OWNERS: [(&str, &[&str]); 8] = [
     ("pontoon-functions", &["sql"]),
     (
         "pontoon-exec",
-        &["sql", "sql/backup", "sql/ddl", "sql/engine", "sql/plpgsql"],
+        &[
+            "sql",
+            "sql/backup",
+            "sql/ddl",
+            "sql/engine",
+            "sql/plpgsql",
+            "sql/replication",
+        ],
     ),
-    ("pgwire", &["server"]),
+    ("pgwire", &["server", "server/client"]),
     ("sqllogictest", &["sqllogictest"]),
     ("pontoon-sqllogictest", &[]),
 ];

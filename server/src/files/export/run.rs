@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::{IsTerminal, stdout};
 
-use pontoon_verify::wire::{Client, WireError};
+use pontoon_client::{Client, WireError};
 
 use super::csv::CsvWriter;
 use super::json::JsonWriter;
@@ -107,7 +107,7 @@ fn describe(
     format: Format,
 ) -> Result<Vec<ResultColumn>, FileError> {
     let (mut columns, mut names) = (Vec::new(), BTreeSet::new());
-    for (column, typmod) in client.describe(query)? {
+    for column in client.describe(query)? {
         if !names.insert(column.name.clone()) && format != Format::Csv {
             let name = shown(&column.name);
             return Err(FileError::Invalid(format!(
@@ -115,10 +115,10 @@ fn describe(
             )));
         }
         columns.push(ResultColumn {
-            column_type: ColumnType::of(client, column.type_oid, typmod)?,
+            column_type: ColumnType::of(client, column.type_oid, column.typmod)?,
             name: column.name,
             oid: column.type_oid,
-            typmod,
+            typmod: column.typmod,
         });
     }
     match columns.is_empty() {

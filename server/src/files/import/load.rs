@@ -10,9 +10,9 @@ use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use indicatif::ProgressBar;
+use pontoon_client::{Client, ServerError, WireError};
 use pontoon_sql::catalog::names::always_quoted;
 use pontoon_sql::types::defined::catalog_text::string_literal;
-use pontoon_verify::wire::{Client, ServerError, WireError};
 
 use super::columns;
 use super::csv::CsvSource;
@@ -31,7 +31,6 @@ use crate::files::copy_text::write_field;
 use crate::files::error::{FileError, Position, counted, shown};
 use crate::files::format::{Format, inner_name};
 use crate::files::report::Report;
-use crate::sql_client::explain;
 
 /// COPY data is sent in pieces of about this size.
 const PIECE_BYTES: usize = 128 << 10;
@@ -323,7 +322,7 @@ fn locate(error: FileError, source: &mut dyn Source, readings: &[Reading]) -> Fi
         .map(|name| format!("column {}: ", shown(name)))
         .unwrap_or_default();
     match found {
-        Some(position) => FileError::At(position, column + &explain(refusal)),
+        Some(position) => FileError::At(position, column + &refusal.explain()),
         None => error,
     }
 }

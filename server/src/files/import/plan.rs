@@ -2,7 +2,7 @@
 //!
 //! The type of a new column comes from `--type`, or else from the file's schema, or else from its values.
 
-use pontoon_verify::wire::Client;
+use pontoon_client::Client;
 
 use super::columns::{self, Assignment};
 use super::options::ImportOptions;

@@ -1,6 +1,6 @@
 //! The columns of an existing table, and the rules that relate a file's names to those of SQL.
 
-use pontoon_verify::wire::Client;
+use pontoon_client::Client;
 use unicode_normalization::UnicodeNormalization;
 
 use crate::files::column_type::{ColumnType, number, text};

@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use pontoon_client::{Client, WireError};
+
 use super::worker::{Worker, numbers};
 use super::{Checker, Level, TxnOutcome, locked};
-use crate::wire::{Client, WireError};
 
 /// Maximum number of values in one row of `bags`, which is read and written whole.
 const BAG_VALUES_MAX: u64 = 200;

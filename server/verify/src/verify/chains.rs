@@ -4,9 +4,10 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
+use pontoon_client::{Client, WireError};
+
 use super::worker::{Worker, query_i64};
 use super::{Checker, Level, TxnOutcome, locked};
-use crate::wire::{Client, WireError};
 
 /// Row `n` of a chain has the key prefix `n % SLOTS`. The table is split at each such slot, so consecutive rows
 /// are in different ranges (separately replicated spans of keys).

@@ -3,9 +3,10 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use pontoon_client::{Client, WireError};
+
 use super::worker::{TimedOutcome, Worker, query_i64};
 use super::{Checker, Level, TxnOutcome, locked};
-use crate::wire::{Client, WireError};
 
 /// The checker.
 #[derive(Default)]

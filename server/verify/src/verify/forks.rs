@@ -8,9 +8,10 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use pontoon_client::{Client, WireError};
+
 use super::worker::{Worker, query_i64};
 use super::{Checker, Level, TxnOutcome, locked};
-use crate::wire::{Client, WireError};
 
 /// Operations, over all clients, after which the clients move to a new pair of rows.
 const STEPS_PER_PAIR: u64 = 12;

@@ -6,10 +6,11 @@ use std::fmt::Write as _;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use pontoon_client::{Client, Outcome, WireError};
+
 use super::graph::{Cycle, Dependency, Graph};
 use super::worker::{TimedOutcome, Worker};
 use super::{Checker, Level, TxnOutcome, locked};
-use crate::wire::{Client, Outcome, WireError};
 
 /// Lists that are in use at one time.
 const LISTS: u64 = 6;

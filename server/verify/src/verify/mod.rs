@@ -39,7 +39,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::wire::{Address, Client, WireError};
+use pontoon_client::{Address, Client, WireError};
 use worker::Worker;
 
 /// The schema of all tables; it is dropped before and after a run.

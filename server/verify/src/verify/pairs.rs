@@ -3,9 +3,10 @@
 
 use std::sync::Mutex;
 
+use pontoon_client::{Client, WireError};
+
 use super::worker::{Worker, query_i64};
 use super::{Checker, Level, TxnOutcome, locked};
-use crate::wire::{Client, WireError};
 
 const PAIRS: u64 = 4;
 

@@ -2,9 +2,10 @@
 
 use std::sync::Mutex;
 
+use pontoon_client::{Client, WireError};
+
 use super::worker::{TimedOutcome, Worker, numbers, query_i64};
 use super::{Checker, Level, TxnOutcome, locked};
-use crate::wire::{Client, WireError};
 
 const REGISTERS: u64 = 5;
 

@@ -4,9 +4,10 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use pontoon_client::{Client, WireError};
+
 use super::worker::{Worker, query_i64};
 use super::{Checker, Level, TxnOutcome, locked};
-use crate::wire::{Client, WireError};
 
 /// The same count twice: the first query can use the index on `n`; `n + 0` forces a table scan.
 const CHECK_QUERIES: [&str; 2] = [

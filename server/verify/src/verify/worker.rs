@@ -4,11 +4,11 @@
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use pontoon_client::{Client, Outcome, WireError};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use super::{Options, SCHEMA, Tally, TxnOutcome, locked};
-use crate::wire::{Client, Outcome, WireError};
 
 /// The outcome and the times of a transaction, in nanoseconds since the checkers began.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -175,8 +175,13 @@ impl TableCreation {
         for parsed in pontoon_parse::split(sql)? {
             match &parsed.statement {
                 Statement::Ddl(change) => {
-                    let running =
-                        ddl::execute(change, runner.clone(), Arc::clone(&self.catalog), false);
+                    let running = ddl::execute(
+                        change,
+                        runner.clone(),
+                        Arc::clone(&self.catalog),
+                        false,
+                        true,
+                    );
                     if let Some(changed) = Box::pin(running).await?.catalog {
                         self.catalog = changed;
                     }

@@ -12,6 +12,8 @@ use sqlparser::ast::{Expr as Ast, Value};
 type DefaultArgument = &'static LazyLock<Ast>;
 
 static ZERO: LazyLock<Ast> = LazyLock::new(|| constant(Value::Number("0".to_owned(), false)));
+static NULL: LazyLock<Ast> = LazyLock::new(|| constant(Value::Null));
+static FALSE: LazyLock<Ast> = LazyLock::new(|| constant(Value::Boolean(false)));
 static TRUE: LazyLock<Ast> = LazyLock::new(|| constant(Value::Boolean(true)));
 static EMPTY_OBJECT: LazyLock<Ast> =
     LazyLock::new(|| constant(Value::SingleQuotedString("{}".to_owned())));
@@ -35,6 +37,14 @@ const SIGNATURES: &[(&str, &str)] = &[
     ("jsonb_insert", "jsonb_in path replacement insert_after"),
     ("parse_ident", "str strict"),
     (
+        "pontoon_watch",
+        "relation after filter snapshot wait max_rows",
+    ),
+    (
+        "pg_create_logical_replication_slot",
+        "slot_name plugin temporary twophase",
+    ),
+    (
         "jsonb_path_exists jsonb_path_match jsonb_path_query jsonb_path_query_array \
          jsonb_path_query_first jsonb_path_exists_tz jsonb_path_match_tz jsonb_path_query_tz \
          jsonb_path_query_array_tz jsonb_path_query_first_tz",
@@ -45,6 +55,8 @@ const SIGNATURES: &[(&str, &str)] = &[
 fn default_of(function: &str, parameter: &str) -> Option<DefaultArgument> {
     match (function, parameter) {
         ("make_interval", _) => Some(&ZERO),
+        ("pontoon_watch", _) => Some(&NULL),
+        (_, "temporary") => Some(&FALSE),
         (_, "create_if_missing") => Some(&TRUE),
         (_, "vars") => Some(&EMPTY_OBJECT),
         _ => None,

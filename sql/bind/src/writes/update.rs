@@ -11,6 +11,7 @@ use pontoon_parse::ddl::trigger::TriggerEvent;
 use pontoon_parse::lexer::char_position;
 use pontoon_parse::statement::{Delete, SetClause, Update, WriteFilter};
 use pontoon_types::Datum;
+use pontoon_types::registry::EvalContext;
 use sqlparser::ast::{Expr as Ast, Ident, Query, TableWithJoins};
 
 use super::view_write::{Destination, Write};
@@ -81,7 +82,7 @@ impl Binder<'_> {
             match clause {
                 SetClause::Part(name, path, e) => {
                     let position = column_position(t, name)?;
-                    check_assignable(column(t, position)?, name)?;
+                    check_assignable(column(t, position)?, name, self.context().eval)?;
                     let stored = old
                         .iter()
                         .find(|(own, _)| *own == position)
@@ -173,7 +174,7 @@ impl Binder<'_> {
             }
             return Ok((position, self.default_of(t, position)?));
         }
-        check_assignable(c, name)?;
+        check_assignable(c, name, self.context().eval)?;
         let at = position_of(e);
         let bound = self.expr(e, level)?;
         Ok((
@@ -202,7 +203,7 @@ impl Binder<'_> {
         for (name, value) in names.iter().zip(row) {
             let position = column_position(t, name)?;
             let c = column(t, position)?;
-            check_assignable(c, name)?;
+            check_assignable(c, name, self.context().eval)?;
             out.push((
                 position,
                 self.coerce_assign(value, c.ty, 0, Assignee::Column(&c.name))?,
@@ -453,7 +454,7 @@ fn assigned(old: &[(usize, Column)], new: &[(usize, Column)]) -> Vec<(usize, Col
         .collect()
 }
 
-fn check_assignable(c: &ColumnDesc, name: &Ident) -> Result<(), SqlError> {
+fn check_assignable(c: &ColumnDesc, name: &Ident, cx: &dyn EvalContext) -> Result<(), SqlError> {
     let at = char_position(name.span.start);
     let message = || format!("column \"{}\" can only be updated to DEFAULT", c.name);
     if c.generated.is_some() {
@@ -461,7 +462,7 @@ fn check_assignable(c: &ColumnDesc, name: &Ident) -> Result<(), SqlError> {
             .with_detail(format!("Column \"{}\" is a generated column.", c.name))
             .at(at));
     }
-    if c.identity == Some(Identity::Always) {
+    if c.identity == Some(Identity::Always) && !cx.is_applying() {
         return Err(SqlError::new(SqlState::GENERATED_ALWAYS, message())
             .with_detail(format!(
                 "Column \"{}\" is an identity column defined as GENERATED ALWAYS.",

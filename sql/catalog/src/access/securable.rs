@@ -15,6 +15,7 @@ use crate::desc::{
     CatalogSnapshot, INFORMATION_SCHEMA, PG_CATALOG, PONTOON_INTERNAL, PUBLIC, Relation,
     SchemaDesc, SequenceDesc, TableDesc,
 };
+use crate::replication::desc::ReplicationDesc;
 use crate::types::extension::{ExtensionDesc, all_extensions};
 
 /// An object with an owner.
@@ -29,6 +30,7 @@ pub enum Securable {
     Collation(Arc<CollationDesc>),
     Function(Arc<FunctionDesc>),
     Extension(Arc<ExtensionDesc>),
+    Replication(Arc<ReplicationDesc>),
 }
 
 /// Evaluates `$value` for the descriptor of any kind.
@@ -43,6 +45,7 @@ macro_rules! of_descriptor {
             Securable::Collation($desc) => $value,
             Securable::Function($desc) => $value,
             Securable::Extension($desc) => $value,
+            Securable::Replication($desc) => $value,
         }
     };
 }
@@ -105,7 +108,7 @@ impl Securable {
             Self::Function(function) => (AclClass::Function, &function.grants),
             Self::Schema(schema) => (AclClass::Schema, &schema.grants),
             Self::Database(database) => (AclClass::Database, &database.grants),
-            Self::Collation(_) | Self::Extension(_) => return None,
+            Self::Collation(_) | Self::Extension(_) | Self::Replication(_) => return None,
         })
     }
 
@@ -117,7 +120,7 @@ impl Securable {
             Self::Function(function) => &mut Arc::make_mut(function).grants,
             Self::Schema(schema) => &mut Arc::make_mut(schema).grants,
             Self::Database(database) => &mut Arc::make_mut(database).grants,
-            Self::Collation(_) | Self::Extension(_) => return None,
+            Self::Collation(_) | Self::Extension(_) | Self::Replication(_) => return None,
         })
     }
 
@@ -129,7 +132,7 @@ impl Securable {
             Self::Type(ty) => Some(ty.schema),
             Self::Collation(collation) => Some(collation.schema),
             Self::Function(function) => Some(function.schema),
-            Self::Schema(_) | Self::Database(_) | Self::Extension(_) => None,
+            Self::Schema(_) | Self::Database(_) | Self::Extension(_) | Self::Replication(_) => None,
         }
     }
 
@@ -145,6 +148,7 @@ impl Securable {
             Self::Schema(schema) => ("schema", &schema.name),
             Self::Database(database) => ("database", &database.name),
             Self::Collation(collation) => ("collation", &collation.name),
+            Self::Replication(own) => (own.end().name(), &own.name),
             Self::Function(function) if function.as_aggregate().is_some() => {
                 ("aggregate", &function.name)
             }
@@ -220,6 +224,12 @@ impl CatalogSnapshot {
             .chain(self.collations.values().cloned().map(Securable::Collation))
             .chain(self.functions.values().cloned().map(Securable::Function))
             .chain(self.extensions.values().cloned().map(Securable::Extension))
+            .chain(
+                self.replication
+                    .values()
+                    .cloned()
+                    .map(Securable::Replication),
+            )
     }
 
     /// All databases.

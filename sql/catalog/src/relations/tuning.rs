@@ -1,5 +1,5 @@
-//! Properties that tune PostgreSQL's storage, planner and logical replication. They have no effect in Pontoon,
-//! which keeps them so that `pg_catalog` and dumps show a schema as it was declared.
+//! Properties that tune PostgreSQL's storage, planner and logical replication. Only those of replication have an effect
+//! in Pontoon. It keeps the others so that `pg_catalog` and dumps show a schema as it was declared.
 
 use pontoon_types::Oid;
 use serde::{Deserialize, Serialize};

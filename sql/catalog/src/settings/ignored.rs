@@ -54,7 +54,11 @@ const IGNORED: &[&str] = &[
     "work_mem",
 ];
 /// The exceptions among those.
-const EFFECTIVE: [&str; 2] = ["enable_seqscan", "max_parallel_workers_per_gather"];
+const EFFECTIVE: [&str; 3] = [
+    "enable_seqscan",
+    "max_parallel_workers_per_gather",
+    "wal_sender_timeout",
+];
 
 impl Variable {
     /// Whether it can be set, and changes nothing.

@@ -98,6 +98,8 @@ pub struct SettingValues {
     pub read_only: bool,
     /// `session_replication_role` is `replica`.
     pub is_replica: bool,
+    /// The session applies the changes of a subscription. No variable sets it.
+    pub is_applying: bool,
     /// `search_path`, split, with the name of the current role for `$user`.
     pub search_path: Arc<[String]>,
     /// `pontoon.broadcast_max`: the largest join side, in bytes, that is broadcast instead of shuffled.
@@ -156,6 +158,7 @@ impl Default for SettingValues {
             modes: DeclaredModes::default(),
             read_only: false,
             is_replica: false,
+            is_applying: false,
             search_path: Arc::from([]),
             broadcast_max_bytes: 0,
             distribute: true,
@@ -433,6 +436,7 @@ impl Settings {
                 let hint = "Use ALTER SYSTEM or ALTER DATABASE.";
                 return Err(cannot_be("changed now").with_hint(hint));
             }
+            Changeable::Reload if starting && variable.name == variables::SLOT_LAG_MAX => {}
             Changeable::Reload => return Err(cannot_be("changed now")),
         }
         let canonical = match value {
@@ -462,6 +466,12 @@ impl Settings {
             self.report(variable.name);
         }
         Ok(())
+    }
+
+    /// Makes them those of a session that applies the changes of a subscription.
+    pub fn begin_applying(&mut self) {
+        Arc::make_mut(&mut self.current).is_applying = true;
+        Arc::make_mut(&mut self.session).is_applying = true;
     }
 
     /// Sets the default replica count that the session shows.

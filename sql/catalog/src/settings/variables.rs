@@ -135,6 +135,8 @@ pub fn find(name: &str) -> Option<&'static Variable> {
 
 /// The variable with the default replica count. Only ALTER SYSTEM and ALTER DATABASE set it.
 pub const DEFAULT_REPLICAS: &str = "pontoon.replicas";
+/// The variable that limits how far a replication slot may lag. Only ALTER SYSTEM sets it.
+pub const SLOT_LAG_MAX: &str = "max_slot_wal_keep_size";
 
 /// Parses a value of [`DEFAULT_REPLICAS`].
 pub fn parse_replicas(value: &str) -> Result<u8, SqlError> {

@@ -13,6 +13,7 @@ use super::image::CatalogImage;
 use super::rows::{self, RowKind};
 use crate::access::securable::DefaultAclDesc;
 use crate::desc::{CatalogSnapshot, SchemaDesc, SequenceDesc, TableDesc};
+use crate::replication::desc::ReplicationDesc;
 use crate::types::extension::ExtensionDesc;
 
 /// An object that is stored as one catalog row.
@@ -21,7 +22,7 @@ pub trait Descriptor: Serialize + DeserializeOwned {
 
     fn oid(&self) -> Oid;
 
-    /// The schema that contains it; for a schema, itself.
+    /// The schema that contains it; for an object outside schemas, itself.
     fn schema(&self) -> Oid;
 
     /// Sets the object with an OID in a snapshot; `None` removes it.
@@ -98,6 +99,10 @@ descriptors! {
     DefaultAclDesc {
         rows: DefaultAcl, schema: schema,
         add: |s, new| drop(s.default_acls.insert(new.oid, new)), remove: |s, oid| drop(s.default_acls.remove(&oid))
+    }
+    ReplicationDesc {
+        rows: Replication, schema: oid,
+        add: |s, new| drop(s.replication.insert(new.oid, new)), remove: |s, oid| drop(s.replication.remove(&oid))
     }
     ExtensionDesc {
         rows: Extension, schema: schema,

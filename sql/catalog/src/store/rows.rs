@@ -15,6 +15,8 @@
 //! catalog ‖ 'c' ‖ oid (4)       collation
 //! catalog ‖ 'f' ‖ oid (4)       function
 //! catalog ‖ 'p' ‖ oid (4)       default privileges
+//! catalog ‖ 'e' ‖ oid (4)       publication or subscription
+//! catalog ‖ 'w' ‖ database (4) ‖ generation (4)   fence for the writers that record too little
 //! state   ‖ 's' ‖ storage (4)   counter of a sequence
 //! state   ‖ 'd' ‖ storage (4)   removal marker of a dropped table or sequence
 //! state   ‖ 'd' ‖ storage (4) ‖ index (4)   removal marker of an index
@@ -31,7 +33,7 @@
 //! versions may still exist.
 //!
 //! The table shows the keys for the database `postgres`. Only these differ in other databases:
-//! `'D' ‖ database (4)` precedes `'n'`, `'t'`, `'s'`, `'x'`, `'y'`, `'c'`, `'f'` and `'p'` of the catalog, and
+//! `'D' ‖ database (4)` precedes `'n'`, `'t'`, `'s'`, `'x'`, `'y'`, `'c'`, `'f'`, `'p'` and `'e'` of the catalog, and
 //! `database (4)` follows the OID in a `'u'` key of `state`.
 //!
 //! Some built-in objects, such as `template1`, exist without a row; dropping one writes a row that holds JSON `null`.
@@ -90,10 +92,12 @@ pub enum RowKind {
     Collation,
     /// User-defined functions.
     Function,
+    /// Publications and subscriptions.
+    Replication,
 }
 
 impl RowKind {
-    const OF_DATABASES: [Self; 8] = [
+    const OF_DATABASES: [Self; 9] = [
         Self::DefaultAcl,
         Self::Schema,
         Self::Table,
@@ -102,6 +106,7 @@ impl RowKind {
         Self::Extension,
         Self::Collation,
         Self::Function,
+        Self::Replication,
     ];
 
     pub(crate) fn byte(self) -> u8 {
@@ -116,6 +121,7 @@ impl RowKind {
             Self::Extension => b'x',
             Self::Collation => b'c',
             Self::Function => b'f',
+            Self::Replication => b'e',
         }
     }
 

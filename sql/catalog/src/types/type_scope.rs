@@ -459,10 +459,11 @@ impl TableDesc {
         keys.flat_map(|key| &key.expression).map(|key| &key.sql)
     }
 
-    /// The SQL over its columns: that of generated columns, checks, indexes and its partition key.
+    /// The SQL over its columns: that of generated columns, checks, row filters, indexes and its partition key.
     pub fn row_expressions_mut(&mut self) -> Vec<&mut String> {
         let mut all = Vec::from_iter(self.columns.iter_mut().flat_map(|c| &mut c.generated));
         all.extend(self.checks.iter_mut().map(|check| &mut check.expr));
+        all.extend(self.publications.iter_mut().flat_map(|own| &mut own.filter));
         let mut keys = Vec::from_iter(
             self.inheritance
                 .key
@@ -482,13 +483,15 @@ impl TableDesc {
         all
     }
 
-    /// The SQL of its defaults, generated columns, checks, indexes, partition key, policies, triggers and view query.
+    /// The SQL of its defaults, generated columns, checks, row filters, indexes, partition key, policies, triggers and
+    /// view query.
     pub fn stored_sql(&self) -> impl Iterator<Item = &String> {
         let of_columns = self
             .live_columns()
             .flat_map(|(_, c)| c.default.iter().chain(&c.generated));
         let of_indexes = self.indexes.iter().flat_map(|index| index.all_sql());
         of_columns
+            .chain(self.publications.iter().flat_map(|own| &own.filter))
             .chain(self.checks.iter().map(|check| &check.expr))
             .chain(of_indexes.chain(self.partition_sql()).map(|sql| &sql.text))
             .chain(self.row_security.conditions().map(|own| &own.sql))

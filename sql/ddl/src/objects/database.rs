@@ -208,7 +208,11 @@ impl CatalogChange {
         .chain(from.extensions.values().cloned().map(Securable::Extension))
         .chain(from.collations.values().cloned().map(Securable::Collation))
         .chain(from.functions.values().cloned().map(Securable::Function))
-        .chain(from.types.values().cloned().map(Securable::Type));
+        .chain(from.types.values().cloned().map(Securable::Type))
+        .chain(
+            from.publications()
+                .map(|(own, _)| Securable::Replication(own.clone().into())),
+        );
         for mut object in objects {
             object.map_roles(counterpart);
             copy.put_securable(object)?;
@@ -432,6 +436,18 @@ impl Ddl {
             return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
         }
         let objects = self.objects_of(database.oid).await?;
+        if let count @ 1.. = objects.subscriptions().count() {
+            let message = format!(
+                "database \"{}\" is being used by logical replication subscription",
+                database.name
+            );
+            return Err(
+                SqlError::new(SqlState::OBJECT_IN_USE, message).with_detail(match count {
+                    1 => "There is 1 subscription.".to_owned(),
+                    _ => format!("There are {count} subscriptions."),
+                }),
+            );
+        }
         self.change.remove_database(&objects)
     }
 }

@@ -55,6 +55,9 @@ fn is_empty(objects: &CatalogSnapshot) -> bool {
         && objects.collations.is_empty()
         && objects.extensions.is_empty()
         && objects.default_acls.is_empty()
+        && objects.replication.is_empty()
+        // A slot would not see the restored rows.
+        && !objects.recording().is_on()
         && objects.schemas.keys().all(is_built_in)
 }
 
@@ -245,8 +248,10 @@ impl CatalogChange {
                 }
             }
         }
+        let present = self.catalog().databases.0.get(&oid);
         let mut database = Securable::Database(Arc::new(DatabaseDesc {
             oid,
+            recording: present.map(|own| own.recording.clone()).unwrap_or_default(),
             ..database.clone()
         }));
         database.map_roles(counterpart);
@@ -254,8 +259,12 @@ impl CatalogChange {
         self.put_securable(database)?;
         let mut copy = self.of_new_database(objects, oid, counterpart)?;
         let tables = objects.tables.values().cloned().map(Securable::Relation);
-        for mut object in tables.chain(objects.sequences.values().cloned().map(Securable::Sequence))
-        {
+        let sequences = objects.sequences.values().cloned().map(Securable::Sequence);
+        let subscriptions = objects
+            .subscriptions()
+            .map(|(own, _)| own.clone().copied_to(oid));
+        let subscriptions = subscriptions.map(|own| Securable::Replication(own.into()));
+        for mut object in tables.chain(sequences).chain(subscriptions) {
             object.map_roles(counterpart);
             copy.put_securable(object)?;
         }

@@ -49,6 +49,7 @@ impl Ddl {
         };
         let shown = format!("column {} of {kind} {shown}", column.name);
         self.drop_policies_of_column(key, &shown, cascade)?;
+        self.drop_entries_of_column(key, &shown, cascade)?;
         self.drop_triggers_of_column(key, &shown, cascade)?;
         self.drop_views_of(&shown, &views, cascade)?;
         // The alias list of a join or a function is positional and would shift to other columns.
@@ -75,6 +76,7 @@ impl Ddl {
         let views = self.views_where(table.oid, |text| text.used_columns.contains(&key));
         let Some(view) = views.first() else {
             self.check_no_trigger_of_column(key, &column.name)?;
+            self.check_no_entry_of_column(key, &column.name)?;
             return self.check_no_policy_of_column(key, &column.name);
         };
         let kind = if view.is_materialized() {

@@ -142,6 +142,7 @@ impl Ddl {
             | SchemaChange::Truncate(_)
             | SchemaChange::Undrop(_)
             | SchemaChange::Function(_)
+            | SchemaChange::Replication(_)
             | SchemaChange::Access(_) => Ok(()),
         }
     }

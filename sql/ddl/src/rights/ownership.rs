@@ -77,6 +77,7 @@ impl Ddl {
         }
         rights.check_member_of(new)?;
         match (&object, object.schema()) {
+            (Securable::Replication(own), _) => self.check_replication_owner(own, new)?,
             _ if rights.is_superuser() => {}
             (_, Some(schema)) => self
                 .catalog()
@@ -163,12 +164,12 @@ impl Ddl {
         let roles = self.former_owners(roles, ("drop", "objects"))?;
         self.forget_roles(&roles)?;
         let (mut relations, mut types, mut schemas) = (Vec::new(), BTreeSet::new(), Vec::new());
-        for object in self
-            .catalog()
-            .securables()
-            .filter(|object| roles.contains(&object.owner()))
-        {
+        let owned = self.catalog().securables();
+        for object in Vec::from_iter(owned.filter(|object| roles.contains(&object.owner()))) {
             match &object {
+                // As in PostgreSQL, a subscription stays, since its slot must be dropped too.
+                Securable::Replication(own) if own.as_subscription().is_some() => {}
+                Securable::Replication(own) => self.drop_publication(own)?,
                 Securable::Relation(table) if table.is_composite() => {
                     types.extend(table.oid.row_type())
                 }

@@ -8,6 +8,8 @@ use pontoon_catalog::access::verifier::Verifier;
 use pontoon_catalog::desc::FIRST_USER_OID;
 use pontoon_catalog::relations::placement::default_replicas;
 use pontoon_catalog::settings::modes::is_mode_variable;
+use pontoon_catalog::settings::values::Settings;
+use pontoon_catalog::settings::variables::{self, join_set_values};
 use pontoon_engine::identity::is_role_variable;
 use pontoon_parse::ddl::access::{
     AccessChange, GrantMode, RoleChange, RoleFlag, RoleName, RoleOption,
@@ -516,7 +518,19 @@ impl Ddl {
         }
         let mut login = self.catalog().roles.login.clone();
         let old = default_replicas(&login.settings);
-        self.set_variable_or_replicas(&mut login.settings, variable)?;
+        match variable {
+            Some((name, values)) if name.eq_ignore_ascii_case(variables::SLOT_LAG_MAX) => {
+                self.engine().require_change_stream()?;
+                let value = values.map_or(Ok(None), |values| join_set_values(name, values))?;
+                let setting = value.map(|value| (variables::SLOT_LAG_MAX.to_owned(), value));
+                Settings::new(setting.as_slice())?;
+                login
+                    .settings
+                    .retain(|(known, _)| known != variables::SLOT_LAG_MAX);
+                login.settings.extend(setting);
+            }
+            _ => self.set_variable_or_replicas(&mut login.settings, variable)?,
+        }
         let new = default_replicas(&login.settings);
         if old != new {
             self.put_cluster_replicas(new)?;

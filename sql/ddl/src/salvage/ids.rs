@@ -34,7 +34,9 @@ impl Checker {
             let ids = keys::decode_table_prefix(&mut key);
             let (storage, index) = ids.map_err(pontoon_kv::Error::from)?;
             let span = keys::index_span(storage, index);
-            if !dropped.iter().any(|dropped| dropped.covers(&span)) {
+            if storage != keys::stream::STREAM_TABLE
+                && !dropped.iter().any(|dropped| dropped.covers(&span))
+            {
                 used.insert(storage, index);
             }
             rest.start = span.end;

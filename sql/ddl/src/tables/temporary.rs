@@ -95,6 +95,7 @@ pub fn changes_only_temporary(
         | SchemaChange::Reindex(_)
         | SchemaChange::Undrop(_)
         | SchemaChange::Access(_)
+        | SchemaChange::Replication(_)
         | SchemaChange::Comment(_) => false,
     }
 }

@@ -8,8 +8,9 @@ use pontoon_base::privileges::Privileges;
 use pontoon_catalog::access::securable::Securable;
 use pontoon_catalog::desc::{Relation, SequenceDesc, TableDesc};
 use pontoon_catalog::relations::temporary::storage_id;
+use pontoon_engine::catalog_view::valid_at;
 use pontoon_engine::sequences::Position;
-use pontoon_exec::write::fire_truncate_triggers;
+use pontoon_exec::write::{fire_truncate_triggers, record_truncate};
 use pontoon_parse::ddl::trigger::{TriggerEvent, TriggerTiming};
 use pontoon_parse::statement::Truncate;
 
@@ -72,6 +73,17 @@ impl Ddl {
                 .context(&Arc::new(self.catalog().clone()), Arc::default());
             fire_truncate_triggers(&triggered, TriggerTiming::Before, &cx)?;
         }
+        let catalog = self.change.snapshot_so_far();
+        let (txn, cx) = (
+            &self.runner.txn,
+            self.runner.context(&catalog, Arc::default()),
+        );
+        let keeps_catalog = txn.options().isolation != pontoon_kv::IsolationLevel::ReadCommitted;
+        txn.require_unchanged(
+            &catalog.recording_fences(keeps_catalog),
+            valid_at(txn, &catalog),
+        );
+        record_truncate(&tables, (truncate.cascade, truncate.restart_identity), &cx)?;
         for table in tables {
             self.check_nothing_deferred(&table, "TRUNCATE")?;
             let mut new = TableDesc::clone(&table);
@@ -80,6 +92,7 @@ impl Ddl {
             for column in &mut new.columns {
                 column.missing = None;
             }
+            self.change.truncated.insert(new.oid);
             self.change.put_table(new)?;
             self.change.drop_storage(table.storage)?;
             if truncate.restart_identity {

@@ -127,6 +127,9 @@ impl Ddl {
         let mut new = table.clone();
         match action {
             Tune::Unlogged(is_unlogged) => {
+                if *is_unlogged {
+                    self.check_unpublished(table)?;
+                }
                 new.tuning.is_unlogged = *is_unlogged;
                 let owned = self
                     .catalog()

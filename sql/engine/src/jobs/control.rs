@@ -37,6 +37,12 @@ pub struct NewJob {
     claim: Claim,
 }
 
+impl NewJob {
+    pub fn id(&self) -> u32 {
+        self.stored.record.id
+    }
+}
+
 impl Engine {
     /// Writes a job in `txn`. After the commit the caller passes it to [`Self::start_job`].
     pub async fn create_job(
@@ -93,7 +99,7 @@ impl Engine {
     }
 
     /// Starts a job that no client has asked for, unless an unfinished one has the same work.
-    pub(crate) async fn start_job_once(
+    pub async fn start_job_once(
         &self,
         (kind, description): (&str, String),
         work: &(impl Serialize + Sync),
@@ -123,9 +129,7 @@ impl Engine {
         join_all(live.map(tell)).await;
     }
 
-    pub(crate) fn all_jobs(
-        &self,
-    ) -> BoxFuture<'_, Result<Vec<(JobRecord, JobProgress)>, SqlError>> {
+    pub fn all_jobs(&self) -> BoxFuture<'_, Result<Vec<(JobRecord, JobProgress)>, SqlError>> {
         Box::pin(async { store::all_jobs(&self.begin_reading().await?).await })
     }
 

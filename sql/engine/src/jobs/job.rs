@@ -181,7 +181,7 @@ impl Job {
     }
 
     /// Ends the job in a transaction of its own.
-    pub(crate) async fn succeed(&self, outcome: String) -> Result<(), SqlError> {
+    pub async fn succeed(&self, outcome: String) -> Result<(), SqlError> {
         let txn = self.begin().await?;
         self.succeed_in(&txn, outcome, Vec::new()).await?;
         Ok(txn.commit().await.map(drop)?)

@@ -33,16 +33,18 @@ impl Engine {
         self.jobs.data_directory.get().cloned()
     }
 
-    /// Has each other node that runs jobs answer a task of a kind; `None` for one that fails or is silent.
+    /// Has another node answer a task of a kind; `None` if it fails or is silent.
+    pub async fn ask_node(&self, node: NodeId, kind: &str, task: &[u8]) -> Option<Vec<u8>> {
+        let (kind, task) = (kind.to_owned(), task.to_vec());
+        let sql_peers = self.node_resources.sql_peers()?;
+        let asking = JobRequest::Task { kind, task }.ask(&sql_peers, node);
+        timeout(ANSWER_TIMEOUT, asking).await.ok()??.ok()
+    }
+
+    /// [`Self::ask_node`] for each other node.
     pub async fn ask_other_nodes(&self, kind: &str, task: &[u8]) -> Vec<(NodeId, Option<Vec<u8>>)> {
-        let ask = async |node| {
-            let (kind, task) = (kind.to_owned(), task.to_vec());
-            let sql_peers = self.node_resources.sql_peers()?;
-            let asking = JobRequest::Task { kind, task }.ask(&sql_peers, node);
-            timeout(ANSWER_TIMEOUT, asking).await.ok()??.ok()
-        };
         let nodes = Vec::from_iter(self.other_nodes().into_iter().map(|(node, _)| node));
-        let answers = join_all(nodes.iter().copied().map(ask)).await;
+        let answers = join_all(nodes.iter().map(|node| self.ask_node(*node, kind, task))).await;
         nodes.into_iter().zip(answers).collect()
     }
 }

@@ -218,6 +218,8 @@ impl Engine {
             SchemaNotice::Committed(at) => {
                 self.db.node().txn_context.note_catalog_change(at);
                 self.catalog_changed.notify_one();
+                // It may have enabled a subscription.
+                self.jobs.wake();
             }
             SchemaNotice::Released(holder) => contended.unmark(Some(holder)),
             SchemaNotice::Contended(holder, ContendedTablesRequest { database, tables }) => {

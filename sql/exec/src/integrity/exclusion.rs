@@ -108,7 +108,7 @@ impl<'a> Exclusion<'a> {
             .conflict_spans(self.table, self.cx.eval.as_ref())
     }
 
-    fn conflict(&self, left: &[Datum], right: &[Datum]) -> Result<bool, SqlError> {
+    pub(crate) fn conflict(&self, left: &[Datum], right: &[Datum]) -> Result<bool, SqlError> {
         for ((left, right), operator) in
             left.iter().zip(right).zip(self.index.exclusion_operators())
         {

@@ -17,6 +17,7 @@ use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, PgType, are_identical, io};
 
 use super::backfill::keep_entries_of_other_rows;
+use super::capture::capture_of;
 use super::entries::indexed_row;
 use crate::context::ExecContext;
 use crate::error::rerun;
@@ -271,7 +272,25 @@ pub fn apply<'a>(
     changes: &'a [RowChange],
     cx: &'a ExecContext,
 ) -> impl Future<Output = Result<(), SqlError>> + 'a {
-    apply_batch(table, changes, false, cx)
+    apply_batch(table, changes, Batch::Ordinary, cx)
+}
+
+/// [`apply`] for rows that only move to new storage, which no slot or watch sees as changes.
+pub fn apply_copied<'a>(
+    table: &'a Arc<TableDesc>,
+    changes: &'a [RowChange],
+    cx: &'a ExecContext,
+) -> impl Future<Output = Result<(), SqlError>> + 'a {
+    apply_batch(table, changes, Batch::Copied, cx)
+}
+
+/// What a batch of changes is to its statement.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Batch {
+    Ordinary,
+    /// The statement writes nothing else.
+    Last,
+    Copied,
 }
 
 /// [`apply`] for all changes of a write. Unless the statement has further writes, the parents are next to be locked.
@@ -281,18 +300,25 @@ pub(crate) fn apply_all<'a>(
     cx: &'a ExecContext,
 ) -> impl Future<Output = Result<(), SqlError>> + 'a {
     let is_last = cx.step.is_none() && cx.triggers.is_none();
-    apply_batch(table, changes, is_last, cx)
+    let batch = if is_last {
+        Batch::Last
+    } else {
+        Batch::Ordinary
+    };
+    apply_batch(table, changes, batch, cx)
 }
 
 async fn apply_batch(
     table: &Arc<TableDesc>,
     changes: &[RowChange],
-    is_last: bool,
+    batch: Batch,
     cx: &ExecContext,
 ) -> Result<(), SqlError> {
     if cx.lock_table(table.oid, LockMode::RowExclusive).await? {
         return Err(rerun());
     }
+    let capture = capture_of(table, cx)?.filter(|_| batch != Batch::Copied);
+    (capture.iter()).try_for_each(|capture| super::capture::check(capture, changes))?;
     if changes.len() > rows_per_batch(table) {
         let keys = changes.len() * (1 + table.indexes.len());
         memory_limit::check_room(keys.saturating_mul(BYTES_PER_APPLIED_KEY))?;
@@ -318,7 +344,7 @@ async fn apply_batch(
     };
     if cx.txn.may_prefetch(locks.len() + new_unique_keys.len()) {
         let keys = (locks.as_slice(), new_unique_keys.as_slice());
-        let children = if is_last { changes } else { &[] };
+        let children = if batch == Batch::Last { changes } else { &[] };
         Box::pin(prefetch(table, children, keys, strength, cx)).await;
     }
     if locks.is_empty() {
@@ -335,6 +361,23 @@ async fn apply_batch(
     if !(removed.is_empty() && taken.is_empty() && new_unique_keys.is_sorted_by(|a, b| a < b)) {
         check_unique(table, &added, taken.iter(), cx)?;
     }
+    if let Some(recorder) = capture.as_ref().and_then(|own| own.recorder.as_ref()) {
+        Box::pin(super::capture::record(recorder, table, changes, cx)).await?;
+    }
+    buffer(added, removed, cx).await?;
+    note_counts(table, changes, cx);
+    match &cx.changes_to_check {
+        Some(events) => events.note(table, changes, cx).await,
+        None => Ok(()),
+    }
+}
+
+/// Writes the keys of checked changes to the transaction.
+async fn buffer(
+    added: Vec<Added<'_>>,
+    mut removed: HashMap<Key, Option<Value>>,
+    cx: &ExecContext,
+) -> Result<(), SqlError> {
     let (mut added, mut steps) = (added.into_iter(), InterruptCounter::default());
     while added.len() > 0 {
         steps.steps(added.len().min(BATCH_KEYS))?;
@@ -361,6 +404,10 @@ async fn apply_batch(
         cx.txn.spill_if_full().await?;
         cx.txn.delete(k)?;
     }
+    Ok(())
+}
+
+fn note_counts(table: &TableDesc, changes: &[RowChange], cx: &ExecContext) {
     let counted = RowChanges {
         database: cx.catalog.database.0,
         changed: changes
@@ -373,10 +420,6 @@ async fn apply_batch(
             .sum(),
     };
     cx.txn.note_row_changes(table.storage, counted);
-    match &cx.changes_to_check {
-        Some(events) => events.note(table, changes, cx).await,
-        None => Ok(()),
-    }
 }
 
 /// Has other nodes lock and read the written keys, and the parents of `children`, in one round of requests.

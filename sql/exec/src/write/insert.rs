@@ -37,6 +37,13 @@ pub async fn insert(
     executable: &Executable,
     cx: &ExecContext,
 ) -> Result<Returned, SqlError> {
+    if insert
+        .on_conflict
+        .as_ref()
+        .is_some_and(|own| own.update.is_some())
+    {
+        super::capture::check_statement(&insert.table, true, cx)?;
+    }
     let write = in_batches(insert, executable, cx);
     match insert.table.is_partitioned() {
         true => all_or_nothing(cx, write.boxed()).await,

@@ -15,10 +15,12 @@
 //! * `values_at`: picks values from a row by position. `values_text`: formats values for an error detail.
 //! * `backfill`: entries of an index that is built while others write. `table_lock`: waits for schema changes.
 //! * `written_rows`: the rows that a statement must not change again.
+//! * `capture`: records changes for slots and watches.
 //! * `delete_storage`: deletes all rows and index entries of a table. `comparison`: checks an index.
 
 mod backfill;
 mod batches;
+mod capture;
 mod change;
 mod comparison;
 mod completion;
@@ -37,8 +39,10 @@ pub(crate) mod update;
 mod written_rows;
 
 pub use backfill::backfill_rows;
+pub(crate) use capture::Captures;
+pub use capture::record_truncate;
 pub(crate) use change::apply_all;
-pub use change::{RowChange, apply, lock, lock_wait, rows_per_batch};
+pub use change::{RowChange, apply, apply_copied, lock, lock_wait, rows_per_batch};
 pub(crate) use change::{duplicate_key_error, index_values_text, values_at, values_text};
 pub use comparison::index_matches_rows;
 pub(crate) use completion::{BoundRules, RowCompleter, changes_unique_key};

@@ -82,6 +82,12 @@ pub(crate) async fn row_by_row(
 ) -> Result<Returned, SqlError> {
     let (statement, (plan, wanted)) = (&executable.statement, executable.plan(cx)?);
     let (table, events, assigned) = events_of(statement)?;
+    for event in events
+        .iter()
+        .filter(|event| **event != TriggerEvent::Insert)
+    {
+        super::capture::check_statement(table, *event == TriggerEvent::Update, cx)?;
+    }
     let is_merge_action = cx.step.as_ref().is_some_and(|step| step.is_merge_action);
     let assigned = TriggerState::of(cx)?
         .merged_columns

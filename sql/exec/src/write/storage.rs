@@ -17,7 +17,7 @@ use pontoon_kv::{ScanOptions, Txn, UnsortedRows};
 use pontoon_types::Datum;
 use pontoon_types::context::backend::Progress;
 
-use super::change::{RowChange, apply, index_values_text, rows_per_batch, values_at};
+use super::change::{RowChange, apply, apply_copied, index_values_text, rows_per_batch, values_at};
 use super::completion::RowRules;
 use super::entries::indexed_row;
 use super::partition::{all_or_nothing, grouped};
@@ -51,7 +51,7 @@ pub fn insert_rows<'a>(
 ) -> BoxFuture<'a, Result<(), SqlError>> {
     Box::pin(async move {
         if !table.is_partitioned() {
-            return insert_unrouted(table, rows, [cx, cx]).await;
+            return insert_unrouted(table, rows, cx).await;
         }
         let positions: Vec<usize> = table.live_columns().map(|(p, _)| p).collect();
         let rows = rows.iter().flat_map(|row| &row.new);
@@ -68,7 +68,7 @@ pub fn insert_rows<'a>(
                 };
                 let own = partition.positions_like(table, &positions);
                 let rows = rows.into_iter().map(|row| insert_of(partition, &own, row));
-                insert_unrouted(partition, &mut rows.collect::<Vec<_>>(), [cx, cx]).await?;
+                insert_unrouted(partition, &mut rows.collect::<Vec<_>>(), cx).await?;
             }
             Ok(())
         };
@@ -76,11 +76,21 @@ pub fn insert_rows<'a>(
     })
 }
 
-/// [`insert_rows`] for a table without partitions. The expressions of indexes run in the second context.
+/// [`insert_rows`] for a table without partitions.
 async fn insert_unrouted(
     table: &Arc<TableDesc>,
     rows: &mut [RowChange],
-    [cx, of_indexes]: [&ExecContext; 2],
+    cx: &ExecContext,
+) -> Result<(), SqlError> {
+    complete_inserts(table, rows, cx).await?;
+    apply(table, rows, cx).await
+}
+
+/// Gives new rows their ids, and checks them.
+async fn complete_inserts(
+    table: &Arc<TableDesc>,
+    rows: &mut [RowChange],
+    cx: &ExecContext,
 ) -> Result<(), SqlError> {
     let rules = RowRules::of(table, cx)?;
     let mut ids = RowIds::take(table, rows.len(), &cx.txn).await?;
@@ -88,7 +98,7 @@ async fn insert_unrouted(
         ids.assign(row)?;
         rules.check(None, row, cx)?;
     }
-    apply(table, rows, of_indexes).await
+    Ok(())
 }
 
 /// The inserts of rows that have one value for each column that is neither dropped nor hidden.
@@ -113,7 +123,8 @@ pub async fn insert_rewritten(
 ) -> Result<(), SqlError> {
     let as_owner = cx.acting_as(table.owner);
     for mut batch in batches_of(table, rows) {
-        Box::pin(insert_unrouted(table, &mut batch, [cx, &as_owner])).await?;
+        complete_inserts(table, &mut batch, cx).await?;
+        Box::pin(apply_copied(table, &batch, &as_owner)).await?;
     }
     Ok(())
 }

@@ -99,6 +99,8 @@ struct LockState {
     noted: Vec<(Oid, LockMode)>,
     /// The locks that the store knows.
     taken: Option<Arc<OnceCell<ObjectLocks>>>,
+    /// Counts the transactions of the session.
+    serial: u64,
 }
 
 impl LockState {
@@ -236,6 +238,13 @@ impl TransactionLocks {
         })
     }
 
+    /// If the open transaction holds or awaits the lock of a write, a number that tells it from the session's others.
+    pub fn writer(&self) -> Option<u64> {
+        let state = self.state.lock();
+        let writes = |(_, mode): &(_, LockMode)| *mode >= LockMode::RowExclusive;
+        state.log.iter().any(writes).then_some(state.serial)
+    }
+
     /// The position for [`Self::roll_back_to`].
     pub fn mark(&self) -> usize {
         self.state.lock().log.len()
@@ -284,6 +293,7 @@ impl TransactionLocks {
         state.log.clear();
         state.noted.clear();
         state.taken = None;
+        state.serial += 1;
     }
 }
 

@@ -10,6 +10,7 @@ use pontoon_plan::eval::eval;
 use pontoon_types::Datum;
 
 use super::batches::{BatchedWrite, Batching, reads_once};
+use super::capture::check_statement;
 use super::change::RowChange;
 use super::completion::{RowCompleter, RowRules};
 use super::partition::all_or_nothing;
@@ -87,6 +88,7 @@ pub async fn update(
     executable: &Executable,
     cx: &ExecContext,
 ) -> Result<Returned, SqlError> {
+    check_statement(&update.table, true, cx)?;
     let cx = &*cx.for_subqueries(update.tests.iter());
     if let Some(tree) = &update.tree {
         return all_or_nothing(
@@ -191,6 +193,7 @@ pub async fn delete(
     executable: &Executable,
     cx: &ExecContext,
 ) -> Result<Returned, SqlError> {
+    check_statement(&delete.table, false, cx)?;
     if let Some(tree) = &delete.tree {
         return all_or_nothing(
             cx,

@@ -1,4 +1,4 @@
-//! The arithmetic of `pg_lsn`, and the cluster's current position.
+//! The arithmetic of `pg_lsn`.
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_types::body::{Args, DatumResult, Scalar};
@@ -6,7 +6,6 @@ use pontoon_types::datum::Datum;
 use pontoon_types::errors::{invalid_parameter, wrong_argument};
 use pontoon_types::kinds::lsn::{decode, lsn};
 use pontoon_types::numeric::Numeric;
-use pontoon_types::registry::EvalContext;
 
 use crate::binary::send_function;
 use crate::cast::integral;
@@ -51,18 +50,9 @@ fn distance(args: &[Datum]) -> DatumResult {
         .map(Datum::Numeric)
 }
 
-/// Each range has a log of its own, so the position of the cluster is the timestamp of the transaction. That is above
-/// those of all acknowledged commits, but counts no bytes.
-fn current(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
-    Ok(lsn(cx.transaction()?.transaction_id()?.cast_unsigned()))
-}
-
 /// Implementations by `pg_proc.prosrc`, or by `sql_<OID>` where PostgreSQL defines the function in SQL.
 pub(crate) const FUNCTIONS: &[Scalar] = &[
     ("pg_lsn_send", send_function),
-    ("pg_current_wal_lsn", current),
-    ("pg_current_wal_insert_lsn", current),
-    ("pg_current_wal_flush_lsn", current),
     ("numeric_pg_lsn", |_, a| from_numeric(&a.numeric(0)?)),
     ("pg_lsn_mi", |_, a| distance(a)),
     ("pg_wal_lsn_diff", |_, a| distance(a)),

@@ -9,6 +9,7 @@ pub(crate) mod clause;
 pub(crate) mod cluster;
 pub(crate) mod counters;
 pub(crate) mod notify;
+pub(crate) mod replication;
 pub(crate) mod sequence;
 pub(crate) mod system;
 pub(crate) mod system_catalog;

@@ -384,6 +384,9 @@ pub(crate) fn comment(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.eat(&["role"]) {
         return super::role::comment(p);
     }
+    if let Some(end) = super::publication::ReplicationEnd::eat(p) {
+        return super::publication::comment(p, end);
+    }
     let target = if p.eat(&["column"]) {
         CommentTarget::Column(p.qualified()?)
     } else if p.eat(&["constraint"]) {

@@ -99,7 +99,10 @@ impl<'a> TablesByStorage<'a> {
         let Some((ids, rest)) = split_prefix(key) else {
             return hex(key);
         };
-        let mut text = format!("table {}", ids.storage);
+        let mut text = match ids.storage {
+            keys::stream::STREAM_TABLE => "change stream".to_owned(),
+            storage => format!("table {storage}"),
+        };
         let Some(index) = ids.index else {
             return text;
         };

@@ -34,6 +34,7 @@ fn address(dependent: &Dependent<'_>) -> (u32, Oid) {
         Dependent::Object(Securable::Function(own)) => class_of_function(own),
         Dependent::Object(Securable::Collation(_)) => PG_COLLATION,
         Dependent::Object(Securable::Extension(_)) => PG_EXTENSION,
+        Dependent::Object(Securable::Replication(own)) => crate::replication::class_of(own),
         Dependent::Policy(..) => PG_POLICY,
         Dependent::DefaultAcl(_) => PG_DEFAULT_ACL,
     };

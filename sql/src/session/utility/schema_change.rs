@@ -127,7 +127,14 @@ impl Session {
             && ddl::is_repeatable(statement, &catalog, &runner.values.search_path);
         let may_lack_objects = !is_repeated && self.shared.is_behind(&runner.txn, &catalog);
         let writes = runner.txn.savepoint();
-        let running = ddl::execute(statement, runner.clone(), catalog, is_whole_txn);
+        let is_in_block = self.in_block() || !self.is_client();
+        let running = ddl::execute(
+            statement,
+            runner.clone(),
+            catalog,
+            is_whole_txn,
+            is_in_block,
+        );
         let mut done = match interrupts.run(Box::pin(running)).await {
             Err(error)
                 if is_rerun(&error) || (may_lack_objects && error.state.0.starts_with(b"42")) =>

@@ -53,6 +53,10 @@ pub trait SettingSource: Send + Sync {
     fn lock_timeout_ms(&self) -> u64;
     /// Whether `session_replication_role` is `replica`: foreign keys and deferrable keys are not checked.
     fn is_replica(&self) -> bool;
+    /// Whether the session applies the changes of a subscription.
+    fn is_applying(&self) -> bool {
+        false
+    }
 }
 
 /// The times that SQL functions report.

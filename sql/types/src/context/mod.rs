@@ -4,6 +4,7 @@
 //! * `fixed_settings`: a context that depends on no session.
 //! * `backend`, `statistics`: the rows of `pg_stat_activity` and `pg_stat_statements`.
 //! * `job`: the rows of `pontoon_internal.jobs`.
+//! * `replication`: the calls of logical replication.
 //! * `stored`: identifies an object, such as a table, whose storage size the catalog reports.
 //! * `advisory`: requests from the advisory lock functions to their session.
 
@@ -13,6 +14,7 @@ pub mod catalog;
 pub mod eval;
 pub mod fixed_settings;
 pub mod job;
+pub mod replication;
 pub mod services;
 pub mod statistics;
 pub mod stored;

@@ -13,6 +13,7 @@ use crate::context::backend::{
 };
 use crate::context::eval::EvalContext;
 use crate::context::job::{JobProgress, JobRecord};
+use crate::context::replication::ReplicationCall;
 use crate::context::statistics::{
     StatementConflicts, StatementFilter, StatementStatistics, StatementTraffic,
 };
@@ -171,6 +172,12 @@ pub trait NotificationAccess: Send + Sync {
 
 /// The nodes, with their sessions and storage. A call blocks until they respond or the statement is cancelled.
 pub trait ClusterAccess: Send + Sync {
+    /// The rows of a function or a view of logical replication. A scalar is one row with one value.
+    fn replication(
+        &self,
+        call: ReplicationCall,
+        args: &[Datum],
+    ) -> Result<Vec<Vec<Datum>>, SqlError>;
     /// Microseconds since 1970-01-01 UTC at the start of the node.
     fn node_start_time(&self) -> i64;
     /// The unfinished jobs, and the latest finished ones.

@@ -134,7 +134,7 @@ pub(crate) fn receive(mut rest: &[u8], ty: Oid, cx: &dyn EvalContext) -> DatumRe
     }
     let value = build(ty, cx.types(), |at, attribute| {
         let sent = Oid(take_int(&mut rest)?.cast_unsigned());
-        if sent != attribute.ty.oid && sent != attribute.declared {
+        if sent != attribute.ty.oid && sent.contradicts(attribute.declared) {
             let [sent, expected] = [sent, attribute.declared]
                 .map(|ty| format!("{} ({})", ty.0, format_type(PgType::new(ty), cx.types())));
             return Err(mismatch(format!(

@@ -153,6 +153,16 @@ impl Oid {
         Self(u32::from(USER_TAG) << 24 | (self.0 << 1) & 0x00ff_ffff)
     }
 
+    /// Whether this type has the same OID on every server.
+    pub fn is_stable(self) -> bool {
+        self.0 < 10_000
+    }
+
+    /// Whether a binary value that names this type cannot be of the `expected` one. It may come from another server.
+    pub(crate) fn contradicts(self, expected: Self) -> bool {
+        self != expected && self.is_stable() && expected.is_stable()
+    }
+
     /// The user-defined type that this type is, or is an array of.
     pub fn underlying_user_type(self) -> Option<Self> {
         match self.0 >> 29 {

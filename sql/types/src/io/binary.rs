@@ -232,7 +232,7 @@ fn array(bytes: &[u8], element: Oid, cx: &dyn EvalContext) -> Result<Datum, SqlE
     }
     let _flags = read_i32()?;
     let sent_element = Oid(read_i32()? as u32);
-    if sent_element != element {
+    if sent_element.contradicts(element) {
         return Err(SqlError::new(
             SqlState::DATATYPE_MISMATCH,
             format!(

@@ -9,7 +9,7 @@ use pontoon_catalog::table::key;
 use pontoon_engine::run::Runner;
 use pontoon_engine::scale::Scaled;
 use pontoon_exec::ExecContext;
-use pontoon_exec::write::{ByPosition, RowChange, RowRules, apply, rows_per_batch};
+use pontoon_exec::write::{ByPosition, RowChange, RowRules, apply_copied, rows_per_batch};
 use pontoon_kv::{Key, ScanOptions, Span, Txn};
 use pontoon_plan::eval::eval;
 use pontoon_types::{Datum, typmod};
@@ -112,7 +112,7 @@ impl<'a> TableCopy<'a> {
             }
             let changes = Vec::from_iter(rows.into_iter().map(RowChange::insert));
             for batch in changes.chunks(rows_per_batch(table)) {
-                Box::pin(apply(table, batch, &as_owner)).await?;
+                Box::pin(apply_copied(table, batch, &as_owner)).await?;
             }
             Ok(())
         };
@@ -191,6 +191,6 @@ impl<'a> TableCopy<'a> {
             });
         }
         let as_owner = cx.acting_as(self.staged.owner);
-        Box::pin(apply(&self.staged, &changes, &as_owner)).await
+        Box::pin(apply_copied(&self.staged, &changes, &as_owner)).await
     }
 }

@@ -133,7 +133,11 @@ impl TriggerState {
         }
         let enabled = table
             .triggers_on(event)
-            .filter(|own| own.is_enabled(cx.eval.is_replica()));
+            .filter(|own| own.is_enabled(cx.eval.is_replica()))
+            // A subscription applies rows, not statements.
+            .filter(|own| {
+                own.clauses.is_for_row || event == TriggerEvent::Truncate || !cx.eval.is_applying()
+            });
         let bound: Arc<[_]> = enabled
             .map(|own| BoundTrigger::new(own, table, event, cx).map(Arc::new))
             .collect::<Result<_, _>>()?;
