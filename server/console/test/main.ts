@@ -17,13 +17,14 @@ import { empty } from "./suites/empty";
 import { events } from "./suites/events";
 import { failures } from "./suites/failures";
 import { login } from "./suites/login";
+import { replication } from "./suites/replication";
 import { createShop } from "./suites/shop";
 import { statements } from "./suites/statements";
 import { text } from "./suites/text";
 
 const { values, positionals } = parseArgs({ options: { shots: { type: "string" } }, allowPositionals: true });
 const isChosen = (name: string) => positionals.length === 0 || positionals.some((word) => name.includes(word));
-const SUITES = { events, login, editor, statements, data, text, backups, cluster, failures };
+const SUITES = { events, login, editor, statements, data, text, backups, replication, cluster, failures };
 
 async function onCluster(stage: Stage): Promise<void> {
   const nodes = await startCluster();

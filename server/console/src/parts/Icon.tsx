@@ -9,6 +9,7 @@ const PATHS = {
   data: "M4 6c0-4 16-4 16 0s-16 4-16 0v12c0 4 16 4 16 0V6M4 12c0 4 16 4 16 0",
   sql: "M3 4h18v16H3zM7 9l3 3-3 3M13 15h4",
   jobs: "M3 4h18v5H3zM5 9v11h14V9M10 13h4",
+  replication: "M4 8h15M15 4l4 4-4 4M20 16H5M9 12l-4 4 4 4",
   events: "M9 6h12M9 12h12M9 18h12M4 6h.01M4 12h.01M4 18h.01",
   ok: `${CIRCLE}M8 12.5l3 3 5-6`,
   warning: "M12 3.5L2.5 20h19zM12 10v4M12 17v.01",

@@ -10,6 +10,7 @@ import { EditorPage } from "../pages/editor/EditorPage";
 import { EventsPage } from "../pages/events/EventsPage";
 import { JobsPage } from "../pages/jobs/JobsPage";
 import { OverviewPage } from "../pages/overview/OverviewPage";
+import { ReplicationPage } from "../pages/replication/ReplicationPage";
 import { StatementsPage } from "../pages/statements/StatementsPage";
 import { DialogOutlet, closeDialog } from "../parts/Dialog";
 import { Empty, ErrorNotice } from "../parts/states";
@@ -32,6 +33,7 @@ const PAGES: (PageLink & { Page: ComponentType })[] = [
   { name: "data", title: "Data", Page: DataPage },
   { name: "sql", title: "SQL editor", Page: EditorPage },
   { name: "jobs", title: "Backups and jobs", Page: JobsPage },
+  { name: "replication", title: "Replication", Page: ReplicationPage },
   { name: "events", title: "Events", Page: EventsPage },
 ];
 

@@ -1,4 +1,4 @@
-// One table: its rows now or at an earlier time, its changes since that time, its columns and its indexes.
+// One table: its rows now or at an earlier time, its past and live changes, its columns and its indexes.
 
 import { isStored } from "../../api/catalog";
 import { PageHeading, Tabs, useTab } from "../../parts/layout";
@@ -7,11 +7,12 @@ import { usePoll } from "../../state/poll";
 import { href, useRoute } from "../../state/route";
 import { bytes, counted, tableName } from "../../text/format";
 import { Changes } from "./Changes";
+import { LiveChanges } from "./LiveChanges";
 import { measure, rowsText } from "./measures";
 import { Rows } from "./Rows";
 import { Columns, Indexes, type TableStructure, loadStructure } from "./structure";
 
-const TABS = { rows: "Rows", changes: "Changes", columns: "Columns", indexes: "Indexes" };
+const TABS = { rows: "Rows", changes: "Changes", live: "Live", columns: "Columns", indexes: "Indexes" };
 
 function Summary({ table }: { table: TableStructure }) {
   const { data } = usePoll(["measures", table.database, table.oid], (signal) =>
@@ -29,7 +30,8 @@ function Summary({ table }: { table: TableStructure }) {
 }
 
 function Views({ table }: { table: TableStructure }) {
-  const tabs = Object.fromEntries(Object.entries(TABS).filter(([key]) => key !== "changes" || isStored(table)));
+  const offered: Record<string, boolean> = { changes: isStored(table), live: table.kind.endsWith("table") };
+  const tabs = Object.fromEntries(Object.entries(TABS).filter(([key]) => offered[key] ?? true));
   const tab = useTab(tabs);
   const moment = useRoute().query.get("at");
   return (
@@ -37,6 +39,7 @@ function Views({ table }: { table: TableStructure }) {
       <Tabs tabs={tabs} />
       {tab === "rows" && <Rows table={table} moment={moment} />}
       {tab === "changes" && <Changes table={table} moment={moment} />}
+      {tab === "live" && <LiveChanges table={table} />}
       {tab === "columns" && <Columns table={table} />}
       {tab === "indexes" && <Indexes table={table} />}
     </>
