@@ -29,7 +29,7 @@ export async function replication({ stage, tab, sql, nodes }: Scene): Promise<vo
     await sql.run(`CREATE SUBSCRIPTION mirror CONNECTION 'port=${nodes[0].ports.sql}' PUBLICATION parcels`);
     await tab.open("replication");
     await tab.sees(/Key \(id\)=\(1\) already exists/);
-    assert.match(await tab.page.getByRole("row", { name: /search_index/ }).innerText(), /idle[^]*\b2\d(\.\d)? KiB/);
+    assert.match(await tab.page.getByRole("row", { name: /search_index/ }).innerText(), /idle[^]*\b2\d(\.\d)? kB/);
     await inspect(tab, "replication");
     await sql.run("DROP SUBSCRIPTION mirror");
     await sql.run("SELECT pg_drop_replication_slot('search_index')");
