@@ -359,8 +359,12 @@ impl Replica {
         self.state().queue.0.lock().times.is_busy()
     }
 
-    /// Waits until the first command of the queue may go on.
+    /// Waits until the first command of the queue may go on. A sole voter queues only linked commits, and its entries
+    /// are too cheap to hold their row locks for.
     async fn pass_gate(&self) {
+        if self.group().is_sole_voter() {
+            return;
+        }
         let (first, patience) = {
             let queue = self.state().queue.0.lock();
             let first = queue
