@@ -89,6 +89,14 @@ pub(super) enum Batching {
     Single,
 }
 
+/// A row that changes its partition is deleted in the first pass and inserted in the second, so that the stream of
+/// changes never has it twice.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Pass {
+    First,
+    Arrivals,
+}
+
 /// Reads a write's source rows and applies their changes in batches.
 pub(super) struct BatchedWrite<'a> {
     cx: &'a ExecContext,
@@ -100,7 +108,7 @@ pub(super) struct BatchedWrite<'a> {
     collected: std::vec::IntoIter<Vec<Datum>>,
     batching: Batching,
     /// The changes of the batches that have found a unique key taken, by table.
-    postponed: BTreeMap<Oid, (Arc<TableDesc>, Vec<RowChange>)>,
+    postponed: BTreeMap<(Pass, Oid), (Arc<TableDesc>, Vec<RowChange>)>,
     /// The rows of the batches so far, if later batches or later steps of the statement ask for them.
     pub(super) written: WrittenRows,
     /// The savepoint before the first batch, if there are several.
@@ -205,26 +213,35 @@ impl<'a> BatchedWrite<'a> {
         table: &Arc<TableDesc>,
         changes: &[RowChange],
     ) -> Result<(), SqlError> {
+        self.apply_in(Pass::First, table, changes).await
+    }
+
+    pub(super) async fn apply_in(
+        &mut self,
+        pass: Pass,
+        table: &Arc<TableDesc>,
+        changes: &[RowChange],
+    ) -> Result<(), SqlError> {
         let step = self.cx.step.as_ref();
         if (self.batching == Batching::Upserting && self.savepoint.is_some())
             || step.is_some_and(|step| step.state.tracks(table))
         {
             self.written.note(table, changes)?;
         }
-        match self.apply_or_lock(table, changes).await {
-            // The keys are checked before the first write.
-            Err(error)
-                if error.state == SqlState::UNIQUE_VIOLATION
-                    && self.batching == Batching::ExchangingKeys
-                    && self.savepoint.is_some() =>
-            {
-                let entry = self.postponed.entry(table.oid);
-                let (_, all) = entry.or_insert_with(|| (Arc::clone(table), Vec::new()));
-                all.extend_from_slice(changes);
-                memory_limit::check_ceiling()
+        if pass == Pass::First || self.postponed.is_empty() {
+            match self.apply_or_lock(table, changes).await {
+                // The keys are checked before the first write.
+                Err(error)
+                    if error.state == SqlState::UNIQUE_VIOLATION
+                        && self.batching == Batching::ExchangingKeys
+                        && self.savepoint.is_some() => {}
+                other => return other,
             }
-            other => other,
         }
+        let entry = self.postponed.entry((pass, table.oid));
+        let (_, all) = entry.or_insert_with(|| (Arc::clone(table), Vec::new()));
+        all.extend_from_slice(changes);
+        memory_limit::check_ceiling()
     }
 
     /// Applies the postponed changes, after the last batch.

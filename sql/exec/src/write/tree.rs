@@ -16,7 +16,7 @@ use pontoon_bind::tree::{BoundDelete, BoundInsert, BoundUpdate, Expr};
 use pontoon_catalog::table::key;
 use pontoon_types::Datum;
 
-use super::batches::{BatchedWrite, Batching, reads_once};
+use super::batches::{BatchedWrite, Batching, Pass, reads_once};
 use super::change::RowChange;
 use super::completion::{RowCompleter, RowRules};
 use super::insert::{changes_of, return_inserted};
@@ -138,22 +138,23 @@ pub(super) fn member_of<'a>(
     }
 }
 
-/// The changes of one batch, by the number of their member.
+/// The changes of one batch, by their pass and the number of their member.
 #[derive(Default)]
-struct MemberChanges(BTreeMap<usize, Vec<RowChange>>);
+struct MemberChanges(BTreeMap<(Pass, usize), Vec<RowChange>>);
 
 impl MemberChanges {
     fn push(&mut self, member: usize, old: Option<Vec<Datum>>, new: Option<Vec<Datum>>) {
+        let pass = old.as_ref().map_or(Pass::Arrivals, |_| Pass::First);
         self.0
-            .entry(member)
+            .entry((pass, member))
             .or_default()
             .push(RowChange { old, new });
     }
 
     async fn apply(self, tree: &TableTree, batches: &mut BatchedWrite<'_>) -> Result<(), SqlError> {
-        for (number, changes) in self.0 {
+        for ((pass, number), changes) in self.0 {
             let member = tree.members.get(number).ok_or_else(no_member)?;
-            batches.apply(&member.table, &changes).await?;
+            batches.apply_in(pass, &member.table, &changes).await?;
         }
         Ok(())
     }
