@@ -165,6 +165,12 @@ fn a_schema_change_that_alters_rows_is_not_passed_in_silence() {
             "INSERT INTO t VALUES (1, 1); ALTER TABLE t ADD more int DEFAULT 5",
             "insert||{n:1,id:1,more:5}",
         ),
+        (
+            "DELETE FROM one; UPDATE t SET id = 1; UPDATE t SET id = 2",
+            "delete|{n:1,id:1,more:5}|\
+             delete|{n:4,id:2,more:5}|insert||{n:4,id:1,more:5}\
+             delete|{n:4,id:1,more:5}|insert||{n:4,id:2,more:5}",
+        ),
         ("ALTER TABLE t DETACH PARTITION two", "reload||"),
         ("TRUNCATE one", "reload||"),
         ("TRUNCATE t", "truncate||"),
@@ -190,5 +196,36 @@ fn a_schema_change_that_alters_rows_is_not_passed_in_silence() {
             &format!("SELECT pontoon_watch('t', '{position}')"),
         ),
         "no value for column \"hidden\"",
+    );
+}
+
+#[test]
+fn a_watch_follows_renamed_labels_and_a_table_that_returns() {
+    let node = PontoonNode::start_fresh().unwrap();
+    let (mut client, mut position) = (connect(&node.address(), "postgres"), String::new());
+    text(
+        &mut client,
+        "CREATE TYPE level AS ENUM ('a', 'b'); CREATE TYPE pair AS (x int, l level);
+         CREATE TABLE t (l level, m level[], p pair)",
+    );
+    changes(&mut client, &mut position, "max_rows => 9");
+    for sql in [
+        "INSERT INTO t VALUES ('a', '{a,b}', (1, 'b'))",
+        "ALTER TYPE level RENAME VALUE 'a' TO 'z'; ALTER TYPE level RENAME VALUE 'b' TO 'a'",
+    ] {
+        text(&mut client, sql);
+    }
+    assert_eq!(
+        changes(&mut client, &mut position, "max_rows => 9"),
+        ["insert||{l:z,m:[z,a],p:{l:a,x:1}}"]
+    );
+    text(&mut client, "DROP TABLE t");
+    text(&mut client, "UNDROP TABLE t");
+    // The watch has ended instead if the upkeep has seen the table gone.
+    let resumed = format!("SELECT change FROM pontoon_watch('t', '{position}')");
+    let resumed = answer(&mut client, &resumed);
+    assert!(
+        resumed.starts_with("reload") || resumed.contains("no longer kept"),
+        "{resumed}"
     );
 }

@@ -304,9 +304,10 @@ impl RowRecorder {
                 put_value(Some(&bytes), out);
                 bytes.clear();
                 wire_binary(value, ty, cx.types(), &mut bytes);
-            } else {
-                Representation::of(ty.oid).append(value, &mut bytes)?;
+                put_value(Some(&bytes), out);
+                bytes.clear();
             }
+            Representation::of(ty.oid).append(value, &mut bytes)?;
             put_value(Some(&bytes), out);
         }
         Ok(())

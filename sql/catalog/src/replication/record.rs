@@ -107,6 +107,8 @@ pub enum RecordedValue {
     Printed {
         text: Bytes,
         binary: Bytes,
+        /// As the table holds it, which keeps its meaning when a label is renamed.
+        stored: Bytes,
     },
 }
 
@@ -309,6 +311,7 @@ fn take_row(from: &mut Bytes, table: &DescribedTable) -> Result<Vec<RecordedValu
             Some(text) if column.is_printed() => RecordedValue::Printed {
                 text,
                 binary: take_value(from)?.ok_or_else(damaged)?,
+                stored: take_value(from)?.ok_or_else(damaged)?,
             },
             Some(stored) => RecordedValue::Plain(Representation::of(column.ty.oid).read(&stored)?),
         })

@@ -17,8 +17,8 @@ use pontoon_types::Oid;
 use crate::change::CatalogChange;
 
 impl CatalogChange {
-    /// Tells the watches of the tables whose rows the statement changes without writing them: by a rewrite, or by
-    /// attaching, detaching or dropping a descendant.
+    /// Tells the watches of the tables whose rows the statement changes without writing them: by a rewrite, by
+    /// UNDROP, or by attaching, detaching or dropping a descendant.
     pub(crate) fn record_reloads(
         &self,
         txn: &Txn,
@@ -29,8 +29,13 @@ impl CatalogChange {
         let tables = changed
             .iter()
             .filter(|(kind, _)| *kind == RowKind::Table && !watched.is_empty());
-        for old in tables.filter_map(|(_, oid)| before.tables.get(oid)) {
-            let new = after.tables.get(&old.oid);
+        for (_, oid) in tables {
+            let new = after.tables.get(oid);
+            let Some(old) = before.tables.get(oid) else {
+                // Only a table that returns can be watched already.
+                altered.insert(*oid);
+                continue;
+            };
             let earlier = BTreeSet::from_iter(ancestors_of(old, before));
             let later =
                 BTreeSet::from_iter(new.into_iter().flat_map(|new| ancestors_of(new, after)));

@@ -15,7 +15,7 @@ use pontoon_kv::stream::{POSITION_GAP, StreamPoint};
 use pontoon_kv::{Key, ScanOptions, Span, Timestamp, Txn};
 use pontoon_types::context::fixed_settings::FixedSettings;
 use pontoon_types::defined::catalog_text::parse_value;
-use pontoon_types::{Datum, Oid, PgType, io};
+use pontoon_types::{Datum, Oid, PgType, Representation, io};
 
 use super::position::{Position, Seal};
 use super::visible::{GivenRow, RowQuery};
@@ -126,14 +126,21 @@ impl<'a> Watcher<'a> {
         &self,
         (.., ty, value): EarlierValue<'_>,
         column: &ColumnDesc,
+        is_rewritten: bool,
     ) -> Result<Datum, SqlError> {
         let cx = &FixedSettings(self.cx);
+        // A change of a composite type's fields rewrites the table.
+        let is_enum = ty.oid.underlying_user_type().is_some_and(Oid::is_enum);
+        let is_same = ty.oid == column.ty.oid && (is_enum || !is_rewritten);
         let converted = match value {
             RecordedValue::Plain(value) if value.is_null() || ty.oid == column.ty.oid => {
                 return Ok(value);
             }
             RecordedValue::Plain(value) => {
                 io::input(&io::to_text(&value, ty.oid, cx), column.ty, cx)
+            }
+            RecordedValue::Printed { stored, .. } if is_same => {
+                return Representation::of(ty.oid).read(&stored);
             }
             RecordedValue::Printed { text, .. } => {
                 io::input(&String::from_utf8_lossy(&text), column.ty, cx)
@@ -157,6 +164,11 @@ impl<'a> Watcher<'a> {
     ) -> Result<Vec<Datum>, SqlError> {
         let watched = &self.query.table;
         let mut row = vec![None; watched.columns.len()];
+        let own = self
+            .catalog
+            .tables
+            .get(&table)
+            .filter(|own| own.storage == storage);
         for value in earlier {
             let name = match self.catalog.tables.contains_key(&table) {
                 true => self.catalog.column_name((table, value.0)),
@@ -166,15 +178,10 @@ impl<'a> Watcher<'a> {
             if let Some((place, column)) =
                 at.and_then(|at| row.get_mut(at).zip(watched.columns.get(at)))
             {
-                *place = Some(self.as_now(value, column)?);
+                *place = Some(self.as_now(value, column, own.is_none())?);
             }
         }
         // Only the storage of that time knows what a later column holds in its rows.
-        let own = self
-            .catalog
-            .tables
-            .get(&table)
-            .filter(|own| own.storage == storage);
         let complete = |(value, column): (Option<Datum>, &ColumnDesc)| {
             if value.is_some() || !column.is_live() {
                 return Ok(value.unwrap_or_default());
