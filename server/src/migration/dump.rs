@@ -72,7 +72,8 @@ pub(super) fn schema(
     command.args([
         "--no-tablespaces",
         "--no-table-access-method",
-        "--exclude-schema=pontoon_migrate*",
+        "--exclude-schema=pontoon_migrate",
+        "--exclude-schema=pontoon_migrate_fence",
         "--dbname",
     ]);
     // The variables of this process are about the target.

@@ -17,7 +17,7 @@ const SETTINGS: &str = "SET search_path = ''; SET standard_conforming_strings = 
 
 /// The relations of the user as `c`, with their schemas as `n`. A condition may follow.
 pub(super) const USER_RELATIONS: &str = "pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
-    WHERE n.nspname !~ '^(pg_|information_schema$|pontoon_internal$|pontoon_migrate)' AND c.relpersistence <> 't' \
+    WHERE n.nspname !~ '^(pg_|information_schema$|pontoon_internal$|pontoon_migrate(_fence)?$)' AND c.relpersistence <> 't' \
     AND c.oid NOT IN (SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND deptype = 'e')";
 
 /// Why a migration has stopped.

@@ -333,6 +333,7 @@ impl Move<'_> {
     /// Moves the writes to the other side. All that may wait for other transactions comes before the fence.
     fn switch(&mut self, to: Place) -> Result<()> {
         let options = self.options;
+        survey::check_no_subscriber(self.link(to).to)?;
         if options.has_way_back {
             if to == Place::Target
                 && !options.skips_unsupported

@@ -5,12 +5,15 @@ use std::path::Path;
 use pontoon_sql::types::defined::catalog_text::string_literal as literal;
 
 use super::dump::{self, Entry};
-use super::side::{Result, Side, USER_RELATIONS, in_quotes, qualified, refuse, shown};
+use super::side::{NAME, Result, Side, USER_RELATIONS, in_quotes, qualified, refuse, shown};
 
 /// The oldest version whose publications a subscription reads.
 const VERSION_MIN: u32 = 15;
 /// The settings that the target keeps, also if they are those of the source's whole server.
 const KEPT_SETTINGS: &str = "'default_transaction_isolation', 'TimeZone'";
+/// Those that it keeps if the source's server has changed them, since they change what statements mean.
+const MEANINGFUL_SETTINGS: &str = "'DateStyle', 'IntervalStyle', 'search_path', 'standard_conforming_strings', \
+    'bytea_output', 'extra_float_digits', 'transform_null_equals', 'array_nulls', 'default_text_search_config'";
 /// The settings whose values are lists of names.
 const LIST_SETTINGS: [&str; 4] = [
     "search_path",
@@ -125,6 +128,30 @@ pub(super) fn blocks_way_back(source: &mut Side) -> Result<Option<String>> {
     }))
 }
 
+/// The user's triggers that a subscription fires.
+fn replica_triggers(source: &mut Side) -> Result<Vec<String>> {
+    let triggers = source.column(&format!(
+        "SELECT format('%I on %s', tgname, tgrelid::regclass) FROM pg_trigger WHERE tgenabled IN ('A', 'R') \
+         AND tgrelid IN (SELECT c.oid FROM {USER_RELATIONS}) ORDER BY 1"
+    ))?;
+    Ok(Vec::from_iter(triggers.iter().map(|name| shown(name))))
+}
+
+/// Fails if the user's own subscription writes to a side, which no fence stops.
+pub(super) fn check_no_subscriber(side: &mut Side) -> Result<()> {
+    let names = side.column(&format!(
+        "SELECT subname FROM pg_subscription WHERE subdbid = {THIS_DATABASE} AND subenabled AND subname <> '{NAME}'"
+    ))?;
+    if names.is_empty() {
+        return Ok(());
+    }
+    refuse(format!(
+        "these subscriptions would go on writing to {}: {}\nDisable them, and after the switch create them on the other side.",
+        side.place.name(),
+        shown(&names.join(", "))
+    ))
+}
+
 impl Survey {
     pub(super) fn of(source: &mut Side, pg_dump: Option<&Path>) -> Result<Self> {
         let major = check_server(source)?;
@@ -183,6 +210,16 @@ impl Survey {
         if source.has("pg_largeobject_metadata")? {
             self.omissions
                 .push("the large objects: no stream of changes has them".to_owned());
+        }
+        for name in server_settings(source)?.1 {
+            self.omissions.push(format!(
+                "the server's value of {name}: the role has its own, which hides it"
+            ));
+        }
+        for trigger in replica_triggers(source)? {
+            self.omissions.push(format!(
+                "the trigger {trigger}: it would fire again for the rows that arrive"
+            ));
         }
         let slots = source.column(&format!(
             "SELECT slot_name FROM pg_replication_slots WHERE datoid = {THIS_DATABASE}"
@@ -308,6 +345,40 @@ pub(super) fn roles(source: &mut Side, existing: &[String]) -> Result<Vec<Entry>
     Ok(entries)
 }
 
+/// The `NAME=VALUE` of the kept settings for a role that has none of its own, and the names of those that this role's
+/// own hide.
+fn server_settings(source: &mut Side) -> Result<(Vec<String>, Vec<String>)> {
+    let may_read = "SELECT has_table_privilege('pg_file_settings', 'SELECT') \
+        AND has_function_privilege('pg_show_all_file_settings()', 'EXECUTE') \
+        AND has_function_privilege('pg_read_file(text, int8, int8, bool)', 'EXECUTE')";
+    let in_files = match source.value(may_read)? == "t" {
+        // The server's command line wins over its files.
+        true => {
+            "coalesce((regexp_match(pg_read_file('postmaster.opts', 0, 65536, true), '.*[\"c-]' || name || '=([^\"]*)', 'i'))[1], \
+             (SELECT f.setting FROM pg_file_settings f WHERE lower(f.name) = lower(s.name) AND applied \
+              ORDER BY seqno DESC LIMIT 1), boot_val)"
+        }
+        false => "NULL",
+    };
+    // This session has set some, but not the values to which they reset.
+    let settings = source.rows(&format!(
+        "SELECT name, CASE WHEN EXISTS (SELECT FROM pg_db_role_setting, unnest(setconfig) own \
+           WHERE setrole = (SELECT oid FROM pg_roles WHERE rolname = session_user) AND setdatabase IN (0, {THIS_DATABASE}) \
+           AND lower(split_part(own, '=', 1)) = lower(name)) THEN {in_files} ELSE reset_val END, \
+         CASE WHEN name IN ({MEANINGFUL_SETTINGS}) THEN boot_val END \
+         FROM pg_settings s WHERE name IN ({KEPT_SETTINGS}, {MEANINGFUL_SETTINGS})"
+    ))?;
+    let (mut kept, mut hidden) = (Vec::new(), Vec::new());
+    for [name, value, default] in settings {
+        if value.is_empty() {
+            hidden.push(name);
+        } else if !value.eq_ignore_ascii_case(&default) {
+            kept.push(format!("{name}={value}"));
+        }
+    }
+    Ok((kept, hidden))
+}
+
 /// The owner, the rights and the settings of the source's database, for the one of this name.
 pub(super) fn database(source: &mut Side, name: &str) -> Result<Vec<Entry>> {
     let (name, mut entries) = (in_quotes(name), Vec::new());
@@ -327,14 +398,13 @@ pub(super) fn database(source: &mut Side, name: &str) -> Result<Vec<Entry>> {
         }
         entries.push(Entry::new("RIGHTS on the database", sql));
     }
-    // This session has set them, but not the values to which they reset. A setting of the database follows, and wins.
-    for setting in source.column(&format!(
-        "SELECT name || '=' || reset_val FROM pg_settings WHERE name IN ({KEPT_SETTINGS})"
-    ))? {
+    for setting in server_settings(source)?.0 {
         entries.extend(setting_entry(&format!("DATABASE {name}"), &setting));
     }
+    // A later setting wins: first come those of ALTER ROLE ALL.
     for [role, setting] in source.rows(&format!(
-        "SELECT pg_get_userbyid(nullif(setrole, 0)), unnest(setconfig) FROM pg_db_role_setting WHERE setdatabase = {THIS_DATABASE}"
+        "SELECT pg_get_userbyid(nullif(setrole, 0)), unnest(setconfig) FROM pg_db_role_setting \
+         WHERE setdatabase = {THIS_DATABASE} OR (setdatabase, setrole) = (0, 0) ORDER BY setdatabase"
     ))? {
         let object = match &*role {
             "" => format!("DATABASE {name}"),

@@ -12,6 +12,7 @@ use super::{answer, assert_has, connect, output, pontoon, text, wait_for};
 const SCHEMA: &str = "
     CREATE ROLE readers; CREATE USER ann PASSWORD 'secret' IN ROLE readers;
     ALTER ROLE ann SET search_path = \"$user\", public; ALTER DATABASE shop SET work_mem = '7MB';
+    ALTER ROLE ALL SET DateStyle = 'ISO, DMY'; ALTER ROLE ALL SET work_mem = '5MB';
     CREATE TYPE state AS ENUM ('new', 'paid');
     CREATE TABLE orders (id serial PRIMARY KEY, state state DEFAULT 'new', twice int GENERATED ALWAYS AS (id * 2) STORED);
     CREATE TABLE \"Odd 'Log\" (note text, at timestamptz DEFAULT now());
@@ -133,7 +134,7 @@ fn a_database_moves_in_and_back_under_writes_and_interruptions() {
         format!("{0}|{0}|92|100", count + 100)
     );
     assert_eq!(text(&mut target, counts), text(&mut source, counts));
-    let kept = "SELECT current_setting('transaction_isolation'), current_setting('work_mem'), \
+    let kept = "SELECT current_setting('transaction_isolation'), current_setting('work_mem'), date '01/02/2024', \
         has_table_privilege('ann', 'orders', 'SELECT'), rolconfig FROM pg_roles WHERE rolname = 'ann'";
     assert_eq!(text(&mut target, kept), text(&mut source, kept));
     output(&mut sides.migrate(&["--finish"])).unwrap();
@@ -157,11 +158,14 @@ fn what_cannot_move_or_differs_stops_the_move() {
     );
     text(
         &mut source,
-        "CREATE UNLOGGED TABLE cache (a int); CREATE EXTENSION dblink",
+        "CREATE UNLOGGED TABLE cache (a int); CREATE EXTENSION dblink; ALTER TABLE orders ENABLE ALWAYS TRIGGER note;
+         ALTER ROLE CURRENT_USER SET TimeZone = 'Asia/Tokyo'",
     );
     let refusal = output(&mut sides.migrate(&[])).unwrap_err();
     assert_has(&refusal, "does not move: EXTENSION dblink");
     assert_has(&refusal, "does not move: the rows of public.cache");
+    assert_has(&refusal, "does not move: the trigger note on public.orders");
+    text(&mut source, "ALTER TABLE orders ENABLE TRIGGER note");
     let made = "SELECT datname FROM pg_database WHERE datname = 'shop' UNION SELECT rolname FROM pg_roles WHERE rolname = 'ann'";
     assert_eq!(
         [
@@ -173,6 +177,10 @@ fn what_cannot_move_or_differs_stops_the_move() {
 
     output(&mut sides.migrate(&["--skip-unsupported"])).unwrap();
     let mut target = connect(&sides.target.address(), "shop");
+    assert_eq!(
+        text(&mut target, "SHOW TimeZone"),
+        text(&mut source, "SHOW TimeZone")
+    );
     assert_has(
         &answer(&mut target, "TRUNCATE parts"),
         "it is still being moved in",
@@ -194,7 +202,16 @@ fn what_cannot_move_or_differs_stops_the_move() {
         &output(&mut sides.migrate(&["--cut-over"])).unwrap_err(),
         "the new table public.late",
     );
-    text(&mut source, "DROP TABLE late");
+    text(
+        &mut source,
+        "DROP TABLE late; CREATE SUBSCRIPTION own CONNECTION 'host=/none' PUBLICATION p WITH (connect = false);
+         ALTER SUBSCRIPTION own ENABLE",
+    );
+    assert_has(
+        &output(&mut sides.migrate(&["--cut-over"])).unwrap_err(),
+        "would go on writing to the source: own",
+    );
+    text(&mut source, "ALTER SUBSCRIPTION own DISABLE");
     output(&mut sides.migrate(&["--cut-over", "--no-way-back"])).unwrap();
     assert_has(
         &output(&mut sides.migrate(&["--back"])).unwrap_err(),
