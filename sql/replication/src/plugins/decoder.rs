@@ -1,4 +1,4 @@
-//! [`Decoder`]: turns the log into the messages of a slot's plugin. A transaction without messages is left out whole.
+//! [`Decoder`]: turns the log into the messages of a slot's plugin.
 
 use std::sync::Arc;
 
@@ -53,6 +53,8 @@ pub(crate) struct Decoder {
     consumer: Consumer,
     /// The open transaction has had a message.
     has_begun: bool,
+    /// Set by each change that a consumer of empty transactions passes.
+    pub(crate) owes_empty: bool,
     /// The messages of one position.
     parts: Vec<Vec<u8>>,
 }
@@ -75,6 +77,7 @@ impl Decoder {
             plugin,
             consumer: Consumer { eval, catalog },
             has_begun: false,
+            owes_empty: false,
             parts: Vec::new(),
         })
     }
@@ -103,6 +106,8 @@ impl Decoder {
         };
         match step {
             Step::Change(position, change) if !self.plugin.skips(transaction) => {
+                self.owes_empty |=
+                    self.plugin.sends_empty() && !matches!(change, Change::Reload(_));
                 self.plugin
                     .change((position, &change), transaction, consumer, &mut self.parts)?;
                 if let Change::Message {
@@ -111,7 +116,7 @@ impl Decoder {
                 } = change
                 {
                     emit(transaction.end, 0, &mut self.parts);
-                } else if !self.parts.is_empty() {
+                } else if !self.parts.is_empty() || self.plugin.sends_empty() {
                     if !std::mem::replace(&mut self.has_begun, true) {
                         let mut begin = Vec::new();
                         self.plugin.begin(transaction, consumer, &mut begin);

@@ -39,7 +39,12 @@ pub(super) trait Plugin: Send {
     /// Whether it leaves out a transaction for its origin.
     fn skips(&self, transaction: &Commit) -> bool;
 
-    /// Called when the first change of a transaction has messages, and precedes those.
+    /// Whether it sends the bounds of a transaction whose changes it leaves out.
+    fn sends_empty(&self) -> bool {
+        false
+    }
+
+    /// Precedes the messages of a transaction's first change.
     fn begin(&mut self, transaction: &Commit, consumer: &Consumer, out: &mut Vec<Vec<u8>>);
 
     fn change(

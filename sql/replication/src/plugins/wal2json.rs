@@ -348,6 +348,10 @@ impl Plugin for Wal2json {
             .is_some_and(|origin| self.filtered_origins.contains(&origin.id.to_string()))
     }
 
+    fn sends_empty(&self) -> bool {
+        true
+    }
+
     fn begin(&mut self, transaction: &Commit, consumer: &Consumer, out: &mut Vec<Vec<u8>>) {
         self.bound(b'B', transaction, consumer, out);
     }

@@ -11,6 +11,7 @@ use bytes::{Buf, BufMut, Bytes};
 use futures::future::BoxFuture;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::interrupt::Interrupts;
+use pontoon_catalog::replication::record::reload_event;
 use pontoon_engine::context::{SharedSession, now_micros};
 use pontoon_engine::jobs::is_transient;
 use pontoon_kv::stream::POSITION_GAP;
@@ -20,12 +21,16 @@ use crate::lsn::{Lsn, PROTOCOL_EPOCH_MICROS};
 use crate::node::{Activity, Replication, SenderStatus};
 use crate::plugins::{Decoded, Decoder, Message, PluginOption};
 use crate::slots::{HeldSlot, lost};
+use crate::state;
 
 /// How long a sender that has caught up waits for more: after a recent change, and otherwise.
 const BUSY_INTERVAL: Duration = Duration::from_millis(10);
 const IDLE_INTERVAL: Duration = Duration::from_millis(40);
 /// A change is recent for this long.
 const BUSY_FOR: Duration = Duration::from_secs(1);
+/// A consumer of empty transactions gets one this long after the last change. Clients such as pgcopydb act only upon a
+/// message, and count on those that PostgreSQL's autovacuum causes.
+const EMPTY_AFTER: Duration = Duration::from_secs(12);
 /// One call decodes about this many bytes of messages, in at most this many steps.
 const BATCH_BYTES: usize = 128 << 10;
 const BATCH_STEPS: usize = 20_000;
@@ -223,6 +228,16 @@ impl ChangeSender {
             } else {
                 IDLE_INTERVAL
             };
+            if self.last_change.elapsed() >= EMPTY_AFTER
+                && std::mem::take(&mut self.decoder.owes_empty)
+            {
+                let (database, event) = (self.held.slot.database.0, &reload_event([])?);
+                let recording = state::update(&self.shared.engine, |txn| async move {
+                    Ok(txn.record_change(database, &[], event)?)
+                });
+                // A full disk must not end the stream whose progress frees it.
+                drop(Box::pin(recording).await);
+            }
             tokio::time::sleep(interval).await;
             self.end = self.end.max(self.node.point(interval / 2).await?.position);
         }
