@@ -341,3 +341,103 @@ fn a_salvage_ends_every_stream() {
         "a[integer]:7",
     );
 }
+
+#[test]
+fn a_subscriber_leaves_out_no_update_that_matters() {
+    const TABLES: &str = "CREATE TABLE hot (id int PRIMARY KEY, n int); CREATE TABLE seen (n int);
+        CREATE TABLE seats (id int PRIMARY KEY, seat int UNIQUE)";
+    const CONTENT: &str =
+        "SELECT array(SELECT hot FROM hot ORDER BY id), array(SELECT seats FROM seats ORDER BY id)";
+    let node = PontoonNode::start_fresh().unwrap();
+    let mut source = connect(&node.address(), "postgres");
+    text(&mut source, "CREATE DATABASE copy");
+    let mut copy = connect(&node.address(), "copy");
+    text(&mut copy, TABLES);
+    text(
+        &mut source,
+        &format!(
+            "{TABLES}; INSERT INTO hot VALUES (1, 0), (2, 0); INSERT INTO seats VALUES (1, 1), (2, 2);
+             CREATE PUBLICATION p FOR TABLE hot, seats"
+        ),
+    );
+    let port = node.address().port;
+    text(
+        &mut copy,
+        &format!("CREATE SUBSCRIPTION s CONNECTION 'port={port} dbname=postgres' PUBLICATION p"),
+    );
+    wait_for(&mut copy, CONTENT, &text(&mut source, CONTENT));
+    text(
+        &mut source,
+        "UPDATE hot SET n = 1; UPDATE seats SET seat = 3 WHERE id = 1; UPDATE hot SET n = 2 WHERE id = 1;
+         UPDATE seats SET seat = 1 WHERE id = 2; UPDATE hot SET id = 3 WHERE id = 1; INSERT INTO hot VALUES (1, 7);
+         UPDATE seats SET seat = 2 WHERE id = 1; UPDATE hot SET n = 8 WHERE id = 1",
+    );
+    wait_for(&mut copy, CONTENT, &text(&mut source, CONTENT));
+    text(
+        &mut copy,
+        "CREATE FUNCTION see() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN INSERT INTO public.seen VALUES (NEW.n); RETURN NULL; END$$;
+         CREATE TRIGGER see AFTER UPDATE ON hot FOR EACH ROW EXECUTE FUNCTION see(); ALTER TABLE hot ENABLE REPLICA TRIGGER see",
+    );
+    text(
+        &mut source,
+        "UPDATE hot SET n = 10 WHERE id = 2; UPDATE hot SET n = 20 WHERE id = 2",
+    );
+    wait_for(&mut copy, "SELECT sum(n) FROM seen", "30");
+}
+
+#[test]
+fn transactions_that_have_gathered_share_a_commit() {
+    if skips_without_postgres() {
+        return;
+    }
+    let (postgres, node) = (
+        PostgresCluster::start_fresh().unwrap(),
+        PontoonNode::start_fresh().unwrap(),
+    );
+    let [mut source, mut copy] =
+        [postgres.address(), node.address()].map(|address| connect(&address, "postgres"));
+    let (table, port) = ("CREATE TABLE t (id int)", postgres.address().port);
+    text(
+        &mut source,
+        &format!("{table}; INSERT INTO t VALUES (0); CREATE PUBLICATION p FOR TABLE t"),
+    );
+    text(&mut copy, table);
+    text(
+        &mut copy,
+        &format!(
+            "CREATE SUBSCRIPTION s CONNECTION 'host=127.0.0.1 port={port} user=postgres dbname=postgres' PUBLICATION p"
+        ),
+    );
+    wait_for(&mut copy, "SELECT srsubstate FROM pg_subscription_rel", "r");
+    text(&mut copy, "BEGIN; LOCK t");
+    // The sender catches up after each, and says so.
+    for id in 1..=100 {
+        text(
+            &mut source,
+            &format!("INSERT INTO t VALUES ({id}); SELECT pg_sleep(0.005)"),
+        );
+    }
+    text(&mut copy, "COMMIT");
+    wait_for(&mut copy, "SELECT count(*) FROM t", "101");
+    let commits = text(&mut copy, "SELECT count(DISTINCT xmin::text) FROM t");
+    assert!(commits.parse::<u32>().unwrap() < 50, "{commits}");
+}
+
+#[test]
+fn wal2json_sends_the_bounds_of_a_transaction_that_it_filters() {
+    let node = PontoonNode::start_fresh().unwrap();
+    let mut client = connect(&node.address(), "postgres");
+    for sql in [
+        "CREATE TABLE t (a int)",
+        "SELECT pg_create_logical_replication_slot('s', 'wal2json')",
+        "INSERT INTO t VALUES (1)",
+    ] {
+        text(&mut client, sql);
+    }
+    let changes = "SELECT string_agg(data, '') FROM pg_logical_slot_get_changes('s', NULL, NULL, \
+        'format-version', '2', 'filter-tables', 'public.*')";
+    assert_eq!(
+        text(&mut client, changes),
+        r#"{"action":"B"}{"action":"C"}"#
+    );
+}

@@ -49,6 +49,8 @@ struct Follower<'w, 'a> {
     progress: u64,
     /// All transactions before this position are committed here.
     flushed: u64,
+    /// All transactions before this position have arrived.
+    passed: u64,
     /// The commit of the transaction that is arriving.
     arriving: Option<u64>,
     batch: Option<Batch>,
@@ -103,6 +105,7 @@ impl Worker<'_> {
             writer: Writer::default(),
             progress,
             flushed: progress,
+            passed: progress,
             arriving: None,
             batch: None,
             careful_until,
@@ -176,9 +179,12 @@ impl Follower<'_, '_> {
             None if self.arriving.is_some() => {}
             None => {
                 self.worker.status.latest_end = Some((position, sent_at));
-                self.commit().await?;
-                self.flushed = self.flushed.max(position);
-                self.mark_ready().await?;
+                self.passed = self.passed.max(position);
+                // A publisher that has caught up sends one after each transaction, so it must not end a batch.
+                if self.batch.is_none() {
+                    self.flushed = self.flushed.max(position);
+                    self.mark_ready().await?;
+                }
             }
         }
         self.last_message = Instant::now();
@@ -375,8 +381,8 @@ impl Follower<'_, '_> {
         Box::pin(committing)
             .await
             .map_err(|error| self.fault((context(error), commit)))?;
-        (self.batch, self.progress, self.flushed) =
-            (None, progress.max(end), self.flushed.max(end));
+        (self.batch, self.progress) = (None, progress.max(end));
+        self.flushed = self.flushed.max(end).max(self.passed);
         self.mark_ready().await
     }
 

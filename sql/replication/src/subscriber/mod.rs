@@ -13,6 +13,7 @@ mod job;
 mod message;
 mod parameters;
 mod publisher;
+mod queue;
 mod statement;
 mod target;
 mod worker;

@@ -75,6 +75,15 @@ pub(super) struct Shape {
     columns: Vec<ColumnUse>,
 }
 
+impl Shape {
+    /// The parameters that find the row of an update that leaves them as they are.
+    pub(super) fn kept_key<'a>(&self, parameters: &'a [WireValue]) -> Option<&'a [WireValue]> {
+        let assigned = || self.columns.iter().filter(|own| own.is_assigned);
+        let keeps_key = self.kind == b'U' && assigned().all(|own| own.has_value.is_none());
+        parameters.get(assigned().count()..).filter(|_| keeps_key)
+    }
+}
+
 pub(super) struct Target {
     pub(super) relation: Relation,
     pub(super) table: Arc<TableDesc>,

@@ -1,6 +1,6 @@
-//! [`Writer`]: runs the changes of a publisher as prepared statements, in their order.
+//! [`Writer`]: runs the changes of a publisher as prepared statements.
 //!
-//! Changes wait in a short queue, so that consecutive inserts share a statement, and so that a cluster fetches the rows
+//! Changes wait in a queue, so that they [share statements](super::queue), and so that a cluster fetches the rows
 //! of many statements in one round of requests.
 
 use std::collections::{BTreeSet, HashMap};
@@ -9,32 +9,23 @@ use std::sync::Arc;
 use pontoon_base::error::SqlError;
 use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_kv::EventKind;
-use pontoon_plan::result::{Outcome, WireValue};
+use pontoon_plan::result::Outcome;
 
 use super::message::{Relation, Tuple, malformed};
+use super::queue::{Queued, statements_of};
 use super::target::{Shape, Target, check_columns, local_table};
 use super::worker::Worker;
 use crate::lsn::Lsn;
 
 /// The queue is run at this many changes, or bytes.
-const QUEUED_MAX: usize = 256;
+const QUEUED_MAX: usize = 4_096;
 const QUEUED_BYTES_MAX: usize = 4 << 20;
-/// How many consecutive inserts share a statement, if that has at most so many parameters.
-const INSERTED_ROWS: usize = 64;
-const PARAMETERS_MAX: usize = 8_192;
+/// For how many statements a cluster fetches the rows at once.
+const PREFETCHED_MAX: usize = 256;
 /// Number of statements at which all are closed.
 const STATEMENTS_MAX: usize = 1_024;
 /// The most tables that a publisher may describe.
 const RELATIONS_MAX: usize = 1 << 17;
-
-/// A statement that is still to run.
-struct Queued {
-    target: Arc<Target>,
-    shape: Shape,
-    parameters: Vec<WireValue>,
-    /// The commit of its transaction on the publisher.
-    commit: u64,
-}
 
 /// An error, and the commit of the publisher's transaction that has caused it.
 pub(super) type Failure = (SqlError, u64);
@@ -213,33 +204,6 @@ impl Writer {
             .map_err(|error| in_change(error, (b'T', &first.relation, commit), None))
     }
 
-    /// Joins runs of inserts of one table and one transaction.
-    fn joined(queue: Vec<Queued>) -> Vec<Queued> {
-        let are_alike = |a: &Queued, b: &Queued| {
-            let has_room = (1..=PARAMETERS_MAX / INSERTED_ROWS).contains(&a.parameters.len());
-            a.shape.kind == b'I' && has_room && a.shape == b.shape && a.commit == b.commit
-        };
-        let runs = queue
-            .chunk_by(are_alike)
-            .flat_map(|run| run.chunks(INSERTED_ROWS));
-        let lengths = Vec::from_iter(runs.map(<[_]>::len));
-        let (mut rest, mut joined) = (queue.into_iter(), Vec::new());
-        for length in lengths {
-            let mut run = rest.by_ref().take(length);
-            if length == INSERTED_ROWS
-                && let Some(mut first) = run.next()
-            {
-                first
-                    .parameters
-                    .extend(run.by_ref().flat_map(|own| own.parameters));
-                first.shape.rows = length;
-                joined.push(first);
-            }
-            joined.extend(run);
-        }
-        joined
-    }
-
     async fn prepared(
         &mut self,
         queued: &Queued,
@@ -260,7 +224,7 @@ impl Writer {
 
     /// Runs the queue.
     pub(super) async fn flush(&mut self, worker: &mut Worker<'_>) -> Result<(), Failure> {
-        let queue = Self::joined(std::mem::take(&mut self.queue));
+        let queue = statements_of(std::mem::take(&mut self.queue), &self.catalog);
         self.queued_bytes = 0;
         if self.statements.len() >= STATEMENTS_MAX {
             self.close_statements(worker);
@@ -298,6 +262,7 @@ impl Writer {
                     session.queue_prefetch(
                         "",
                         rest.clone()
+                            .take(PREFETCHED_MAX)
                             .map(|(name, queued)| (&**name, queued.parameters.clone())),
                     );
                 }
