@@ -15,6 +15,8 @@ pub(crate) enum Position {
     Line(u64),
     /// A row of a Parquet file.
     Row(u64),
+    /// A row of this file in a folder.
+    RowOf(u64, &'static str),
 }
 
 impl fmt::Display for Position {
@@ -22,6 +24,7 @@ impl fmt::Display for Position {
         match self {
             Self::Line(number) => write!(f, "line {number}"),
             Self::Row(number) => write!(f, "row {number}"),
+            Self::RowOf(number, file) => write!(f, "row {number} of {file}"),
         }
     }
 }

@@ -28,6 +28,8 @@ pub(super) struct Measure {
     /// The most digits before and after the decimal point.
     whole_digits: usize,
     scale: usize,
+    /// The fewest digits after the point.
+    least_scale: Option<usize>,
     /// The first value without an exact form, as a message shows it.
     pub(super) inexact: Option<String>,
 }
@@ -47,6 +49,7 @@ impl Measure {
                     .whole_digits
                     .max(whole.trim_start_matches(['-', '0']).len());
                 self.scale = self.scale.max(fraction.len());
+                self.least_scale = Some(fraction.len().min(self.least_scale.unwrap_or(usize::MAX)));
                 text.ends_with(|last: char| last.is_ascii_digit())
                     && self.whole_digits + self.scale <= usize::from(DECIMAL128_MAX_PRECISION)
             }
@@ -61,6 +64,11 @@ impl Measure {
             }),
             _ => true,
         }
+    }
+
+    /// The scale to which some values get trailing zeros.
+    pub(super) fn padded_scale(&self) -> Option<usize> {
+        (self.inexact.is_none() && self.least_scale? < self.scale).then_some(self.scale)
     }
 
     /// The type for the values so far; `None` if they are written as text.

@@ -110,7 +110,10 @@ impl CsvWriter {
 
     fn needs_quotes(&self, text: &str) -> bool {
         let is_special = |c: char| {
-            c == self.delimiter || DELIMITERS.contains(&c) || matches!(c, '"' | '\r' | '\n')
+            c == self.delimiter
+                || DELIMITERS.contains(&c)
+                || matches!(c, '"' | '\r' | '\n')
+                || (c == '\\' && self.delimiter == '\t')
         };
         let is_number = self.has_decimal_comma
             && self.delimiter != ','

@@ -54,6 +54,12 @@ impl ParquetWriter {
                     "the column {name} is text, since Parquet has no exact form for {value}"
                 ));
             }
+            if let Some(scale) = measure.padded_scale() {
+                let name = shown(&column.name);
+                report.note(&format!(
+                    "the numbers of the column {name} get zeros up to {scale} decimals, since Parquet has one scale"
+                ));
+            }
             let data_type = measure
                 .data_type(&column.column_type)
                 .unwrap_or(DataType::Utf8);

@@ -10,6 +10,9 @@ use crate::files::column_type::ColumnType;
 use crate::files::error::{FileError, counted, shown};
 use crate::files::report::Report;
 
+/// The names that no column of a table can have.
+const SYSTEM_COLUMNS: [&str; 6] = ["tableoid", "xmin", "cmin", "xmax", "cmax", "ctid"];
+
 /// A field that is loaded.
 #[derive(Debug)]
 pub(super) struct Assignment<'a> {
@@ -95,7 +98,7 @@ pub(super) fn select<'a>(
 }
 
 /// Gives the fields distinct names for a new table.
-pub(super) fn name_new_columns(assignments: &mut [Assignment<'_>]) {
+pub(super) fn name_new_columns(assignments: &mut [Assignment<'_>], report: Report) {
     let renamed = assignments
         .iter()
         .filter(|assignment| assignment.is_renamed);
@@ -105,7 +108,13 @@ pub(super) fn name_new_columns(assignments: &mut [Assignment<'_>]) {
         .filter(|assignment| !assignment.is_renamed)
     {
         let base = Some(sql_name(&assignment.column)).filter(|name| !name.is_empty());
-        let base = base.unwrap_or_else(|| Field::new("", assignment.at).name);
+        let mut base = base.unwrap_or_else(|| Field::new("", assignment.at).name);
+        if SYSTEM_COLUMNS.contains(&base.as_str()) {
+            report.note(&format!(
+                "the field {base} gets the column {base}_, since a system column has its name (--column)"
+            ));
+            base.push('_');
+        }
         assignment.column.clone_from(&base);
         let mut number = 1;
         while taken.contains(&assignment.column) {

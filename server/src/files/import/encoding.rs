@@ -2,13 +2,16 @@
 //!
 //! A byte-order mark, the zeros of UTF-16, or valid UTF-8 throughout decide. Any other file has a legacy
 //! encoding, which chardetng guesses from the words that are not ASCII. A guess from a few words is often wrong,
-//! so it is accepted only if there are many, or if they read the same in the common Latin encodings.
+//! so it is accepted only if there are many, if they read the same in the common Latin encodings apart from
+//! punctuation that stands where it belongs, or if the lines end as on an old Macintosh.
 
 use std::collections::BTreeSet;
 use std::io::BufRead;
 
 use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1250, WINDOWS_1252, WINDOWS_1254};
+use encoding_rs::{
+    Encoding, MACINTOSH, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1250, WINDOWS_1252, WINDOWS_1254,
+};
 use indicatif::ProgressBar;
 
 use super::input::Input;
@@ -63,15 +66,22 @@ pub(super) fn detect(
     let example = example.map_or(&[][..], Vec::as_slice);
     let read_as =
         |encoding: &'static Encoding| shown(&encoding.decode_without_bom_handling(example).0);
-    let Some(encoding) = confirmed(guess, &words) else {
-        let name = guess.name();
+    let has_mac_line_ends = input.head.contains(&b'\r') && !input.head.contains(&b'\n');
+    let Some(encoding) = confirmed(guess, &words, has_mac_line_ends) else {
+        let mut candidates = vec![WINDOWS_1252, WINDOWS_1250, MACINTOSH];
+        candidates
+            .retain(|other| read_as(other) != read_as(guess) && decoded(other, example).is_some());
+        candidates.insert(0, guess);
+        let choices = candidates.iter().map(|encoding| {
+            let name = encoding.name().to_lowercase();
+            format!("If {} is right, add --encoding {name}.", read_as(encoding))
+        });
         return Err(FileError::At(
             position,
             format!(
-                "the text is not UTF-8, and its encoding is ambiguous; in {name} it has {}\n\
-             If that is right, add --encoding {name}. Otherwise name another encoding, such as \
-             windows-1252, windows-1250, windows-1251, macintosh, gbk or shift_jis.",
-                read_as(guess)
+                "the text is not UTF-8, and its encoding is ambiguous\n{} Otherwise name another encoding, such \
+                 as windows-1251, gbk or shift_jis.",
+                Vec::from_iter(choices).join(" ")
             ),
         ));
     };
@@ -139,12 +149,57 @@ fn foreign_words(input: &Input) -> std::io::Result<Vec<Vec<u8>>> {
     Ok(words)
 }
 
-/// The encoding that the words establish, if any.
-fn confirmed(guess: &'static Encoding, words: &[Vec<u8>]) -> Option<&'static Encoding> {
-    let decoded = |encoding: &'static Encoding, word: &[u8]| {
-        let text = encoding.decode_without_bom_handling_and_without_replacement(word)?;
-        is_plausible(&text).then(|| text.into_owned())
+/// The word in an encoding, if it is plausible there.
+fn decoded(encoding: &'static Encoding, word: &[u8]) -> Option<String> {
+    let text = encoding.decode_without_bom_handling_and_without_replacement(word)?;
+    is_plausible(&text).then(|| text.into_owned())
+}
+
+/// The word without the punctuation and the symbols of Windows-1252 that stand where such characters do. Other
+/// encodings have letters for the same bytes.
+fn without_western_symbols(word: &[u8]) -> Vec<u8> {
+    let is_letter =
+        |byte: Option<&u8>| byte.is_some_and(|byte| byte.is_ascii_alphabetic() || *byte >= 0xc0);
+    let is_digit = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_digit);
+    let is_symbol = |at: usize| {
+        let (before, rest) = word.split_at(at);
+        let (byte, after) = rest.split_first().unwrap_or((&0, &[]));
+        let (follows_letter, precedes_letter) =
+            (is_letter(before.last()), is_letter(after.first()));
+        let ending = after.split(|byte| !is_letter(Some(byte))).next();
+        match byte {
+            // ’ in `it’s`, `O’Brien`, `l’eau` and `’90s`
+            0x92 => {
+                matches!(
+                    ending,
+                    Some(b"s" | b"t" | b"d" | b"m" | b"re" | b"ve" | b"ll")
+                ) || matches!(before, [b'O' | b'D' | b'd' | b'L' | b'l'])
+                    || !follows_letter && !precedes_letter
+                    || before.ends_with(b"s") && !precedes_letter
+            }
+            // ‘ “
+            0x91 | 0x93 => !follows_letter && word.len() > 2,
+            // … ” ™
+            0x85 | 0x94 | 0x99 => !precedes_letter && word.len() > 2,
+            // • – —
+            0x95..=0x97 => !follows_letter && !precedes_letter,
+            // € £ ¥ ° ± ½
+            0x80 | 0xa3 | 0xa5 | 0xb0 | 0xb1 | 0xbd => {
+                is_digit(before.last()) || is_digit(after.first())
+            }
+            _ => false,
+        }
     };
+    let kept = word.iter().enumerate().filter(|(at, _)| !is_symbol(*at));
+    kept.map(|(_, byte)| *byte).collect()
+}
+
+/// The encoding that the words establish, if any.
+fn confirmed(
+    guess: &'static Encoding,
+    words: &[Vec<u8>],
+    has_mac_line_ends: bool,
+) -> Option<&'static Encoding> {
     // A mixture of UTF-8 and another encoding is right in neither. Short words of two-byte encodings can be
     // valid UTF-8 by chance.
     let utf8_words = words
@@ -174,8 +229,19 @@ fn confirmed(guess: &'static Encoding, words: &[Vec<u8>]) -> Option<&'static Enc
             && has_no_rival
             && letters * 2 >= word.len()
     };
-    if guess == WINDOWS_1252 && words.iter().all(is_common_latin) {
-        return Some(guess);
+    let is_mac_latin = |word: &Vec<u8>| {
+        let is_mostly_ascii = word.iter().filter(|byte| byte.is_ascii()).count() * 2 >= word.len();
+        let is_latin =
+            |c: char| c.is_ascii() || c.is_lowercase() || "ÄÅÇÉÑÖÜ’‘“”–—…£°\u{a0}".contains(c);
+        is_mostly_ascii && decoded(MACINTOSH, word).is_some_and(|text| text.chars().all(is_latin))
+    };
+    if has_mac_line_ends && words.iter().all(is_mac_latin) {
+        return Some(MACINTOSH);
+    }
+    let letters = Vec::from_iter(words.iter().map(|word| without_western_symbols(word)));
+    let is_western = guess == WINDOWS_1252 || letters != words;
+    if is_western && (letters.iter()).all(|word| word.is_ascii() || is_common_latin(word)) {
+        return Some(WINDOWS_1252);
     }
     let implausible = words
         .iter()

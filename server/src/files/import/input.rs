@@ -1,13 +1,16 @@
 //! [`Input`]: the bytes of the user's file, which can be read any number of times.
 //!
-//! Standard input and pipes are first copied to a temporary file without a name. gzip is recognised by content.
+//! Standard input and pipes are first copied to a temporary file without a name. Compression is recognised by
+//! content.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek};
 use std::path::Path;
 
+use bzip2::read::MultiBzDecoder;
 use flate2::read::MultiGzDecoder;
 use indicatif::ProgressBar;
+use lzma_rust2::XzReader;
 
 use crate::files::error::FileError;
 use crate::files::format::Format;
@@ -15,11 +18,54 @@ use crate::files::format::Format;
 const BUFFER_BYTES: usize = 64 << 10;
 /// The bytes from which the format and UTF-16 are recognised.
 const HEAD_BYTES: u64 = 1_024;
+/// The dictionary of `xz -9` has 64 MiB.
+const XZ_MEMORY_KB_MAX: u32 = 512 << 10;
+/// The first bytes of zip, an old workbook, 7z, RAR, LZ4 and `compress`.
+const ARCHIVE_MARKS: [&[u8]; 6] = [
+    b"PK\x03\x04",
+    b"\xd0\xcf\x11\xe0",
+    b"7z\xbc\xaf",
+    b"Rar!\x1a",
+    b"\x04\x22\x4d\x18",
+    b"\x1f\x9d",
+];
+/// Where tar has its mark.
+const TAR_MARK_OFFSET: usize = 257;
+
+#[derive(Clone, Copy)]
+enum Compression {
+    Gzip,
+    Bzip2,
+    Xz,
+    Zstandard,
+}
+
+impl Compression {
+    fn of(head: &[u8]) -> Option<Self> {
+        match head {
+            [0x1f, 0x8b, ..] => Some(Self::Gzip),
+            [b'B', b'Z', b'h', b'1'..=b'9', 0x31, 0x41, 0x59, ..]
+            | [b'B', b'Z', b'h', b'1'..=b'9', 0x17, 0x72, 0x45, ..] => Some(Self::Bzip2),
+            [0xfd, b'7', b'z', b'X', b'Z', 0, ..] => Some(Self::Xz),
+            [0x28, 0xb5, 0x2f, 0xfd, ..] => Some(Self::Zstandard),
+            _ => None,
+        }
+    }
+}
+
+/// The file's name without the extension of a compression that only an import reads.
+pub(super) fn unpacked_name(path: &Path) -> &Path {
+    let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
+    match (extension.to_str(), path.file_stem()) {
+        (Some("bz2" | "xz" | "zst"), Some(stem)) => Path::new(stem),
+        _ => path,
+    }
+}
 
 /// An open file. Its readers share one offset, so only the newest may be used.
 pub(super) struct Input {
     file: File,
-    is_gzip: bool,
+    compression: Option<Compression>,
     /// The size of the file as it is stored.
     pub(super) bytes: u64,
     /// The start of the content.
@@ -44,13 +90,13 @@ impl Input {
         let bytes = file.metadata()?.len();
         let mut input = Self {
             file,
-            is_gzip: false,
+            compression: None,
             bytes,
             head: Vec::new(),
         };
         input.read_head()?;
-        if input.head.starts_with(b"\x1f\x8b") {
-            input.is_gzip = true;
+        input.compression = Compression::of(&input.head);
+        if input.compression.is_some() {
             input.read_head()?;
         }
         Ok(input)
@@ -67,20 +113,25 @@ impl Input {
         let mut file = self.file.try_clone()?;
         file.rewind()?;
         let stored = bar.wrap_read(file);
-        Ok(match self.is_gzip {
-            true => Box::new(BufReader::with_capacity(
-                BUFFER_BYTES,
-                MultiGzDecoder::new(stored),
+        let content: Box<dyn Read> = match self.compression {
+            None => Box::new(stored),
+            Some(Compression::Gzip) => Box::new(MultiGzDecoder::new(stored)),
+            Some(Compression::Bzip2) => Box::new(MultiBzDecoder::new(stored)),
+            Some(Compression::Xz) => Box::new(XzReader::new_mem_limit(
+                BufReader::new(stored),
+                true,
+                XZ_MEMORY_KB_MAX,
             )),
-            false => Box::new(BufReader::with_capacity(BUFFER_BYTES, stored)),
-        })
+            Some(Compression::Zstandard) => Box::new(zstd::Decoder::new(stored)?),
+        };
+        Ok(Box::new(BufReader::with_capacity(BUFFER_BYTES, content)))
     }
 
     /// The file, for a format that is not read in order.
     pub(super) fn into_file(self) -> io::Result<File> {
-        match self.is_gzip {
-            true => copied(&mut self.reader(&ProgressBar::hidden())?),
-            false => Ok(self.file),
+        match self.compression {
+            Some(_) => copied(&mut self.reader(&ProgressBar::hidden())?),
+            None => Ok(self.file),
         }
     }
 
@@ -88,20 +139,24 @@ impl Input {
     pub(super) fn format(&self, path: &Path) -> Result<Format, FileError> {
         let starts_with_any =
             |marks: &[&[u8]]| marks.iter().any(|mark| self.head.starts_with(mark));
-        if starts_with_any(&[b"PK\x03\x04", b"\xd0\xcf\x11\xe0"]) {
+        let tar_mark = self.head.get(TAR_MARK_OFFSET..).unwrap_or_default();
+        let is_tar = tar_mark.starts_with(b"ustar") && self.head.contains(&0);
+        if is_tar || starts_with_any(&ARCHIVE_MARKS) {
             let message =
                 "the file is a workbook or an archive\nSave the sheet as CSV, or unpack the file.";
             return Err(FileError::Invalid(message.to_owned()));
         }
         // Drops a byte-order mark, spaces and the zeros of UTF-16.
         let visible = Vec::from_iter(self.head.iter().copied().filter(u8::is_ascii_graphic));
-        Ok(match (Format::of_name(path), visible.as_slice()) {
-            _ if starts_with_any(&[b"PAR1\x15"]) => Format::Parquet,
-            (Some(format), _) => format,
-            _ if starts_with_any(&[b"PAR1"]) => Format::Parquet,
-            (None, [b'{', ..] | [b'[', b'{' | b']', ..]) => Format::Jsonl,
-            (None, _) => Format::Csv,
-        })
+        Ok(
+            match (Format::of_name(unpacked_name(path)), visible.as_slice()) {
+                _ if starts_with_any(&[b"PAR1\x15"]) => Format::Parquet,
+                (Some(format), _) => format,
+                _ if starts_with_any(&[b"PAR1"]) => Format::Parquet,
+                (None, [b'{', ..] | [b'[', b'{' | b']', ..]) => Format::Jsonl,
+                (None, _) => Format::Csv,
+            },
+        )
     }
 }
 

@@ -1,7 +1,8 @@
 //! [`JsonSource`]: one object for each row, on a line of its own or in one array. The keys are the fields.
 //!
 //! The text is split at the braces that close a top-level object, and serde_json parses each object. A missing
-//! key is NULL. A repeated key is an error, since either value may be meant.
+//! key is NULL. A repeated key is an error, since either value may be meant. Python writes `NaN` and `Infinity`,
+//! which JSON lacks: they are numbers in a field, and strings within a nested value, as `to_jsonb` makes them.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -21,6 +22,8 @@ use crate::files::report::Amount;
 
 /// The most distinct keys; a table has at most 1,600 columns.
 const FIELDS_MAX: usize = 10_000;
+/// Begins the string that stands for a field's `NaN` or infinity. No text that a table can store has it.
+const NOT_FINITE: char = '\0';
 
 /// Collects the members of an object with their repetitions, which a map would drop.
 struct Members;
@@ -80,7 +83,15 @@ impl Splitter {
     }
 
     fn members(&self) -> Result<Vec<(String, Value)>, FileError> {
-        let members = serde_json::Deserializer::from_slice(&self.object).deserialize_map(Members);
+        let parse = |object| serde_json::Deserializer::from_slice(object).deserialize_map(Members);
+        let quoted;
+        let members = match parse(&self.object) {
+            Err(_) => {
+                quoted = with_non_finite_quoted(&self.object);
+                parse(&quoted)
+            }
+            parsed => parsed,
+        };
         members.map_err(|error| {
             let message = error.to_string();
             let (reason, _) = message.rsplit_once(" at line ").unwrap_or((&message, ""));
@@ -89,6 +100,47 @@ impl Splitter {
                 format!("the object is not valid JSON: {reason}"),
             )
         })
+    }
+}
+
+/// The object with quotes around `NaN`, `Infinity` and `-Infinity`.
+fn with_non_finite_quoted(object: &[u8]) -> Vec<u8> {
+    let (mut out, mut rest) = (Vec::new(), object);
+    let (mut depth, mut is_in_string, mut is_escaped) = (0_usize, false, false);
+    while let Some((byte, after)) = rest.split_first() {
+        let words: [&[u8]; 3] = [b"NaN", b"Infinity", b"-Infinity"];
+        if let Some(word) = words
+            .iter()
+            .find(|word| !is_in_string && rest.starts_with(word))
+        {
+            let opening: &[u8] = if depth == 1 { b"\"\\u0000" } else { b"\"" };
+            out.extend([opening, word, b"\""].concat());
+            rest = rest.get(word.len()..).unwrap_or_default();
+            continue;
+        }
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = is_in_string,
+            b'"' => is_in_string = !is_in_string,
+            _ if is_in_string => {}
+            b'{' | b'[' => depth += 1,
+            b'}' | b']' => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        out.push(*byte);
+        rest = after;
+    }
+    out
+}
+
+fn cell(value: Value, options: &ImportOptions) -> Cell {
+    match value
+        .as_str()
+        .and_then(|text| text.strip_prefix(NOT_FINITE))
+    {
+        Some(word) if options.is_null(word) => Cell::Null,
+        Some(word @ ("NaN" | "Infinity" | "-Infinity")) => Cell::Spelled(word.to_owned()),
+        _ => Cell::typed(value, options),
     }
 }
 
@@ -148,7 +200,7 @@ impl<'a> JsonSource<'a> {
         }
         let cells = values
             .into_iter()
-            .map(|value| Cell::typed(value.unwrap_or_default(), self.options));
+            .map(|value| cell(value.unwrap_or_default(), self.options));
         Ok(Record {
             position,
             cells: cells.collect(),

@@ -17,10 +17,10 @@ use pontoon_sql::types::defined::catalog_text::string_literal;
 use super::columns;
 use super::csv::CsvSource;
 use super::encoding;
-use super::input::Input;
+use super::input::{Input, unpacked_name};
 use super::json::JsonSource;
 use super::options::ImportOptions;
-use super::parquet::ParquetSource;
+use super::parquet::{FolderSource, ParquetSource};
 use super::plan::{note_time_zone, plan, prepare_new_columns};
 use super::reading::Reading;
 use super::record::{Record, Source};
@@ -51,7 +51,8 @@ pub(crate) fn import(
     let report = Report {
         is_quiet: options.quiet,
     };
-    let input = Input::open(&options.file)?;
+    let input = (!options.file.is_dir()).then(|| Input::open(&options.file));
+    let input = input.transpose()?;
     let table = table_name(client, &given_table(options)?)?;
     let existing = table::describe(client, &table)?.filter(|_| !options.create);
     if existing.is_none() && !options.create {
@@ -59,7 +60,10 @@ pub(crate) fn import(
             "there is no table {table}\nName another with --table, or add --create."
         )));
     }
-    let mut source = open(input, existing.as_deref(), options, report)?;
+    let mut source = match input {
+        Some(input) => open(input, existing.as_deref(), options, report)?,
+        None => Box::new(FolderSource::open(options)?),
+    };
     let bar = report.bar("reading", source.amount());
     let (profiles, records) = survey(source.as_mut(), &bar)?;
     drop(bar);
@@ -183,7 +187,9 @@ fn copy_statement(
 
 /// The name of the table as SQL writes it.
 fn given_table(options: &ImportOptions) -> Result<String, FileError> {
-    let stem = inner_name(&options.file).file_stem().unwrap_or_default();
+    let stem = inner_name(unpacked_name(&options.file))
+        .file_stem()
+        .unwrap_or_default();
     match (&options.table, table::sql_name(&stem.to_string_lossy())) {
         (Some(table), _) => Ok(table.clone()),
         (None, name) if name.is_empty() => {
@@ -217,6 +223,7 @@ pub(super) fn open<'a>(
         encoding,
         expected.as_deref(),
         options,
+        report,
     )?))
 }
 

@@ -31,6 +31,8 @@ mod survey;
 mod table;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod tests_of_writers;
 mod text;
 
 pub(crate) use load::import;

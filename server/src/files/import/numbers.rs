@@ -78,6 +78,27 @@ pub(super) fn likeness(text: &str) -> Likeness {
     }
 }
 
+/// A spelling of a number that also has other meanings.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Oddity {
+    /// `(1)`, which may be a footnote.
+    Brackets,
+    /// `2-`, which may be a school mark.
+    TrailingMinus,
+    /// `101 205`, which may be a list.
+    Spaces,
+}
+
+/// The oddity of a text that [`read`] accepts.
+pub(super) fn oddity(text: &str) -> Option<Oddity> {
+    match text.trim() {
+        text if text.ends_with(')') => Some(Oddity::Brackets),
+        text if text.ends_with('-') => Some(Oddity::TrailingMinus),
+        text if text.contains(' ') => Some(Oddity::Spaces),
+        _ => None,
+    }
+}
+
 /// Whether the text is a number with a currency sign or a short unit, such as `$12.50` or `3 kg`.
 pub(super) fn has_unit(text: &str) -> bool {
     let is_symbol = |c: char| "$€£¥₹%°".contains(c);

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use encoding_rs::Encoding;
 
+use super::csv::Dialect;
 use super::dates::DateOrder;
 use crate::files::error::FileError;
 use crate::files::format::{DecimalMark, Format, delimiter};
@@ -12,7 +13,7 @@ use crate::files::format::{DecimalMark, Format, delimiter};
 /// What to import, and how to read it.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct ImportOptions {
-    /// The file, which may be compressed by gzip; - is standard input.
+    /// The file, which may be compressed, or a folder of Parquet files; - is standard input.
     #[arg(value_name = "FILE")]
     pub(super) file: PathBuf,
     /// The table, as SQL writes its name [default: the name of the file].
@@ -71,6 +72,9 @@ pub(crate) struct ImportOptions {
     /// The character between fields, or `tab` [default: detected].
     #[arg(long, value_name = "CHARACTER", value_parser = delimiter, help_heading = "CSV")]
     pub(super) delimiter: Option<char>,
+    /// How a value with a delimiter, a quote or a line break is written [default: detected].
+    #[arg(long, value_enum, value_name = "NAME", help_heading = "CSV")]
+    pub(super) dialect: Option<Dialect>,
     /// The line with the column names; those above it are left out [default: detected].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..), help_heading = "CSV")]
     pub(super) header_line: Option<u64>,
@@ -88,6 +92,9 @@ pub(crate) struct ImportOptions {
     /// Import rows that look like units, totals, a footer or a repeated header.
     #[arg(long, help_heading = "CSV")]
     pub(super) keep_odd_rows: bool,
+    /// Import rows that end early, with NULL for their last fields.
+    #[arg(long, help_heading = "CSV")]
+    pub(super) keep_short_rows: bool,
     /// Import empty rows as rows of NULL.
     #[arg(long, help_heading = "CSV")]
     pub(super) keep_empty_rows: bool,
@@ -102,10 +109,12 @@ impl ImportOptions {
         if format != Format::Csv {
             format.refuse(&[
                 ("--delimiter", self.delimiter.is_some()),
+                ("--dialect", self.dialect.is_some()),
                 ("--header-line", self.header_line.is_some()),
                 ("--no-header", self.no_header),
                 ("--skip-lines", !self.skip_lines.is_empty()),
                 ("--keep-odd-rows", self.keep_odd_rows),
+                ("--keep-short-rows", self.keep_short_rows),
                 ("--keep-empty-rows", self.keep_empty_rows),
                 ("--keep-spaces", self.keep_spaces),
             ])?;

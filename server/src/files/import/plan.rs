@@ -24,7 +24,7 @@ pub(super) fn prepare_new_columns(
     options: &ImportOptions,
     report: Report,
 ) -> Result<Vec<Option<String>>, FileError> {
-    columns::name_new_columns(assignments);
+    columns::name_new_columns(assignments, report);
     let mut chosen = Vec::new();
     for (column, name) in &options.types {
         let names = assignments
@@ -87,10 +87,16 @@ pub(super) fn plan(
     for (assignment, type_name) in assignments.iter().zip(type_names) {
         let mark = decide_mark(assignment, assignments, usual_mark, options, report);
         let column_type = assignment.given_type.clone().unwrap_or_else(|| {
-            let (name, column_type) = infer(assignment, &mark, report);
+            let (name, column_type) = infer(assignment, &mark, options, report);
             *type_name = Some(name.to_owned());
             column_type
         });
+        if let Some((_, example, plain)) = &assignment.profile.odd_number
+            && column_type.is_number()
+            && !assignment.profile.has_odd_fraction
+        {
+            report.note(&format!("{example} is read as the number {plain}"));
+        }
         readings.push(Reading {
             at: assignment.at,
             column: assignment.column.clone(),
@@ -112,10 +118,16 @@ pub(super) fn plan(
     readings
 }
 
-fn infer(of: &Assignment<'_>, mark: &Decision<DecimalMark>, report: Report) -> NamedType {
-    let (inferred, reason) = of
-        .profile
-        .inferred_type(mark.as_ref().map(|(mark, _)| *mark));
+fn infer(
+    of: &Assignment<'_>,
+    mark: &Decision<DecimalMark>,
+    options: &ImportOptions,
+    report: Report,
+) -> NamedType {
+    let (inferred, reason) = of.profile.inferred_type(
+        mark.as_ref().map(|(mark, _)| *mark),
+        options.first_year.is_some(),
+    );
     if let Some(reason) = reason {
         note_text(&of.column, &reason, report);
     }

@@ -66,15 +66,15 @@ pub(super) fn decide_mark(
     };
     let by_type = || {
         let written = of.profile.ambiguous_mark?;
-        match of.given_type.as_ref()? {
-            ColumnType::Integer { .. } if usual != Some(written) => Some((
-                written.other(),
-                "since the column holds whole numbers".to_owned(),
-            )),
-            ColumnType::Integer { .. } => None,
-            _ if usual == Some(written) => {
-                Some((written, "as is usual for such a file".to_owned()))
-            }
+        let as_usual = |mark| Some((mark, "as is usual for such a file".to_owned()));
+        match (&of.given_type, usual) {
+            (Some(ColumnType::Integer { .. }), _) => (usual != Some(written)).then(|| {
+                let reason = "since the column holds whole numbers";
+                (written.other(), reason.to_owned())
+            }),
+            // Files with semicolons also come from countries with a decimal point.
+            (_, Some(DecimalMark::Point)) => as_usual(DecimalMark::Point),
+            _ if usual == Some(written) => as_usual(written),
             _ => None,
         }
     };

@@ -9,7 +9,7 @@ use indicatif::ProgressBar;
 use serde_json::Value;
 
 use super::dates::{DateOrder, SpelledDate, fits_second_digits, starts_as_iso};
-use super::numbers::{self, Likeness};
+use super::numbers::{self, Likeness, Oddity};
 use super::record::{Cell, DeclaredType, Source};
 use crate::files::column_type::{ColumnType, SECOND_DIGITS_MAX};
 use crate::files::error::{FileError, Position, shown};
@@ -131,6 +131,16 @@ pub(super) struct Profile {
     pub(super) ambiguous_mark: Option<DecimalMark>,
     has_number: bool,
     code: Option<Example>,
+    /// The first number with an oddity and no decimal mark, and its plain digits.
+    pub(super) odd_number: Option<(Oddity, Example, String)>,
+    /// A number with an oddity has a decimal mark, which shows that the oddity belongs to numbers.
+    pub(super) has_odd_fraction: bool,
+    /// The file's usual decimal mark is the point. Such files do not group digits by spaces.
+    is_point_usual: bool,
+    /// The values, and those among them that are plainly numbers or dates, whatever precedes them.
+    values: u64,
+    plain_numbers: u64,
+    plain_dates: u64,
     /// The value that is no number has a unit or a currency.
     has_unit: bool,
     /// A number lies outside [`SERIAL_DAYS`].
@@ -142,6 +152,7 @@ pub(super) struct Profile {
     pub(super) orders: Evidence<DateOrder>,
     /// A date whose order matters is written otherwise than `01.02.2024`.
     pub(super) has_undotted: bool,
+    short_year: Option<Example>,
     has_clock: bool,
     has_offset: bool,
     pub(super) without_offset: Option<Example>,
@@ -166,6 +177,11 @@ impl Profile {
             }
             Cell::Typed(Value::Array(_) | Value::Object(_)) => self.has_nested = true,
             _ => {}
+        }
+        self.values += 1;
+        if text.ends_with(|last: char| last.is_ascii_digit()) {
+            self.plain_numbers += u64::from(text.replace(',', ".").parse::<f64>().is_ok());
+            self.plain_dates += u64::from(starts_as_iso(&text));
         }
         if !self.has_other_than_truth {
             self.has_truth = true;
@@ -208,6 +224,15 @@ impl Profile {
         self.has_unit = days.is_none() && numbers::has_unit(value.1);
         self.exceeds_bigint_by_point |= exceeds_bigint(&by_point);
         self.exceeds_bigint_by_comma |= exceeds_bigint(&by_comma);
+        if let Some((oddity, plain)) =
+            numbers::oddity(value.1).zip(by_point.as_ref().or(by_comma.as_ref()))
+        {
+            if plain.contains('.') {
+                self.has_odd_fraction = true;
+            } else if self.odd_number.is_none() {
+                self.odd_number = Some((oddity, value.example(), plain.clone()));
+            }
+        }
         self.marks.add(
             value,
             [
@@ -246,6 +271,9 @@ impl Profile {
             value,
             [(DateOrder::Dmy, day_first), (DateOrder::Mdy, month_first)],
         );
+        if date.has_short_year {
+            value.keep_if_first(&mut self.short_year);
+        }
         self.has_clock |= date.clock.is_some();
         match date.clock.as_ref().and_then(|clock| clock.offset.as_ref()) {
             Some(_) => self.has_offset = true,
@@ -261,7 +289,39 @@ impl Profile {
 
     /// Whether a new column for the field gets a type of numbers.
     pub(super) fn holds_numbers(&self) -> bool {
-        self.has_number && !self.has_text && self.code.is_none() && self.marks.obstacle().is_none()
+        self.has_number
+            && !self.has_text
+            && self.code.is_none()
+            && self.marks.obstacle().is_none()
+            && self.unlikely_number().is_none()
+    }
+
+    /// A value that is more probably something else than the number that it spells.
+    fn unlikely_number(&self) -> Option<&Example> {
+        let (oddity, example, _) = self.odd_number.as_ref()?;
+        let is_unlikely = match oddity {
+            Oddity::Brackets => false,
+            Oddity::TrailingMinus => true,
+            Oddity::Spaces => self.is_point_usual,
+        };
+        (is_unlikely && !self.has_odd_fraction).then_some(example)
+    }
+
+    /// Why a field of nearly numbers is text.
+    fn obstacle_to_numbers(&self) -> Option<(&Example, &'static str)> {
+        let is_mostly_numbers = !self.has_text && self.plain_numbers * 2 >= self.values;
+        Some(match (self.marks.obstacle(), &self.code) {
+            (Some(obstacle), None) if self.has_number => {
+                (obstacle, "is not a number like those above it")
+            }
+            (Some(obstacle), None) if self.has_unit && !self.has_text => (obstacle, "has a unit"),
+            (Some(obstacle), None) if is_mostly_numbers => {
+                (obstacle, "is not a number like those below it")
+            }
+            (None, Some(code)) if !self.has_text => (code, "looks like a code"),
+            (None, None) if !self.has_text => (self.unlikely_number()?, "may not be one number"),
+            _ => return None,
+        })
     }
 
     /// The first value, if all could be a spreadsheet's serial numbers of days.
@@ -273,7 +333,11 @@ impl Profile {
 
     /// The type that holds every value unchanged when numbers are read with `mark`. For text that is nearly
     /// another type, also the reason.
-    pub(super) fn inferred_type(&self, mark: Option<DecimalMark>) -> (NamedType, Option<String>) {
+    pub(super) fn inferred_type(
+        &self,
+        mark: Option<DecimalMark>,
+        knows_century: bool,
+    ) -> (NamedType, Option<String>) {
         let text = |example: &Example, problem: &str| (TEXT, Some(format!("{example} {problem}")));
         let exceeds_bigint = match mark {
             Some(DecimalMark::Point) => self.exceeds_bigint_by_point,
@@ -287,16 +351,10 @@ impl Profile {
         } else if self.holds_numbers() {
             return (if exceeds_bigint { NUMERIC } else { BIGINT }, None);
         }
-        match (self.marks.obstacle(), &self.code) {
-            (Some(obstacle), None) if self.has_number => {
-                return text(obstacle, "is not a number like those above it");
-            }
-            (Some(obstacle), None) if self.has_unit && !self.has_text => {
-                return text(obstacle, "has a unit");
-            }
-            (None, Some(code)) if !self.has_text => return text(code, "looks like a code"),
-            _ => {}
+        if let Some((example, problem)) = self.obstacle_to_numbers() {
+            return text(example, problem);
         }
+        let short_year = self.short_year.as_ref().filter(|_| !knows_century);
         let timestamp = |has_zone| ColumnType::Timestamp {
             digits: SECOND_DIGITS_MAX,
             has_zone,
@@ -306,8 +364,18 @@ impl Profile {
             &self.too_precise,
             &self.without_offset,
         ) {
-            _ if self.orders.fitting == 0 || self.has_text_other_than_iso => (TEXT, None),
+            _ if self.has_text_other_than_iso => (TEXT, None),
+            (Some(obstacle), ..)
+                if self.orders.fitting == 0 && self.plain_dates * 2 >= self.values =>
+            {
+                text(obstacle, "is not a date like those below it")
+            }
+            _ if self.orders.fitting == 0 => (TEXT, None),
             (Some(obstacle), ..) => text(obstacle, "is not a date like those above it"),
+            _ if let Some(date) = short_year => text(
+                date,
+                "needs --first-year and --date-order to be read as a date",
+            ),
             (_, Some(precise), _) => text(precise, "has digits beyond microseconds"),
             (_, _, Some(local)) if self.has_offset => {
                 text(local, "lacks the time zone that other values have")
@@ -335,8 +403,12 @@ pub(super) fn survey(
     bar: &ProgressBar,
 ) -> Result<(Vec<Profile>, u64), FileError> {
     let (mut profiles, mut records) = (Vec::<Profile>::new(), 0);
+    let empty = Profile {
+        is_point_usual: source.usual_mark() == Some(DecimalMark::Point),
+        ..Profile::default()
+    };
     source.scan(bar, &mut |record| {
-        profiles.resize_with(profiles.len().max(record.cells.len()), Profile::default);
+        profiles.resize_with(profiles.len().max(record.cells.len()), || empty.clone());
         for (profile, cell) in profiles.iter_mut().zip(&record.cells) {
             profile.add(cell, record.position);
         }

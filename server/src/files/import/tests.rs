@@ -34,7 +34,7 @@ fn read(bytes: &[u8], flags: &str, table: Option<&[TableColumn]>) -> Result<Stri
     let mut assignments = columns::select(source.fields(), &profiles, &options)?;
     match table {
         Some(table) => assignments = columns::match_columns(assignments, table, &options, report)?,
-        None => columns::name_new_columns(&mut assignments),
+        None => columns::name_new_columns(&mut assignments, report),
     }
     let mut types = Vec::new();
     let readings = plan::plan(
@@ -54,7 +54,7 @@ fn read(bytes: &[u8], flags: &str, table: Option<&[TableColumn]>) -> Result<Stri
     Ok(String::from_utf8(text).unwrap().replace('\t', "|"))
 }
 
-fn created(bytes: impl AsRef<[u8]>, flags: &str) -> String {
+pub(super) fn created(bytes: impl AsRef<[u8]>, flags: &str) -> String {
     read(bytes.as_ref(), flags, None).unwrap_or_else(|error| error.to_string())
 }
 
@@ -70,7 +70,7 @@ fn loaded(text: &str, flags: &str, column_type: ColumnType) -> String {
 }
 
 #[track_caller]
-fn assert_mentions(message: &str, parts: &[&str]) {
+pub(super) fn assert_mentions(message: &str, parts: &[&str]) {
     assert!(parts.iter().all(|part| message.contains(part)), "{message}");
 }
 
@@ -134,7 +134,7 @@ fn an_ambiguity_names_the_line_the_value_and_the_option_that_settles_it() {
             "x|7\ny|1234\n",
         ),
         (
-            "a,b\nx,1.234\n",
+            "a\tb\nx\t1.234\n",
             &["line 2", "\"1.234\"", "--decimal point"],
             "--decimal point",
             "x|1.234\n",
@@ -146,10 +146,10 @@ fn an_ambiguity_names_the_line_the_value_and_the_option_that_settles_it() {
             "x|2024-01-02\n",
         ),
         (
-            "a,b\nx,31/01/49\n",
-            &["line 2", "31/01/49", "--first-year"],
-            "--first-year 1950 --date-order dmy",
-            "x|2049-01-31\n",
+            "a,b,c\nx,1,2\ny,2\n",
+            &["line 3", "2 fields", "--keep-short-rows"],
+            "--keep-short-rows",
+            "x|1|2\ny|2|\\N\n",
         ),
         (
             "a;b, c\nx;1,5\n",
@@ -249,6 +249,9 @@ fn a_new_column_is_text_unless_a_type_keeps_every_value() {
         (["1", "n/a"], "text"),
         (["1.5", "1,5"], "text"),
         (["(1)", "(2)"], "text"),
+        (["2", "2-"], "text"),
+        (["1.2.10", "1.3.11"], "text"),
+        (["31/01/49", "01/02/50"], "text"),
         (["31/01/2024", "01/31/2024"], "text"),
         (["2024-01-31", "2024-02-30"], "text"),
         (["2024-01-31 10:00Z", "2024-01-31 10:00"], "text"),
@@ -296,6 +299,13 @@ fn the_type_of_a_column_guides_the_reading_and_nothing_is_rounded_unasked() {
             "line 3: column \"v\": \"2.5\" is not a number with a decimal comma",
         ),
         (&ColumnType::Other, "x;01/02/2024", "", "x|01/02/2024\n"),
+        (&ColumnType::Date, "x;31/01/49", "", "--first-year"),
+        (
+            &ColumnType::Date,
+            "x;31/01/49",
+            "--first-year 1950 --date-order dmy",
+            "x|2049-01-31\n",
+        ),
         (&ColumnType::Date, "x;45322", "", "serial number"),
         (
             &ColumnType::Date,

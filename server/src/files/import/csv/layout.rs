@@ -1,36 +1,34 @@
-//! [`Layout`]: the delimiter and the header of a CSV file, found in its first rows.
+//! [`Layout`]: the delimiter, the dialect and the header of a CSV file.
 //!
-//! For an existing table, the header is the row with the most names of columns. For a new one, it is the first
-//! row that is as wide as the data. Rows above it are dropped only if something shows that they are a title;
-//! otherwise, and if two delimiters fit equally well, the user must decide.
+//! The delimiter is the one that splits the first rows best. If two fit equally well, the user must decide.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use encoding_rs::Encoding;
 use indicatif::ProgressBar;
 
-use super::rows::{Row, RowReader, declared_delimiter};
-use crate::files::error::{FileError, shown};
-use crate::files::format::{DELIMITERS, DecimalMark};
-use crate::files::import::dates::SpelledDate;
+use super::dialect;
+use super::header::{count_values, named_header, refuse_second_header, widest_header};
+use super::rows::{Dialect, Row, RowReader, Syntax, declared_delimiter};
+use crate::files::error::FileError;
+use crate::files::format::DELIMITERS;
 use crate::files::import::input::Input;
-use crate::files::import::numbers;
 use crate::files::import::options::ImportOptions;
 use crate::files::import::table::name_key;
 use crate::files::import::text::TextReader;
+use crate::files::report::Report;
 use crate::files::spreadsheet::unwrap_formula;
 
 /// The sample ends at the first of these limits.
 const SAMPLE_ROWS_MAX: usize = 200;
 const SAMPLE_BYTES_MAX: usize = 4 << 20;
-
-const HEADER_ADVICE: &str = "Name the line of the column names with --header-line N, or add --no-header. \
-    If the fields are split wrongly, add --delimiter.";
+/// Fewer rows that end early are taken as damage.
+const SHORT_ROWS_MIN: usize = 2;
 
 /// The shape of a file.
 #[derive(Debug)]
 pub(super) struct Layout {
-    pub(super) delimiter: char,
+    pub(super) syntax: Syntax,
     pub(super) header: Option<Row>,
     /// The first row of a title above the header.
     pub(super) title: Option<Row>,
@@ -38,26 +36,48 @@ pub(super) struct Layout {
     pub(super) width: usize,
     /// Even numbers are in quotes, so `""` is the file's only way to write NULL.
     pub(super) quotes_all: bool,
+    /// A row may leave off its last fields.
+    pub(super) has_short_rows: bool,
+    /// What is assumed about the dialect and the header.
+    pub(super) notes: Vec<String>,
 }
 
-/// The first rows under one delimiter.
-struct Sample {
+/// The first rows under one syntax.
+pub(super) struct Sample {
     delimiter: char,
-    rows: Vec<Row>,
+    pub(super) rows: Vec<Row>,
     /// The error that has ended the sample.
     error: Option<FileError>,
 }
 
 impl Sample {
-    fn read(
+    /// Reads by the first dialect that can.
+    fn read_somehow(
         file: (&Input, &'static Encoding),
         delimiter: char,
         options: &ImportOptions,
     ) -> Result<Self, FileError> {
-        let mut reader = RowReader::new(file, delimiter, options, &ProgressBar::hidden())?;
+        let read = |dialect| Self::read(file, Syntax { delimiter, dialect }, options);
+        let sample = read(options.dialect.unwrap_or(Dialect::Csv))?;
+        if sample.error.is_none() || options.dialect.is_some() {
+            return Ok(sample);
+        }
+        let other = read(match delimiter {
+            '\t' => Dialect::Plain,
+            _ => Dialect::Backslash,
+        })?;
+        Ok(if other.error.is_none() { other } else { sample })
+    }
+
+    fn read(
+        file: (&Input, &'static Encoding),
+        syntax: Syntax,
+        options: &ImportOptions,
+    ) -> Result<Self, FileError> {
+        let mut reader = RowReader::new(file, syntax, options, &ProgressBar::hidden())?;
         let (mut sample, mut bytes) = (
             Self {
-                delimiter,
+                delimiter: syntax.delimiter,
                 rows: Vec::new(),
                 error: None,
             },
@@ -82,12 +102,12 @@ impl Sample {
         Ok(sample)
     }
 
-    fn filled_rows(&self) -> impl Iterator<Item = &Row> + Clone {
+    pub(super) fn filled_rows(&self) -> impl Iterator<Item = &Row> + Clone {
         self.rows.iter().filter(|row| !row.is_blank())
     }
 
     /// The first row with the most expected names, and their number.
-    fn best_match(&self, expected: &BTreeSet<&str>) -> Option<(usize, &Row)> {
+    pub(super) fn best_match(&self, expected: &BTreeSet<&str>) -> Option<(usize, &Row)> {
         let is_expected = |text: &&str| {
             let name = unwrap_formula(text);
             expected.contains(name_key(name.as_deref().unwrap_or(text)).as_str())
@@ -116,10 +136,14 @@ impl Layout {
         file: (&Input, &'static Encoding),
         expected: Option<&[String]>,
         options: &ImportOptions,
+        report: Report,
     ) -> Result<Self, FileError> {
         let expected = expected.filter(|_| !options.no_header);
         let expected = expected.map(|keys| BTreeSet::from_iter(keys.iter().map(String::as_str)));
-        let mut sample = choose_delimiter(file, expected.as_ref(), options)?;
+        let delimiter = choose_delimiter(file, expected.as_ref(), options)?;
+        let (dialect, note) = dialect::detect(file, delimiter, options, report)?;
+        let (syntax, mut notes) = (Syntax { delimiter, dialect }, Vec::from_iter(note));
+        let mut sample = Sample::read(file, syntax, options)?;
         // The error is within the sample, and may be the reason why no header is found.
         if let Some(error) = sample.error.take() {
             return Err(error);
@@ -134,26 +158,35 @@ impl Layout {
             _ if options.no_header => None,
             _ if options.header_line.is_some() => Some(first),
             Some(expected) => Some(named_header(&sample, first, expected)?),
-            None => Some(widest_header(&sample, first, options)?),
+            None => {
+                let (header, doubt) = widest_header(&sample, first, options)?;
+                notes.extend(doubt);
+                Some(header)
+            }
         };
         let data = sample
             .filled_rows()
             .filter(|row| header.is_none_or(|header| row.line > header.line));
+        let data_rows = Vec::from_iter(data.clone());
         if header.is_some() && expected.is_none() && !options.keep_odd_rows {
-            refuse_second_header(&Vec::from_iter(data.clone()), options)?;
+            refuse_second_header(&data_rows, options)?;
         }
         let mut fields = header
             .into_iter()
             .chain(data.clone())
             .flat_map(|row| &row.fields);
         Ok(Self {
-            delimiter: sample.delimiter,
+            syntax,
             header: header.cloned(),
             title: header
                 .filter(|header| header.line > first.line)
                 .map(|_| first.clone()),
             width: most_common(data.map(|row| row.fields.len())).0,
-            quotes_all: fields.all(|field| field.is_quoted && !field.text.starts_with("=\"")),
+            quotes_all: dialect != Dialect::Copy
+                && fields.all(|field| field.is_quoted && !field.text.starts_with("=\"")),
+            has_short_rows: options.keep_short_rows
+                || header.is_some_and(|header| has_short_rows(header, &data_rows, options)),
+            notes,
         })
     }
 }
@@ -162,18 +195,18 @@ fn choose_delimiter(
     file: (&Input, &'static Encoding),
     expected: Option<&BTreeSet<&str>>,
     options: &ImportOptions,
-) -> Result<Sample, FileError> {
+) -> Result<char, FileError> {
     let mut first_line = String::new();
     TextReader::new(file.0, file.1, &ProgressBar::hidden())?.read_line(&mut first_line)?;
     if let Some(delimiter) = options.delimiter.or(declared_delimiter(&first_line)) {
-        return Sample::read(file, delimiter, options);
+        return Ok(delimiter);
     }
     let [first, others @ ..] = DELIMITERS;
-    let (mut best, mut rival) = (Sample::read(file, first, options)?, None);
+    let (mut best, mut rival) = (Sample::read_somehow(file, first, options)?, None);
     let rank = |sample: &Sample| (sample.score(expected), sample.error.is_none());
     let mut best_rank = rank(&best);
     for delimiter in others {
-        let sample = Sample::read(file, delimiter, options)?;
+        let sample = Sample::read_somehow(file, delimiter, options)?;
         let own_rank = rank(&sample);
         if own_rank.0 > best_rank.0 || (own_rank > best_rank && own_rank.0.1 > 0) {
             (best, best_rank, rival) = (sample, own_rank, None);
@@ -193,135 +226,26 @@ fn choose_delimiter(
                  Add --delimiter {one} or --delimiter {other}."
             )))
         }
-        _ => Ok(best),
+        _ => Ok(best.delimiter),
     }
 }
 
-/// The header for an existing table.
-fn named_header<'a>(
-    sample: &'a Sample,
-    first: &Row,
-    expected: &BTreeSet<&str>,
-) -> Result<&'a Row, FileError> {
-    let Some((_, header)) = sample.best_match(expected) else {
-        return Err(first.error(format!(
-            "{} names no column of the table, and neither does a line below it\n\
-             Assign the fields with --column FIELD=COLUMN, or add --no-header.",
-            first.shown()
-        )));
+/// Whether many rows leave off their last fields. The fields that they have must look like those of their columns,
+/// or else a line break within a value has cut a row in two.
+fn has_short_rows(header: &Row, data: &[&Row], options: &ImportOptions) -> bool {
+    let (short, whole): (Vec<&Row>, Vec<&Row>) =
+        (data.iter()).partition(|row| row.fields.len() < header.extent());
+    let fits_column = |at| {
+        let has_values = count_values(&whole, at, options) > Some(0);
+        !has_values || count_values(&short, at, options).is_some()
     };
-    let mut above = sample
-        .filled_rows()
-        .take_while(|row| row.line < header.line);
-    match above.find(|row| !is_comment(row) && row.filled().count() >= header.filled().count()) {
-        Some(row) if !follows_blank(sample, header) || row.filled().count() > 2 => {
-            Err(row.error(format!(
-                "{} may be data, but the column names are below it in line {line}\n\
-             To leave out the lines above them, add --header-line {line}.",
-                row.shown(),
-                line = header.line
-            )))
-        }
-        _ => Ok(header),
-    }
-}
-
-/// The header for a new table.
-fn widest_header<'a>(
-    sample: &'a Sample,
-    first: &'a Row,
-    options: &ImportOptions,
-) -> Result<&'a Row, FileError> {
-    let (extent, _) = most_common(
-        sample
-            .filled_rows()
-            .filter(|row| !is_comment(row))
-            .map(Row::extent),
-    );
-    let is_header =
-        |row: &&Row| row.extent() >= extent && !(is_comment(row) && row.filled().count() == 1);
-    let header = sample.filled_rows().find(is_header).unwrap_or(first);
-    if let Some(value) = header.filled().find(|text| is_value(text)) {
-        let problem = format!(
-            "{} looks like a value, not like the name of a column",
-            shown(value)
-        );
-        return Err(header.error(format!("{problem}\n{HEADER_ADVICE}")));
-    }
-    let mut above = sample
-        .filled_rows()
-        .take_while(|row| row.line < header.line);
-    let below = Vec::from_iter(sample.filled_rows().filter(|row| row.line > header.line));
-    let is_confirmed = above.all(is_comment)
-        || follows_blank(sample, header)
-        || header
-            .texts()
-            .enumerate()
-            .any(|(at, name)| !name.is_empty() && count_values(&below, at, options) > Some(0));
-    match is_confirmed {
-        true => Ok(header),
-        false => Err(first.error(format!(
-            "either {} or {} in line {} has the column names\n{HEADER_ADVICE}",
-            first.shown(),
-            header.shown(),
-            header.line
-        ))),
-    }
-}
-
-/// Refuses a first data row that has only words, some of them above numbers or dates. It would turn those
-/// columns into text.
-fn refuse_second_header(data: &[&Row], options: &ImportOptions) -> Result<(), FileError> {
-    let Some((first, below)) = data.split_first() else {
-        return Ok(());
-    };
-    let is_word =
-        |text: &str| !text.is_empty() && !options.is_null(text) && unwrap_formula(text).is_none();
-    let is_above_values = |(at, text)| is_word(text) && count_values(below, at, options) > Some(0);
-    if first.filled().any(is_value) || !first.texts().enumerate().any(is_above_values) {
-        return Ok(());
-    }
-    Err(first.error(format!(
-        "{} looks like a second header or a row of units\n\
-         Add --header-line {line} if it has the column names, --skip-lines {line} to leave it out, or \
-         --keep-odd-rows to import it.",
-        first.shown(),
-        line = first.line
-    )))
-}
-
-/// Whether the text is a number or a date.
-pub(super) fn is_value(text: &str) -> bool {
-    let is_number = |mark| numbers::read(text, mark).is_some();
-    text.contains(char::is_numeric)
-        && (is_number(DecimalMark::Point)
-            || is_number(DecimalMark::Comma)
-            || SpelledDate::parse(text).is_some())
-}
-
-/// The number of numbers and dates in a column; `None` if it has other text.
-fn count_values(rows: &[&Row], at: usize, options: &ImportOptions) -> Option<usize> {
-    let texts = rows.iter().filter_map(|row| row.texts().nth(at));
-    let filled = texts.filter(|text| !text.is_empty() && !options.is_null(text));
-    filled.map(|text| is_value(text).then_some(1)).sum()
-}
-
-fn is_comment(row: &Row) -> bool {
-    row.fields
-        .first()
-        .is_some_and(|first| !first.is_quoted && first.text.starts_with('#'))
-}
-
-fn follows_blank(sample: &Sample, row: &Row) -> bool {
-    sample
-        .rows
-        .iter()
-        .rfind(|other| other.line < row.line)
-        .is_some_and(Row::is_blank)
+    short.len() >= SHORT_ROWS_MIN.max(data.len() / 20)
+        && short.iter().all(|row| row.fields.len() > 1)
+        && (0..header.extent()).all(fits_column)
 }
 
 /// The most frequent number, the larger one of a tie, and how often it occurs.
-fn most_common(numbers: impl Iterator<Item = usize>) -> (usize, usize) {
+pub(super) fn most_common(numbers: impl Iterator<Item = usize>) -> (usize, usize) {
     let mut counts = BTreeMap::new();
     for number in numbers {
         *counts.entry(number).or_insert(0) += 1;

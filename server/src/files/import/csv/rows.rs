@@ -1,8 +1,9 @@
-//! [`RowReader`]: splits text into rows by RFC 4180, and allows spaces around a quoted field.
+//! [`RowReader`]: splits text into rows by a [`Dialect`], and allows spaces around a quoted field.
 //!
 //! The csv crate does not serve here: it does not tell `""` from an empty field, which is NULL, and it accepts a
 //! quote that is never closed, so that one field swallows the following rows.
 
+use clap::ValueEnum;
 use encoding_rs::Encoding;
 use indicatif::ProgressBar;
 
@@ -11,11 +12,38 @@ use crate::files::import::input::Input;
 use crate::files::import::options::ImportOptions;
 use crate::files::import::text::{TextReader, check_length};
 
+/// How a file writes a value that has a delimiter, a quote or a line break.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub(in crate::files::import) enum Dialect {
+    /// In quotes, within which a quote is doubled.
+    Csv,
+    /// In quotes, within which a backslash precedes a quote or a backslash; \N is NULL.
+    Backslash,
+    /// Not at all: quotes and backslashes are text.
+    Plain,
+    /// After a backslash, as COPY and MySQL write text; \N is NULL.
+    Copy,
+}
+
+/// What splits a line into fields.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Syntax {
+    pub(super) delimiter: char,
+    pub(super) dialect: Dialect,
+}
+
 /// A field without its quotes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct RawField {
     pub(super) text: String,
     pub(super) is_quoted: bool,
+}
+
+impl RawField {
+    const NULL: Self = Self {
+        text: String::new(),
+        is_quoted: false,
+    };
 }
 
 /// A row, which may span several lines.
@@ -62,6 +90,7 @@ impl Row {
 pub(super) struct RowReader<'a> {
     reader: TextReader,
     delimiter: char,
+    dialect: Dialect,
     options: &'a ImportOptions,
     line: String,
 }
@@ -69,7 +98,7 @@ pub(super) struct RowReader<'a> {
 impl<'a> RowReader<'a> {
     pub(super) fn new(
         (input, encoding): (&Input, &'static Encoding),
-        delimiter: char,
+        Syntax { delimiter, dialect }: Syntax,
         options: &'a ImportOptions,
         bar: &ProgressBar,
     ) -> Result<Self, FileError> {
@@ -77,6 +106,7 @@ impl<'a> RowReader<'a> {
         Ok(Self {
             reader,
             delimiter,
+            dialect,
             options,
             line: String::new(),
         })
@@ -95,6 +125,11 @@ impl<'a> RowReader<'a> {
                 return self.split(line).map(Some);
             }
         }
+    }
+
+    /// The line on which the next row begins.
+    pub(super) fn next_line(&self) -> u64 {
+        self.reader.line
     }
 
     fn rest(&self, at: usize) -> &str {
@@ -117,9 +152,12 @@ impl<'a> RowReader<'a> {
             },
             0,
         );
+        if self.dialect == Dialect::Copy {
+            return self.split_escaped(row);
+        }
         loop {
             let start = self.skip_spaces(at);
-            let is_quoted = self.rest(start).starts_with('"');
+            let is_quoted = self.dialect != Dialect::Plain && self.rest(start).starts_with('"');
             let mut text = String::new();
             if is_quoted {
                 let end = self.read_quoted(start + 1, &row, &mut text)?;
@@ -131,18 +169,62 @@ impl<'a> RowReader<'a> {
             if is_quoted && !plain.is_empty() {
                 return Err(row.error(format!(
                     "the quoted text {} is followed by {}\n\
-                     A quote within quotes must be doubled. If the line is not a row, leave it out with \
-                     --skip-lines {line}.",
+                     A quote within quotes must be doubled, unless --dialect says otherwise. If the line is not a \
+                     row, leave it out with --skip-lines {line}.",
                     shown(&text),
                     shown(plain)
                 )));
             }
             text.push_str(plain);
-            row.fields.push(RawField { text, is_quoted });
+            let is_null = self.dialect == Dialect::Backslash && !is_quoted && text == "\\N";
+            row.fields.push(match is_null {
+                true => RawField::NULL,
+                false => RawField { text, is_quoted },
+            });
             if end.is_none() {
                 return Ok(row);
             }
             at += plain.len() + self.delimiter.len_utf8();
+        }
+    }
+
+    /// Splits by COPY's text format. Each value counts as quoted, since its spaces and its emptiness are meant.
+    fn split_escaped(&mut self, mut row: Row) -> Result<Row, FileError> {
+        let (mut text, mut is_null) = (String::new(), false);
+        let field = |text: String, is_null: bool| match is_null && text == "N" {
+            true => RawField::NULL,
+            false => RawField {
+                text,
+                is_quoted: true,
+            },
+        };
+        loop {
+            let content = self.line.trim_end_matches(['\r', '\n']);
+            let (mut characters, mut continues) = (content.chars(), false);
+            while let Some(character) = characters.next() {
+                if character == self.delimiter {
+                    let ended = field(std::mem::take(&mut text), std::mem::take(&mut is_null));
+                    row.fields.push(ended);
+                } else if character != '\\' {
+                    text.push(character);
+                } else if let Some(escaped) = characters.next() {
+                    is_null = escaped == 'N' && text.is_empty();
+                    text.push(unescaped(escaped).unwrap_or(escaped));
+                } else {
+                    // MySQL writes a line break after a backslash.
+                    text.push_str(self.rest(content.len()));
+                    continues = true;
+                }
+            }
+            check_length(text.len(), row.line)?;
+            if !continues || !self.reader.read_line(&mut self.line)? {
+                let is_blank = row.fields.is_empty() && text.is_empty();
+                row.fields.push(match is_blank {
+                    true => RawField::NULL,
+                    false => field(text, is_null),
+                });
+                return Ok(row);
+            }
         }
     }
 
@@ -154,7 +236,9 @@ impl<'a> RowReader<'a> {
         text: &mut String,
     ) -> Result<usize, FileError> {
         loop {
-            let Some((part, after)) = self.rest(at).split_once('"') else {
+            let has_escapes = self.dialect == Dialect::Backslash;
+            let is_special = |c: char| c == '"' || (has_escapes && c == '\\');
+            let Some((part, after)) = self.rest(at).split_once(is_special) else {
                 text.push_str(self.rest(at));
                 check_length(text.len(), row.line)?;
                 if !self.reader.read_line(&mut self.line)? {
@@ -166,7 +250,14 @@ impl<'a> RowReader<'a> {
                 continue;
             };
             text.push_str(part);
+            let is_escape = self.rest(at + part.len()).starts_with('\\');
             at += part.len() + 1;
+            if is_escape {
+                let escaped = after.chars().next().filter(|c| matches!(c, '"' | '\\'));
+                text.push(escaped.unwrap_or('\\'));
+                at += usize::from(escaped.is_some());
+                continue;
+            }
             if !after.starts_with('"') {
                 return Ok(at);
             }
@@ -174,6 +265,21 @@ impl<'a> RowReader<'a> {
             at += 1;
         }
     }
+}
+
+/// The character that COPY or MySQL writes as a backslash and `letter`.
+pub(super) fn unescaped(letter: char) -> Option<char> {
+    Some(match letter {
+        'b' => '\u{8}',
+        't' => '\t',
+        'n' => '\n',
+        'v' => '\u{b}',
+        'f' => '\u{c}',
+        'r' => '\r',
+        '0' => '\0',
+        '\\' => '\\',
+        _ => return None,
+    })
 }
 
 /// The delimiter that a first line such as `sep=;` declares for Excel.

@@ -1,27 +1,30 @@
 //! [`CsvSource`]: the rows below the header as records.
 //!
 //! An empty field is NULL and `""` is empty text, as in COPY. Empty rows and the spaces around unquoted values are
-//! dropped and counted. A row of another width, a repeated header, and a last row of totals or remarks are errors.
+//! dropped and counted. A row of another width, a repeated header, and a last row of totals or remarks are errors,
+//! unless the layout has rows that end early.
 
 use std::ops::ControlFlow;
 
 use encoding_rs::Encoding;
 use indicatif::ProgressBar;
 
-use super::layout::{Layout, is_value};
+use super::header::is_value;
+use super::layout::Layout;
 use super::rows::{RawField, Row, RowReader};
 use crate::files::error::{FileError, Position, counted};
 use crate::files::format::DecimalMark;
 use crate::files::import::input::Input;
 use crate::files::import::options::ImportOptions;
 use crate::files::import::record::{Cell, Field, Record, Source, Visitor};
-use crate::files::report::Amount;
+use crate::files::report::{Amount, Report};
 use crate::files::spreadsheet::{is_total_label, unwrap_formula};
 
 /// What a scan has dropped or changed.
 #[derive(Default)]
 struct Tally {
     empty_rows: u64,
+    short_rows: u64,
     trimmed_values: u64,
     formulas: u64,
 }
@@ -45,8 +48,9 @@ impl<'a> CsvSource<'a> {
         encoding: &'static Encoding,
         expected: Option<&[String]>,
         options: &'a ImportOptions,
+        report: Report,
     ) -> Result<Self, FileError> {
-        let layout = Layout::find((&input, encoding), expected, options)?;
+        let layout = Layout::find((&input, encoding), expected, options, report)?;
         let texts = layout.header.iter().flat_map(Row::texts);
         let mut names = Vec::from_iter(
             texts.map(|text| unwrap_formula(text).unwrap_or_else(|| text.to_owned())),
@@ -75,7 +79,7 @@ impl<'a> CsvSource<'a> {
 
     /// A row may lack only fields without a name. A wider row than the header must be as wide as all others, or
     /// else a delimiter within a value has shifted its fields.
-    fn check_width(&self, row: &Row) -> Result<(), FileError> {
+    fn check_width(&mut self, row: &Row) -> Result<(), FileError> {
         let (width, header) = (self.layout.width, self.layout.header.as_ref());
         let allowed = match header {
             Some(header) if width <= header.fields.len() => header.extent()..=header.fields.len(),
@@ -84,13 +88,29 @@ impl<'a> CsvSource<'a> {
         if allowed.contains(&row.fields.len()) {
             return Ok(());
         }
+        let is_short = row.fields.len() < *allowed.start();
+        let may_be_short = self.options.keep_short_rows || row.fields.len() > 1;
+        if is_short && self.layout.has_short_rows && may_be_short {
+            self.tally.short_rows += 1;
+            return Ok(());
+        }
+        let advice = match is_short {
+            true => "If its last values are missing, add --keep-short-rows.".to_owned(),
+            false => format!(
+                "A value with {:?} in it needs quotes.",
+                self.layout.syntax.delimiter
+            ),
+        };
         Err(row.error(format!(
             "{} has {}, but {} expected\n\
-             A value with {:?} in it needs quotes. If the line is not a row, leave it out with --skip-lines {}.",
+             {advice} If the line is not a row, leave it out with --skip-lines {}.",
             row.shown(),
             counted(row.fields.len() as u64, "field"),
-            if *allowed.end() == 1 { "1 is".to_owned() } else { format!("{} are", allowed.end()) },
-            self.layout.delimiter,
+            if *allowed.end() == 1 {
+                "1 is".to_owned()
+            } else {
+                format!("{} are", allowed.end())
+            },
             row.line
         )))
     }
@@ -164,7 +184,7 @@ impl Source for CsvSource<'_> {
         self.tally = Tally::default();
         let mut reader = RowReader::new(
             (&self.input, self.encoding),
-            self.layout.delimiter,
+            self.layout.syntax,
             self.options,
             bar,
         )?;
@@ -208,7 +228,7 @@ impl Source for CsvSource<'_> {
     }
 
     fn usual_mark(&self) -> Option<DecimalMark> {
-        match self.layout.delimiter {
+        match self.layout.syntax.delimiter {
             ',' => Some(DecimalMark::Point),
             ';' => Some(DecimalMark::Comma),
             _ => None,
@@ -218,6 +238,7 @@ impl Source for CsvSource<'_> {
     fn notes(&self) -> Vec<String> {
         let Tally {
             empty_rows,
+            short_rows,
             trimmed_values,
             formulas,
         } = self.tally;
@@ -236,6 +257,12 @@ impl Source for CsvSource<'_> {
         let counts = [
             (empty_rows, "left out", "empty row", " (--keep-empty-rows)"),
             (
+                short_rows,
+                "took NULL for the last fields of",
+                "short row",
+                "",
+            ),
+            (
                 trimmed_values,
                 "removed the spaces around",
                 "value",
@@ -246,6 +273,7 @@ impl Source for CsvSource<'_> {
         let counts = counts.into_iter().filter(|(count, ..)| *count > 0);
         let counts = counts
             .map(|(count, action, noun, flag)| format!("{action} {}{flag}", counted(count, noun)));
-        title.into_iter().chain(counts).collect()
+        let assumed = self.layout.notes.iter().cloned();
+        assumed.chain(title).chain(counts).collect()
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! Arrow's reader loses part of two types by default. `INT96` timestamps overflow as nanoseconds, so they are
 //! read as microseconds. Of an `INTERVAL` it reads either the months or the rest, so a second reader adds the
-//! months.
+//! months. It also reads nothing from a file whose footer counts no rows, as some early writers left it, so the
+//! count is taken from the row groups.
 
 use std::fs::File;
 use std::io;
@@ -19,6 +20,7 @@ use parquet::arrow::arrow_reader::{
 };
 use parquet::basic::{ConvertedType, LogicalType, Type as PhysicalType};
 use parquet::errors::ParquetError;
+use parquet::file::metadata::{FileMetaData, ParquetMetaData};
 use pontoon_sql::backup::parquet_batch_rows;
 use pontoon_sql::types::Oid;
 use serde_json::Value;
@@ -62,14 +64,33 @@ fn damaged(error: impl std::error::Error + Send + Sync + 'static) -> FileError {
     )
 }
 
+/// The file's metadata, with the sum of the row groups as its count of rows.
+fn counted_metadata(file: &File) -> Result<ArrowReaderMetadata, ParquetError> {
+    let stored = ArrowReaderMetadata::load(file, ArrowReaderOptions::new())?;
+    let (footer, groups) = (
+        stored.metadata().file_metadata(),
+        stored.metadata().row_groups(),
+    );
+    let rows = (groups.iter()).fold(0_i64, |sum, group| sum.saturating_add(group.num_rows()));
+    let footer = FileMetaData::new(
+        footer.version(),
+        rows,
+        footer.created_by().map(str::to_owned),
+        footer.key_value_metadata().cloned(),
+        footer.schema_descr_ptr(),
+        footer.column_orders().cloned(),
+    );
+    let counted = Arc::new(ParquetMetaData::new(footer, groups.to_vec()));
+    ArrowReaderMetadata::try_new(counted, ArrowReaderOptions::new())
+}
+
 impl<'a> ParquetSource<'a> {
     pub(in crate::files::import) fn open(
         input: Input,
         options: &'a ImportOptions,
     ) -> Result<Self, FileError> {
         let file = input.into_file().map_err(FileError::unreadable)?;
-        let metadata =
-            ArrowReaderMetadata::load(&file, ArrowReaderOptions::new()).map_err(damaged)?;
+        let metadata = counted_metadata(&file).map_err(damaged)?;
         let (mut fields, mut annotations) = (Vec::new(), Vec::new());
         for (at, field) in metadata.schema().fields().iter().enumerate() {
             let exported = exported_type(field);
@@ -249,8 +270,18 @@ impl Source for ParquetSource<'_> {
     fn scan(&mut self, bar: &ProgressBar, visit: &mut Visitor<'_>) -> Result<(), FileError> {
         let mut row = 0;
         for group in 0..self.metadata.metadata().num_row_groups() {
+            let before = row;
             if self.scan_group(group, &mut row, bar, visit)?.is_break() {
                 break;
+            }
+            let (read, stated) = (
+                row - before,
+                self.metadata.metadata().row_group(group).num_rows(),
+            );
+            if u64::try_from(stated) != Ok(read) {
+                let problem =
+                    format!("a row group has {read} rows, but its metadata counts {stated}");
+                return Err(damaged(ParquetError::General(problem)));
             }
         }
         Ok(())
