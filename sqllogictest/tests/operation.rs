@@ -512,3 +512,49 @@ fn the_manual_lists_every_metric_and_monitoring_uses_only_served_metrics() {
         assert!(!used.is_empty() && used.is_subset(&served), "{used:?}");
     }
 }
+
+#[test]
+fn an_application_that_does_not_retry_is_named_with_the_table_of_its_conflict() {
+    let node = PontoonNode::start_fresh().unwrap();
+    let mut other = Client::connect(&node.address()).unwrap();
+    other
+        .query_all("CREATE TABLE calm (n int); CREATE TABLE busy AS SELECT 0 AS n; CREATE TABLE notes (n int)")
+        .unwrap();
+    let steps = [
+        "BEGIN",
+        "TABLE calm",
+        "TABLE busy",
+        "INSERT INTO notes VALUES (1)",
+    ];
+    for name in ["careful", "careless"] {
+        let mut client =
+            Client::connect_with(&node.address(), &[("application_name", name)]).unwrap();
+        steps
+            .iter()
+            .for_each(|sql| drop(client.query(sql).unwrap()));
+        other.query("UPDATE busy SET n = n + 1").unwrap();
+        let Err(WireError::Server(error)) = client.query("COMMIT") else {
+            panic!("the commit has no conflict");
+        };
+        assert_eq!(
+            error.detail.as_deref(),
+            Some("Another transaction has changed table \"busy\".")
+        );
+        let length = if name == "careful" { steps.len() } else { 3 };
+        steps[..length]
+            .iter()
+            .for_each(|sql| drop(client.query(sql).unwrap()));
+        client.query("COMMIT").unwrap();
+    }
+    let events =
+        "SELECT string_agg(message, '; ') FROM pontoon_internal.events WHERE kind = 'not_retried'";
+    let polls = (0..600).map(|_| {
+        thread::sleep(Duration::from_millis(100));
+        other.scalar(events).unwrap()
+    });
+    assert_eq!(
+        polls.flatten().next().unwrap(),
+        "application \"careless\" has not retried 1 transaction after error 40001 in database \"postgres\"; if it is written \
+         for PostgreSQL's default, run ALTER DATABASE postgres SET default_transaction_isolation = 'read committed'"
+    );
+}

@@ -99,6 +99,8 @@ kinds! {
     JobFailed = "job_failed", Warning;
     /// A transaction has been open for a day.
     OldTransaction = "old_transaction", Warning;
+    /// An application does not run its transactions again after a serialization failure.
+    NotRetried = "not_retried", Warning;
     /// A replication slot has lost its changes, or a subscription cannot go on.
     ReplicationFault = "replication_fault", Warning;
 

@@ -234,6 +234,10 @@ impl UsedTables {
         self.latest.push(Arc::clone(used));
     }
 
+    pub fn add_all(&mut self, other: &Self) {
+        self.earlier.extend(other.all());
+    }
+
     #[inline]
     pub fn clear(&mut self) {
         if !self.earlier.is_empty() {

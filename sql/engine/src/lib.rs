@@ -43,6 +43,7 @@ pub mod notifications;
 pub mod registry;
 pub mod removal;
 pub mod replication;
+pub mod retries;
 pub mod run;
 pub mod scale;
 mod sequence_blocks;

@@ -20,6 +20,7 @@ use super::listener::ListenerSettings;
 use super::notifications::notifier::Notifier;
 use super::registry::OpenSessions;
 use super::replication::ReplicationHost;
+use super::retries::RetryWatch;
 use super::sequences::Sequences;
 use super::statistics::StatementStatsTable;
 
@@ -73,6 +74,7 @@ pub struct Engine {
     pub(crate) sessions: OpenSessions,
     pub statement_stats: StatementStatsTable,
     pub replays: AtomicU64,
+    pub retries: RetryWatch,
     /// Signals that a schema change or a change of roles has committed on any node.
     pub catalog_changed: Notify,
     pub oids: OidAllocator,
@@ -143,6 +145,7 @@ impl Engine {
                 sessions: OpenSessions::default(),
                 statement_stats: StatementStatsTable::default(),
                 replays: AtomicU64::new(0),
+                retries: RetryWatch::default(),
                 catalog_changed: Notify::new(),
                 oids: OidAllocator::default(),
                 sequences: Sequences::default(),

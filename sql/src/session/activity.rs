@@ -43,7 +43,7 @@ impl Session {
     }
 
     /// Marks the session as idle. The server calls it with each ReadyForQuery.
-    pub fn report_idle(&self) {
+    pub fn report_idle(&mut self) {
         self.count_traffic_of_commit();
         // An idle session must not keep a large query string.
         let mut query = self.shared.query.lock();
@@ -60,6 +60,7 @@ impl Session {
         };
         if activity.state != BackendState::IdleInTransaction {
             activity.transaction_started = None;
+            self.opening = None;
         }
     }
 
@@ -82,6 +83,9 @@ impl Session {
     /// statement if it took at least `log_min_duration_statement`.
     pub fn note_end(&mut self, duration: Duration, rows: Option<u64>) {
         self.end_counting(duration, rows);
+        if rows.is_some() {
+            self.note_possible_retry();
+        }
         if let Some((text, limit)) = self.duration_log.take()
             && duration >= limit
         {
@@ -184,6 +188,7 @@ impl Session {
     /// Records the error that the client gets for the latest statement, or for its commit.
     pub fn note_error(&mut self, error: &SqlError) {
         self.count_conflict(error, ConflictOutcome::Failed);
+        self.await_retry(error);
         self.statistics_key = None;
     }
 

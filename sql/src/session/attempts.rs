@@ -23,6 +23,7 @@ use pontoon_plan::result::Outcome;
 use pontoon_types::Datum;
 
 use super::early_start::after_early_failure;
+use super::retries::Opening;
 use super::state::{Session, StatementToRun, check_read_only};
 use crate::session::replay::is_conflict;
 
@@ -203,6 +204,10 @@ impl Session {
             check_read_only(&bound.statement)?;
         }
         self.shared.used_tables.lock().add(&bound.dependencies);
+        if self.opening.is_none() && bound.dependencies.tables().next().is_some() {
+            let (query, params) = (Arc::clone(&self.shared.query.lock()), Arc::clone(&params));
+            self.opening = Some(Opening { query, params });
+        }
         if !is_whole_txn {
             self.shared
                 .note_partitions_in_use(&runner.txn, &bound.dependencies);

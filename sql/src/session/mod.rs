@@ -23,6 +23,7 @@ mod portals;
 mod redact;
 mod replay;
 mod replication;
+mod retries;
 mod salvage;
 mod state;
 mod statement;

@@ -99,7 +99,7 @@ struct Digest {
 }
 
 /// Appends bytes that identify a value among those of its type, also when others follow.
-fn append_value(value: &Datum, out: &mut Vec<u8>) {
+pub(super) fn append_value(value: &Datum, out: &mut Vec<u8>) {
     let start = out.len();
     match value {
         Datum::Null => return out.extend(u32::MAX.to_le_bytes()),
@@ -457,7 +457,16 @@ impl Session {
                 Step::Utilities(states) => {
                     Ok(self.shared.state().repeat_utilities(&states.0, &states.1))
                 }
-                Step::Statement(logged) => self.repeat_one(logged).await,
+                Step::Statement(logged) => {
+                    // The detail of the error names only the tables of the statement that differs.
+                    let earlier = std::mem::take(&mut *self.shared.used_tables.lock());
+                    let same = self.repeat_one(logged).await;
+                    let mut used = self.shared.used_tables.lock();
+                    if matches!(same, Ok(true)) || used.all().is_empty() {
+                        used.add_all(&earlier);
+                    }
+                    same
+                }
             };
             if !matches!(same, Ok(true)) {
                 break;

@@ -43,6 +43,7 @@ use super::portals::extended::Portal;
 use super::portals::named::NamedObjects;
 use super::portals::prepared::Prepared;
 use super::portals::recent::{RecentStatement, RecentStatements};
+use super::retries::Opening;
 use super::transaction::Transaction;
 use crate::session::portals::prefetch::PipelinedStatement;
 
@@ -134,6 +135,8 @@ pub struct Session {
     pub(super) statistics_key: Option<(i64, Arc<str>)>,
     /// The query id of the latest statement other than COMMIT, for which conflicts count.
     pub(super) conflicts_id: Option<i64>,
+    /// Of the open transaction, or the last one until the session is idle.
+    pub(super) opening: Option<Opening>,
     /// Statements that the client has sent ahead, next to run first, so that their rows can be prefetched.
     pub(super) pipelined_statements: VecDeque<PipelinedStatement>,
     /// From the parsing of a long text to the end of its query string, or Sync.
@@ -202,6 +205,7 @@ impl Session {
             duration_log: None,
             statistics_key: None,
             conflicts_id: None,
+            opening: None,
             pipelined_statements: VecDeque::new(),
             text_admission: None,
             is_implicit_execute: false,

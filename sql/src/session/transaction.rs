@@ -189,6 +189,7 @@ impl Session {
         self.transaction.get_or_insert_with(|| {
             if self.caller.nesting.depth == 0 {
                 shared.used_tables.lock().clear();
+                self.opening = None;
             }
             let settings = shared.settings();
             let values = settings.current();
