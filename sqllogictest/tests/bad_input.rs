@@ -577,6 +577,23 @@ fn a_wrong_cancel_key_is_ignored_and_statement_timeout_cancels() {
 }
 
 #[test]
+fn transaction_timeout_ends_the_session_of_a_busy_or_idle_transaction() {
+    // PostgreSQL has it from version 17.
+    let server = Server::start(Engine::Pontoon).unwrap();
+    for last in ["SELECT pg_sleep(60)", "SELECT 1"] {
+        let mut client = Client::connect(&server.address()).unwrap();
+        client.query("SET transaction_timeout = 500").unwrap();
+        std::thread::sleep(Duration::from_millis(600));
+        let sql = format!("BEGIN; CREATE TABLE late (a int); {last}\0");
+        client.send(&message(b'Q', sql.as_bytes())).unwrap();
+        let mut frames = std::iter::repeat_with(|| client.next_frame().unwrap());
+        let error = frames.find(|frame| frame.kind == b'E').unwrap();
+        assert_eq!(ServerError::parse(&error.body).code, "25P04", "{last}");
+        assert!(client.next_frame().is_err(), "{last}");
+    }
+}
+
+#[test]
 fn a_failed_transaction_rejects_statements_until_it_ends() {
     let server = start();
     let mut client = Client::connect(&server.address()).unwrap();

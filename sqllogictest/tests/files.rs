@@ -356,3 +356,42 @@ fn a_login_has_tls_a_password_and_a_verified_node() {
     assert!(printed.starts_with("imported 200 rows"));
     assert_eq!(printed.matches("notice: x").count(), 200);
 }
+
+#[test]
+fn a_folder_of_parquet_files_is_one_table() {
+    let mut site = Site::start(
+        "CREATE TABLE a AS SELECT 1 AS id; CREATE TABLE b AS SELECT 2 AS id, 'x'::text AS note",
+    );
+    for (table, year) in [("a", 2023), ("b", 2024)] {
+        fs::create_dir_all(site.folder.path().join(format!("sales/year={year}"))).unwrap();
+        site.run(&format!(
+            "export sales/year={year}/part.parquet --table {table}"
+        ));
+    }
+    site.write("sales/_SUCCESS", "");
+    site.run("import sales --create");
+    assert_eq!(
+        site.rows("(SELECT id, note, year FROM sales)"),
+        "1\t\\N\t2023\n2\tx\t2024\n"
+    );
+}
+
+#[test]
+fn copy_leaves_out_only_the_rows_that_on_error_covers() {
+    let mut site = Site::start("CREATE TABLE t (id int PRIMARY KEY, day date)");
+    let mut copy = |options: &str, rows: &str| {
+        let sql = format!("COPY t FROM STDIN (FORMAT csv, {options})");
+        match site.client.simple_with_copy(&sql, Some(rows.as_bytes())) {
+            Ok(outcomes) => outcomes[0].affected().to_string(),
+            Err(error) => error.code().unwrap().to_owned(),
+        }
+    };
+    let rows = "1,2024-01-31\nx,2024-01-31\n3,2024-02-30\n4,\n";
+    assert_eq!(copy("ON_ERROR stop", rows), "22P02");
+    assert_eq!(copy("REJECT_LIMIT 1", rows), "22023");
+    assert_eq!(copy("ON_ERROR ignore, REJECT_LIMIT 1", rows), "22P02");
+    assert_eq!(copy("ON_ERROR ignore, REJECT_LIMIT 2", rows), "2");
+    assert_eq!(copy("ON_ERROR ignore", "5,\n1,\n"), "23505");
+    assert_eq!(copy("ON_ERROR ignore", "5,,\n"), "22P04");
+    assert_eq!(site.rows("t"), "1\t2024-01-31\n4\t\\N\n");
+}

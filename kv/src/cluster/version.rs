@@ -56,6 +56,7 @@ impl ClusterVersion {
             Feature::CleanupBatches => Self(4),
             Feature::TenantGroups => Self(4),
             Feature::ChangeStream => Self(4),
+            Feature::UnenforcedConstraints => Self(4),
         }
     }
 
@@ -165,6 +166,8 @@ pub enum Feature {
     TenantGroups,
     /// Writers record their changes for the stream, and the catalog holds publications and subscriptions.
     ChangeStream,
+    /// Checks and foreign keys can be NOT ENFORCED.
+    UnenforcedConstraints,
 }
 
 impl NodeRow {

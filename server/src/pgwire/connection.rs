@@ -369,8 +369,11 @@ impl<S: Stream> Connection<S> {
         self.ending |= is_interrupted && self.io.must_end();
         if !self.ending {
             self.write_notices_and_parameters();
-            let error = self.session.redacted(error);
-            self.ending = self.session.exits_on_error();
+            let timeout = is_interrupted
+                .then(|| self.session.transaction_timeout_error())
+                .flatten();
+            self.ending = timeout.is_some() || self.session.exits_on_error();
+            let error = timeout.unwrap_or_else(|| self.session.redacted(error));
             match self.ending {
                 true => self.send_termination(error),
                 false => out::error(&mut self.io.out, &error),

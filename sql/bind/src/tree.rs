@@ -612,6 +612,8 @@ pub struct BoundInsert {
     pub table_oid: Option<Column>,
     /// With ON CONFLICT: the column that tells RETURNING whether a row was updated rather than inserted.
     pub existed: Option<Column>,
+    /// The columns that stand in RETURNING for the row that ON CONFLICT has updated, by position.
+    pub previous: Vec<(usize, Column)>,
     /// For a table without a primary key: the hidden row id in RETURNING, by position.
     pub row_id: Option<(usize, Column)>,
     /// ON CONFLICT.

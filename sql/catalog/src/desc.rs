@@ -375,6 +375,11 @@ impl TableDesc {
         !self.disabled_constraints.contains(&constraint)
     }
 
+    /// Whether writes to this table, at either end of the foreign key, run its checks and actions.
+    pub fn enforces(&self, key: &ForeignKeyDesc) -> bool {
+        !key.is_unenforced && self.is_constraint_enabled(key.oid)
+    }
+
     /// The columns at these positions.
     pub fn columns_at<'a>(
         &'a self,

@@ -37,7 +37,7 @@ fn action_lock(kind: ObjectKind, action: &AlterAction) -> (LockMode, bool) {
         | AlterAction::SetOptions(_)
         | AlterAction::ResetOptions(_)
         | AlterAction::Relink(Relink::Attach(..) | Relink::Finalize(_))
-        | AlterAction::Tune(Tune::Cluster(_))
+        | AlterAction::Tune(Tune::Cluster(_) | Tune::Key(..))
         | AlterAction::Tune(Tune::Column(
             _,
             TuneColumn::Statistics(_) | TuneColumn::SetOptions(_) | TuneColumn::ResetOptions(_),

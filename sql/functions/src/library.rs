@@ -57,6 +57,7 @@ impl Bodies {
             .chain(hash::SCALARS.iter().copied())
             .chain(binary::SCALARS.iter().copied())
             .chain(json::OPERATOR_FUNCTIONS.iter().copied())
+            .chain(json::STANDARD_FUNCTIONS.iter().copied())
             .chain(json::BUILD_FUNCTIONS.iter().copied());
         let sets = sets()
             .into_iter()
@@ -64,6 +65,7 @@ impl Bodies {
             .chain(range::SET_FUNCTIONS.iter().copied())
             .chain(jsonpath::SET_FUNCTIONS.iter().copied())
             .chain(search::SET_FUNCTIONS.iter().copied())
+            .chain(json::STANDARD_SET_FUNCTIONS.iter().copied())
             .chain(json::SET_FUNCTIONS.iter().copied());
         Self {
             scalars: scalars.collect(),
@@ -109,7 +111,7 @@ impl Bodies {
 fn scalars() -> Vec<Scalar> {
     [
         aggregate::transition::SCALARS,
-        crate::later_versions::SCALARS,
+        &crate::later_versions::scalars(),
         crate::xml::SCALARS,
         crate::xml_build::SCALARS,
         server::access::SCALARS,
@@ -142,6 +144,7 @@ fn sets() -> Vec<SetReturning> {
         server::replication::SET_FUNCTIONS,
         server::sequence::SET_FUNCTIONS,
         series::SET_FUNCTIONS,
+        crate::later_versions::SET_FUNCTIONS,
         arrays::array_sets::SET_FUNCTIONS,
     ]
     .concat()

@@ -125,7 +125,7 @@ fn timestamp(cx: &dyn EvalContext, a: &[Datum]) -> Rows {
     timestamp_series(cx, a, Datum::Timestamp, &arith::add_interval)
 }
 fn timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> Rows {
-    let zone = cx.time_zone();
+    let zone = crate::datetime::functions::zone_argument(cx, a, 3)?;
     timestamp_series(cx, a, Datum::Timestamptz, &|t, step| {
         arith::add_interval_tz(t, step, zone)
     })

@@ -605,11 +605,10 @@ impl<'a> Lexer<'a> {
     }
 
     fn number(&mut self, start: usize) -> Result<Token, SqlError> {
-        let digits = |lexer: &mut Self| {
-            while lexer.peek(0).is_some_and(|c| c.is_ascii_digit()) {
-                lexer.at += 1;
-            }
-        };
+        if let Some(value) = self.integer_of_other_base() {
+            return Ok(Token::Number(value, false));
+        }
+        let digits = |lexer: &mut Self| lexer.digits(10, false);
         digits(self);
         if self.peek(0) == Some('.') && self.peek(1) != Some('.') {
             self.at += 1;
@@ -626,15 +625,51 @@ impl<'a> Lexer<'a> {
             while self.peek(0).is_some_and(is_word_part) {
                 self.at += 1;
             }
-            return Err(syntax(
-                format!(
-                    "trailing junk after numeric literal at or near \"{}\"",
-                    self.slice(start, self.at)
-                ),
-                start,
-            ));
+            let written = self.slice(start, self.at);
+            let fault = match written.to_lowercase().trim_end_matches('_') {
+                "0x" => "invalid hexadecimal integer",
+                "0o" => "invalid octal integer",
+                "0b" => "invalid binary integer",
+                _ => "trailing junk after numeric literal",
+            };
+            return Err(syntax(format!("{fault} at or near \"{written}\""), start));
         }
-        Ok(Token::Number(self.slice(start, self.at).to_owned(), false))
+        let written = self.slice(start, self.at);
+        Ok(Token::Number(written.replace('_', ""), false))
+    }
+
+    /// Passes over digits. An underscore may stand between two, and before the first if there is a prefix.
+    fn digits(&mut self, radix: u32, mut may_separate: bool) {
+        loop {
+            let separator = usize::from(may_separate && self.peek(0) == Some('_'));
+            if !self.peek(separator).is_some_and(|c| c.is_digit(radix)) {
+                return;
+            }
+            self.at += separator + 1;
+            may_separate = true;
+        }
+    }
+
+    /// Scans `0x1F`, `0o17` or `0b101`, and returns it in decimal digits. Anything else stays for the error of a
+    /// decimal number.
+    fn integer_of_other_base(&mut self) -> Option<String> {
+        let radix = match (self.peek(0)?, self.peek(1)?.to_ascii_lowercase()) {
+            ('0', 'x') => 16,
+            ('0', 'o') => 8,
+            ('0', 'b') => 2,
+            _ => return None,
+        };
+        let start = self.at;
+        self.at += 2;
+        self.digits(radix, true);
+        let value = u128::from_str_radix(&self.slice(start + 2, self.at).replace('_', ""), radix);
+        match value {
+            Ok(value) if !self.peek(0).is_some_and(is_word_part) => Some(value.to_string()),
+            _ => {
+                self.at = start;
+                None
+            }
+        }
     }
 
     /// Scans the longest operator as PostgreSQL does: it stops at a comment, and ends in `+`/`-` only if it
@@ -754,6 +789,12 @@ mod tests {
             texts("1 1.5 .5 1. 1e10 1.5e-3"),
             ["1", "1.5", ".5", "1.", "1e10", "1.5e-3"]
         );
-        assert!(lex("12abc").is_err());
+        assert_eq!(
+            texts("1_000.5_5e1_0 0x_fF 0o17 0B1_01"),
+            ["1000.55e10", "255", "15", "5"]
+        );
+        for junk in ["12abc", "1__0", "1_", "1._5", "0x", "0x1g", "0b12"] {
+            assert!(lex(junk).is_err(), "{junk}");
+        }
     }
 }

@@ -398,7 +398,7 @@ pub struct Insert {
     /// ON CONFLICT.
     pub on_conflict: Option<OnConflict>,
     /// RETURNING.
-    pub returning: Vec<SelectItem>,
+    pub returning: ReturningList,
 }
 
 /// An item of the column list of INSERT.
@@ -477,7 +477,7 @@ pub struct Update {
     /// WHERE.
     pub filter: Option<WriteFilter>,
     /// RETURNING.
-    pub returning: Vec<SelectItem>,
+    pub returning: ReturningList,
 }
 
 /// DELETE.
@@ -496,7 +496,7 @@ pub struct Delete {
     /// WHERE.
     pub filter: Option<WriteFilter>,
     /// RETURNING.
-    pub returning: Vec<SelectItem>,
+    pub returning: ReturningList,
 }
 
 /// An isolation level.
@@ -703,4 +703,27 @@ pub struct LockTable {
     pub mode: pontoon_kv_api::LockMode,
     /// NOWAIT.
     pub nowait: bool,
+}
+
+/// RETURNING.
+#[derive(Debug, Clone, Default)]
+pub struct ReturningList {
+    /// Empty without the clause.
+    pub items: Vec<SelectItem>,
+    /// The names of the row before and after the write, if the list may use them.
+    pub rows: [Option<RowAlias>; 2],
+}
+
+/// The name of the old or the new row in RETURNING.
+#[derive(Debug, Clone)]
+pub struct RowAlias {
+    pub name: Ident,
+    /// `WITH (OLD AS name)` gives it. Otherwise a table or a variable of that name hides the row.
+    pub is_declared: bool,
+}
+
+impl ReturningList {
+    pub fn is_empty(&self) -> bool {
+        self.items.is_empty()
+    }
 }

@@ -356,10 +356,15 @@ pub(crate) fn foreign_key_constraint(
         text.push_str(&format!(" ({})", list(table, &key.delete_sets)));
     }
     text.push_str(deferral_text(key.deferral));
-    if key.not_valid {
-        text.push_str(" NOT VALID");
+    text + validity_text(key.not_valid, key.is_unenforced)
+}
+
+fn validity_text(not_valid: bool, is_unenforced: bool) -> &'static str {
+    match (not_valid, is_unenforced) {
+        (_, true) => " NOT ENFORCED",
+        (true, false) => " NOT VALID",
+        (false, false) => "",
     }
-    text
 }
 
 /// A CHECK. The canonical text already parenthesizes every operator; the pretty form only where needed.
@@ -372,7 +377,7 @@ pub(crate) fn check_constraint(
     let expr = shown_sql(&check.expr, cx);
     let expr = if is_pretty { pretty(&expr) } else { expr };
     let inherit = if no_inherit { " NO INHERIT" } else { "" };
-    let valid = if check.not_valid { " NOT VALID" } else { "" };
+    let valid = validity_text(check.not_valid, check.is_unenforced);
     format!("CHECK ({expr}){inherit}{valid}")
 }
 
@@ -467,6 +472,7 @@ mod tests {
             name: "c".to_owned(),
             expr: "(a > 0)".to_owned(),
             not_valid: false,
+            is_unenforced: false,
         };
         let cx = &pontoon_types::testing::FixedContext::UTC;
         assert_eq!(

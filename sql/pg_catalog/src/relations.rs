@@ -480,8 +480,12 @@ pub(crate) fn pg_attribute(s: &CatalogSnapshot, listing: &Listing, _: &dyn EvalC
         );
     }
     for (table, index) in all_indexes(s, listing) {
+        let mut keys = index.columns.iter();
         for (attnum, (name, ty)) in numbered(index_columns(table, index)) {
-            rows.push(Attribute::plain(index.oid, name, ty, attnum).row());
+            let mut column = Attribute::plain(index.oid, name, ty, attnum);
+            let expression = keys.next().and_then(|key| key.expression.as_ref());
+            column.tuning.statistics_target = expression.and_then(|own| own.statistics_target);
+            rows.push(column.row());
         }
     }
     for seq in listing.sequences(s) {

@@ -216,6 +216,7 @@ fn sample() -> CatalogSnapshot {
         ],
         next_index: 3,
         checks: vec![CheckDesc {
+            is_unenforced: false,
             oid: Oid(20_005),
             name: "thing_check".to_owned(),
             expr: "(price > 0.5) AND (\"Label\" <> 'id')".to_owned(),

@@ -142,7 +142,12 @@ impl Printer<'_> {
         definition.used.extend(column.required_types());
         if let Some(sql) = &column.generated {
             if sources.iter().all(|source| source.generated.is_none()) {
-                text += &format!(" GENERATED ALWAYS AS ({}) STORED", self.expression(sql));
+                let kind = if column.tuning.is_virtual {
+                    "VIRTUAL"
+                } else {
+                    "STORED"
+                };
+                text += &format!(" GENERATED ALWAYS AS ({}) {kind}", self.expression(sql));
             }
         } else if let Some(sql) = column
             .default
@@ -274,6 +279,20 @@ impl Printer<'_> {
         for action in actions.into_iter().flatten() {
             let statement = format!("ALTER TABLE ONLY {} {action}", name_of(table));
             self.add(Section::Properties, statement);
+        }
+        for index in table.indexes.iter().filter(|own| !own.is_building) {
+            for (number, key) in (1..).zip(&index.columns) {
+                if let Some(target) = key
+                    .expression
+                    .as_ref()
+                    .and_then(|own| own.statistics_target)
+                {
+                    let name = format!("{}.{}", quoted(&table.schema_name), quoted(&index.name));
+                    let statement =
+                        format!("ALTER INDEX {name} ALTER COLUMN {number} SET STATISTICS {target}");
+                    self.add(Section::Properties, statement);
+                }
+            }
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use pontoon_base::error::SqlError;
+use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::tree::Expr;
 use pontoon_catalog::desc::TableDesc;
 use pontoon_exec::write::{ByPosition, generate, null_row};
@@ -14,7 +14,7 @@ use pontoon_types::{Datum, Oid, PgType, io, typmod};
 use super::binary::Tuple;
 use super::decode::{BYTE_ORDER_MARK, Record};
 use super::format_error;
-use super::options::{CopyOptions, Header};
+use super::options::{CopyOptions, Header, Verbosity};
 
 /// Rows between two interrupt checks; the client may send large chunks.
 const CHECK_ROWS: u64 = 64;
@@ -39,6 +39,8 @@ pub(super) struct RowConverter {
     pub(super) is_row_by_row: bool,
     /// Rows that the WHERE clause has rejected.
     pub(super) excluded: u64,
+    /// Rows that ON_ERROR has left out.
+    pub(super) skipped: u64,
 }
 
 /// Truncates input text for a message.
@@ -189,19 +191,65 @@ impl RowConverter {
             if set_plain(place, text, column.ty).is_some() {
                 continue;
             }
-            *place = io::input(text, column.ty, self.eval.as_ref())
-                .and_then(|v| typmod::apply(v, column.ty, false))
-                .map_err(|e| {
-                    self.with_cause(e, record).with_context(format!(
-                        "COPY {}, line {}, column {}: \"{}\"",
-                        self.table.name,
-                        record.line,
-                        column.name,
-                        shown(text)
-                    ))
-                })?;
+            let value = io::input(text, column.ty, self.eval.as_ref());
+            match value.and_then(|v| typmod::apply(v, column.ty, false)) {
+                Ok(value) => *place = value,
+                Err(error) => {
+                    self.skip_or_fail(error, record, (&column.name, text))?;
+                    self.skipped += 1;
+                    return Ok(None);
+                }
+            }
         }
         self.complete(row, record.line)
+    }
+
+    /// Succeeds if ON_ERROR leaves out the record, in which the `text` of a column has caused the error.
+    fn skip_or_fail(
+        &self,
+        error: SqlError,
+        record: &Record<'_>,
+        (column, text): (&str, &str),
+    ) -> Result<(), SqlError> {
+        let (table, line, text) = (&self.table.name, record.line, shown(text));
+        let context = format!("COPY {table}, line {line}, column {column}: \"{text}\"");
+        let is_of_value = matches!(&error.state.0, [b'2', b'2', ..] | [b'4', b'2', ..]);
+        let Some(skipping) = self.options.skipping.filter(|_| is_of_value) else {
+            return Err(self.with_cause(error, record).with_context(context));
+        };
+        self.eval.check_cancelled()?;
+        if skipping.verbosity == Verbosity::Rows {
+            self.notice(format!(
+                "skipping row due to data type incompatibility at line {line} for column \"{column}\": \"{text}\""
+            ))?;
+        }
+        if self.skipped < skipping.rows_max {
+            return Ok(());
+        }
+        let message = format!(
+            "skipped more than REJECT_LIMIT ({}) rows due to data type incompatibility",
+            skipping.rows_max
+        );
+        Err(SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message).with_context(context))
+    }
+
+    fn notice(&self, message: String) -> Result<(), SqlError> {
+        let notice = SqlError::notice(
+            pontoon_base::error::Severity::Notice,
+            SqlState::SUCCESSFUL_COMPLETION,
+            message,
+        );
+        self.eval.session().map(|session| session.notice(notice))
+    }
+
+    /// Tells the client how many rows ON_ERROR has left out.
+    pub(super) fn report_skipped(&self) -> Result<(), SqlError> {
+        let rows = match (self.skipped, self.options.skipping.map(|own| own.verbosity)) {
+            (0, _) | (_, Some(Verbosity::Silent)) => return Ok(()),
+            (1, _) => "1 row was".to_owned(),
+            (count, _) => format!("{count} rows were"),
+        };
+        self.notice(format!("{rows} skipped due to data type incompatibility"))
     }
 
     /// Converts the binary tuple number `line` to a row; `None` for one that fails WHERE.

@@ -201,7 +201,7 @@ impl CopyIn {
         let last = self.reader.lock().take_batch();
         Box::pin(self.insert(last)).await?;
         self.context.eval.writes()?.report_progress(None);
-        Ok(())
+        self.reader.lock().report_skipped()
     }
 }
 
@@ -413,6 +413,7 @@ pub(crate) fn copy_in(
         header_seen: false,
         is_row_by_row,
         excluded: 0,
+        skipped: 0,
     });
     Ok(Outcome::CopyIn(Box::new(CopyIn {
         table,

@@ -21,6 +21,24 @@ pub(crate) enum Header {
     Match,
 }
 
+/// The options ON_ERROR ignore, LOG_VERBOSITY and REJECT_LIMIT.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Skipping {
+    pub(crate) verbosity: Verbosity,
+    pub(crate) rows_max: u64,
+}
+
+/// Which notices tell of skipped rows.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Verbosity {
+    Silent,
+    /// One with their count.
+    #[default]
+    Count,
+    /// Also one for each.
+    Rows,
+}
+
 /// Columns of a FORCE option.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Columns {
@@ -59,6 +77,8 @@ pub(crate) struct CopyOptions {
     pub(crate) job: Option<String>,
     /// JOB_ROWS: the number of rows to expect, or 0.
     pub(crate) job_rows: u64,
+    /// Set if a row with a value that its type refuses is left out.
+    pub(crate) skipping: Option<Skipping>,
 }
 
 fn not_supported(message: impl Into<std::borrow::Cow<'static, str>>) -> SqlError {
@@ -133,9 +153,55 @@ struct GivenOptions {
     encoding: Option<Option<Encoding>>,
     job: Option<String>,
     job_rows: u64,
+    /// ON_ERROR, if it is given: whether it is `ignore`.
+    skips: Option<bool>,
+    verbosity: Verbosity,
+    reject_limit: Option<u64>,
 }
 
 impl GivenOptions {
+    /// Reads an option about rows with errors.
+    fn read_skipping(&mut self, name: &str, value: &str) -> Result<(), SqlError> {
+        match (name, value.to_lowercase().as_str()) {
+            ("on_error", word @ ("stop" | "ignore")) => self.skips = Some(word == "ignore"),
+            ("log_verbosity", "silent") => self.verbosity = Verbosity::Silent,
+            ("log_verbosity", "default") => self.verbosity = Verbosity::Count,
+            ("log_verbosity", "verbose") => self.verbosity = Verbosity::Rows,
+            ("reject_limit", _) => {
+                let limit = pontoon_types::io::parse_integer(value, "bigint", i64::MIN, i64::MAX)?;
+                let positive = u64::try_from(limit).ok().filter(|limit| *limit > 0);
+                let too_low =
+                    || invalid(format!("REJECT_LIMIT ({limit}) must be greater than zero"));
+                self.reject_limit = Some(positive.ok_or_else(too_low)?);
+            }
+            _ => {
+                return Err(invalid(format!(
+                    "COPY {} \"{value}\" not recognized",
+                    name.to_uppercase()
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    fn skipping(&self, is_copy_from: bool) -> Result<Option<Skipping>, SqlError> {
+        let skips = self.skips == Some(true);
+        if self.skips.is_some() && !is_copy_from {
+            return Err(invalid("COPY ON_ERROR cannot be used with COPY TO"));
+        } else if skips && self.format == Some(CopyFormat::Binary) {
+            let message = "only ON_ERROR STOP is allowed in BINARY mode";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        } else if self.reject_limit.is_some() && !skips {
+            return Err(invalid(
+                "COPY REJECT_LIMIT requires ON_ERROR to be set to IGNORE",
+            ));
+        }
+        Ok(skips.then_some(Skipping {
+            verbosity: self.verbosity,
+            rows_max: self.reject_limit.unwrap_or(u64::MAX),
+        }))
+    }
+
     fn read(given: &[(String, CopyOption)], is_copy_from: bool) -> Result<Self, SqlError> {
         let (mut options, mut seen) = (Self::default(), Vec::<&str>::new());
         for (name, value) in given {
@@ -180,6 +246,10 @@ impl GivenOptions {
                         || format!("argument to option \"{name}\" must be a valid encoding name");
                     options.encoding = Some(Encoding::named(&word, invalid)?);
                 }
+                "on_error" | "log_verbosity" | "reject_limit" => {
+                    options.read_skipping(name, &text(name, value)?)?
+                }
+                "default" => return Err(SqlError::unsupported("the option DEFAULT of COPY")),
                 "job" if is_copy_from => options.job = Some(text(name, value)?),
                 "job_rows" if is_copy_from => {
                     let count = text(name, value)?.parse();
@@ -255,6 +325,7 @@ impl CopyOptions {
     ) -> Result<Self, SqlError> {
         let given = GivenOptions::read(given, is_copy_from)?;
         given.check_combination(is_copy_from)?;
+        let skipping = given.skipping(is_copy_from)?;
         let format = given.format.unwrap_or(CopyFormat::Text);
         let csv = format == CopyFormat::Csv;
         let default_delimiter = if csv { "," } else { "\t" };
@@ -311,6 +382,7 @@ impl CopyOptions {
             force_null: given.force_null,
             job: given.job,
             job_rows: given.job_rows,
+            skipping,
             encoding: match (format, client) {
                 (CopyFormat::Binary, Some(_)) => {
                     return Err(SqlError::unsupported(

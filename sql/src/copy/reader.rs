@@ -113,6 +113,11 @@ impl Reader {
                 .iter()
                 .any(|(_, own)| calls_user_function(own))
             && self.converter.filter.is_none()
+            && self.converter.options.skipping.is_none()
+    }
+
+    pub(super) fn report_skipped(&self) -> Result<(), SqlError> {
+        self.converter.report_skipped()
     }
 
     /// Bytes of text that no row has come from yet.

@@ -405,18 +405,40 @@ impl Session {
     }
 
     /// The idle timeout: `idle_in_transaction_session_timeout` while a block is open, otherwise
-    /// `idle_session_timeout`.
+    /// `idle_session_timeout`. `transaction_timeout` shortens it.
     pub fn idle_timeout(&self) -> Option<Duration> {
         let values = self.shared.values();
         let ms = match self.in_block() {
             true => values.idle_in_transaction_timeout_ms,
             false => values.idle_session_timeout_ms,
         };
-        (ms > 0).then(|| Duration::from_millis(ms))
+        let idle = (ms > 0).then(|| Duration::from_millis(ms));
+        let left = self.transaction_time_left().filter(|_| self.in_block());
+        idle.into_iter().chain(left).min()
+    }
+
+    /// What `transaction_timeout` leaves to the open transaction, or else to that of the current statement.
+    fn transaction_time_left(&self) -> Option<Duration> {
+        let ms = Some(self.shared.values().transaction_timeout_ms).filter(|ms| *ms > 0)?;
+        let block = self.transaction.as_ref().filter(|tx| tx.block);
+        let spent = now_micros() - block.map_or(self.statement_time, |tx| tx.start_time);
+        let spent = Duration::from_micros(spent.try_into().unwrap_or_default());
+        Some(Duration::from_millis(ms).saturating_sub(spent))
+    }
+
+    /// The error that ends the session if `transaction_timeout` has passed.
+    pub fn transaction_timeout_error(&self) -> Option<SqlError> {
+        // The timers use another clock than the start of a transaction.
+        let has_passed = self.transaction_time_left()? < Duration::from_millis(2);
+        let message = "terminating connection due to transaction timeout";
+        has_passed.then(|| SqlError::new(SqlState::TRANSACTION_TIMEOUT, message))
     }
 
     /// The error that ends a session after [`Self::idle_timeout`].
     pub fn idle_error(&self) -> SqlError {
+        if let Some(error) = self.transaction_timeout_error().filter(|_| self.in_block()) {
+            return error;
+        }
         let (state, kind) = match self.in_block() {
             true => (
                 SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT,
@@ -445,7 +467,9 @@ impl Session {
             self.shared.cancel.cancel();
         }
         let ms = self.shared.values().statement_timeout_ms;
-        self.deadline = (ms > 0).then(|| Instant::now() + Duration::from_millis(ms));
+        let limits = (ms > 0).then(|| Duration::from_millis(ms)).into_iter();
+        let limit = limits.chain(self.transaction_time_left()).min();
+        self.deadline = limit.map(|limit| Instant::now() + limit);
     }
 
     /// The query of a cursor has none: its rows are subject to the timeouts of the statements that fetch them.

@@ -82,6 +82,8 @@ pub enum Meaning {
     CtidBound,
     /// Calls the function whose OID is its first argument, with the elements of its last.
     Spread,
+    /// A constructor or a query of SQL/JSON.
+    SqlJson,
 }
 
 /// An operator on two integers.
@@ -180,6 +182,7 @@ fn meaning_of(row: &FunctionRow, operator: Option<&str>) -> Meaning {
         (_, "pontoon_ctid") => Meaning::Ctid,
         (_, "pontoon_ctid_bound") => Meaning::CtidBound,
         (_, "pontoon_spread" | "pontoon_spread_immutable") => Meaning::Spread,
+        (_, "pontoon_sql_json" | "pontoon_sql_json_stable") => Meaning::SqlJson,
         (_, name) if name.contains("populate_record") => Meaning::PopulateRecord,
         _ => Meaning::Other,
     }
@@ -250,6 +253,9 @@ fn printing_of(name: &str) -> Printing {
         "json_build_array" | "json_build_object" => Printing::AsJson,
         "jsonb_build_array" | "jsonb_build_object" => Printing::AsJson,
         "to_json" | "to_jsonb" | "pontoon_json_row" => Printing::AsJson,
+        _ if name.contains("json") && name.contains("_agg") || name.contains("_sql_json") => {
+            Printing::AsJson
+        }
         _ => Printing::None,
     }
 }
@@ -258,6 +264,7 @@ fn printing_of(name: &str) -> Printing {
 pub(crate) fn is_long(name: &str, args: &[Oid]) -> bool {
     match name {
         "array_fill" | "factorial" | "format" | "lpad" | "repeat" | "replace" | "rpad" => true,
+        _ if name.starts_with("pgp_sym_") => true,
         "crypt" | "xmlexists" | "xpath" | "xpath_exists" => true,
         "exp" | "ln" | "log" | "pow" | "power" | "round" | "sqrt" => args.contains(&Oid::NUMERIC),
         _ => name.contains("regex") || name == "substring" && *args == [Oid::TEXT, Oid::TEXT],

@@ -49,7 +49,7 @@ fn is_immutable_cast(kind: &CastKind, from: Oid, to: Oid) -> bool {
     }
 }
 
-fn has_immutable_output(ty: Oid) -> bool {
+pub(crate) fn has_immutable_output(ty: Oid) -> bool {
     use Representation as Stored;
     match Stored::of(ty) {
         Stored::Date
@@ -67,6 +67,6 @@ fn has_immutable_output(ty: Oid) -> bool {
     }
 }
 
-fn has_immutable_input(ty: Oid) -> bool {
+pub(crate) fn has_immutable_input(ty: Oid) -> bool {
     has_immutable_output(ty) && !matches!(ty, Oid::TIME | Oid::TIMETZ | Oid::XML)
 }

@@ -324,6 +324,9 @@ impl Deparser<'_> {
             Some((None, value)) => return self.operand(value),
             None => {}
         }
+        if function.meaning() == Meaning::SqlJson {
+            return self.sql_json_call(args);
+        }
         if let Some((own, [fixed @ .., array])) = as_spreading_call(function, args) {
             let separator = if fixed.is_empty() { "" } else { ", " };
             let (fixed, array) = (self.list(fixed, ", ")?, self.operand(array)?);

@@ -14,6 +14,7 @@ pub mod index;
 pub mod meaning;
 mod name_uses;
 pub(crate) mod spelling;
+mod sql_json;
 pub mod stored;
 pub(crate) mod view_layout;
 pub(crate) mod view_text;

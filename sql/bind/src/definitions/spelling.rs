@@ -353,6 +353,7 @@ impl Deparser<'_> {
                 return self.xml_call(form, args);
             }
             ("xmlexists", [_, _]) => "XMLEXISTS((0) PASSING (1))",
+            ("timezone", [_]) => "(0 AT LOCAL)",
             ("timezone", [_, _]) => "(1 AT TIME ZONE 0)",
             ("overlaps", [_, _, _, _]) => "((0, 1) OVERLAPS (2, 3))",
             ("position", [_, _]) => "POSITION((1) IN (0))",

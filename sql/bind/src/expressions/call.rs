@@ -188,6 +188,9 @@ impl Binder<'_> {
             return Ok(done);
         }
         let overloads = self.user_functions(&f.name);
+        if let Some(form) = super::sql_json::form_of(f, !overloads.is_empty()) {
+            return self.sql_json(form, f, level);
+        }
         if overloads.is_empty()
             && let Some(cast) = self.cast_as_call(f, level)
         {

@@ -32,7 +32,8 @@ const COMPARISONS: [(&str, &str); 8] = [
     ("bpcharge", ">="),
 ];
 /// Other functions that order texts, and know only byte order.
-const BYTE_ORDERED: [&str; 6] = [
+const BYTE_ORDERED: [&str; 7] = [
+    "array_sort",
     "bttextcmp",
     "bpcharcmp",
     "text_larger",

@@ -20,6 +20,7 @@ pub(crate) mod fold;
 mod json_row;
 pub(crate) mod named_argument;
 pub(crate) mod resolve;
+pub(crate) mod sql_json;
 mod subquery;
 pub(crate) mod subscript;
 pub(crate) mod type_name;

@@ -35,6 +35,19 @@ const SIGNATURES: &[(&str, &str)] = &[
         "jsonb_in path replacement create_if_missing null_value_treatment",
     ),
     ("jsonb_insert", "jsonb_in path replacement insert_after"),
+    (
+        "json_strip_nulls jsonb_strip_nulls",
+        "target strip_in_arrays",
+    ),
+    ("array_sort", "array descending nulls_first"),
+    ("random", "min max"),
+    ("random_normal", "mean stddev"),
+    (
+        "regexp_like regexp_match regexp_matches regexp_split_to_array regexp_split_to_table",
+        "string pattern flags",
+    ),
+    ("regexp_count", "string pattern start flags"),
+    ("uuidv7", "shift"),
     ("parse_ident", "str strict"),
     (
         "pontoon_watch",
@@ -54,7 +67,7 @@ const SIGNATURES: &[(&str, &str)] = &[
 
 fn default_of(function: &str, parameter: &str) -> Option<DefaultArgument> {
     match (function, parameter) {
-        ("make_interval", _) => Some(&ZERO),
+        ("make_interval", _) | ("random_normal", "mean") => Some(&ZERO),
         ("pontoon_watch", _) => Some(&NULL),
         (_, "temporary") => Some(&FALSE),
         (_, "create_if_missing") => Some(&TRUE),

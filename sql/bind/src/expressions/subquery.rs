@@ -3,7 +3,7 @@
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_parse::forms::NamedOperator;
 use pontoon_types::order::elements::ElementSetCache;
-use pontoon_types::registry::Operator;
+use pontoon_types::registry::{Operator, registry};
 use pontoon_types::{Datum, Oid, PgType};
 use sqlparser::ast::{BinaryOperator, Expr as Ast, Query};
 
@@ -16,7 +16,7 @@ use crate::queries::query::BoundSubquery;
 use crate::routines::operator::OperatorUse;
 use crate::scope::names::Level;
 use crate::syntax::position::strip_parens;
-use crate::tree::{Expr, Rel, Subquery, SubqueryKind};
+use crate::tree::{AggCall, Callee, Column, Expr, Rel, Subquery, SubqueryKind};
 
 /// The wider type first.
 const TIMESTAMPS: [Oid; 2] = [Oid::TIMESTAMPTZ, Oid::TIMESTAMP];
@@ -166,6 +166,12 @@ impl Binder<'_> {
         if bound.columns.len() != left.len() {
             return Err(wrong_width(bound.columns.len(), left.len()).at(at));
         }
+        if let ([value], [column]) = (left.as_slice(), bound.columns.as_slice())
+            && !self.is_native_comparison(name, [value.ty().oid, column.ty.oid], at)?
+        {
+            let (value, column) = (value.clone(), column.clone());
+            return self.test_each_row((name, all), value, (bound.rel, column), at);
+        }
         let mut functions = Vec::new();
         let mut lefts = Vec::new();
         let mut comparison = None;
@@ -238,6 +244,107 @@ impl Binder<'_> {
             },
             ty: PgType::new(Oid::BOOL),
         })))
+    }
+
+    /// Whether the executors compare with a subquery by this operator themselves.
+    fn is_native_comparison(
+        &self,
+        name: &str,
+        types: [Oid; 2],
+        at: usize,
+    ) -> Result<bool, SqlError> {
+        if self
+            .user_operator((name, OperatorUse::Implied), types)?
+            .is_some()
+        {
+            // IN would have to keep the identity of the operator in a stored text.
+            return Ok(!self.folds());
+        }
+        let op = self.operator(name, types[0], types[1], at)?;
+        let is_of_times = |ty: &Oid| *ty == Oid::DATE || TIMESTAMPS.contains(ty);
+        Ok(op.comparison.is_some()
+            || op.function.result != Oid::BOOL
+            || [op.left, op.right].iter().all(is_of_times))
+    }
+
+    /// `value op ANY|ALL (subquery)` for any operator. An array of the rows is computed once; arrays have none, so
+    /// they are aggregated for each value.
+    fn test_each_row(
+        &mut self,
+        (name, all): (&str, bool),
+        value: Expr,
+        (rel, column): (Rel, Column),
+        at: usize,
+    ) -> Result<Expr, SqlError> {
+        let boolean = PgType::new(Oid::BOOL);
+        if let Some(array) = array_of(column.ty.oid).filter(|_| element_of(column.ty.oid).is_none())
+        {
+            let rows = Expr::Subquery(Box::new(Subquery {
+                id: self.ids.subquery(),
+                rel,
+                ty: PgType::with_padding_of(array, [column.ty]),
+                columns: vec![column],
+                kind: SubqueryKind::Array,
+            }));
+            return self.array_compare((name, OperatorUse::Implied), value, rows, all, at, at);
+        }
+        let test = self.compare(name, value, Expr::Column(column.id, column.ty), at)?;
+        let test = self.coerce_to_bool(test, "ANY", at)?;
+        let function = Callee::BuiltIn(registry().sole_function("bool_or")?);
+        let [decided, unknown] = [Some(!all), None].map(|value| {
+            let call = AggCall {
+                function: function.clone(),
+                args: vec![Expr::IsBool {
+                    arg: Box::new(test.clone()),
+                    value,
+                    negated: false,
+                }],
+                distinct: false,
+                order: Vec::new(),
+                filter: None,
+                ty: boolean,
+            };
+            (call, self.new_column("bool_or", boolean))
+        });
+        let whens = [(&decided, Datum::Bool(!all)), (&unknown, Datum::Null)].map(
+            |((_, column), result)| {
+                (
+                    Expr::Column(column.id, boolean),
+                    Expr::Const(result, boolean),
+                )
+            },
+        );
+        let outcome = Expr::Case {
+            whens: whens.into(),
+            otherwise: Some(Box::new(Expr::Const(Datum::Bool(all), boolean))),
+            ty: boolean,
+        };
+        Ok(self.aggregated_subquery(rel, vec![decided, unknown], outcome))
+    }
+
+    /// A subquery whose value is `result`, an expression over aggregates of all rows of `input`.
+    pub(crate) fn aggregated_subquery(
+        &mut self,
+        input: Rel,
+        calls: Vec<(AggCall, Column)>,
+        result: Expr,
+    ) -> Expr {
+        let (ty, column) = (result.ty(), self.new_column("?column?", result.ty()));
+        let input = Box::new(Rel::Aggregate {
+            input: Box::new(input),
+            keys: Vec::new(),
+            sets: None,
+            grouping: Vec::new(),
+            calls,
+        });
+        let exprs = vec![(result, column.clone())];
+        Expr::Subquery(Box::new(Subquery {
+            id: self.ids.subquery(),
+            rel: Rel::Project { input, exprs },
+            columns: vec![column],
+            kind: SubqueryKind::Scalar,
+            ty,
+        }))
     }
 
     /// `x [NOT] IN (SELECT ...)`

@@ -4,16 +4,19 @@
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_types::registry::FunctionBody;
 use pontoon_types::{Oid, PgType};
-use sqlparser::ast::OrderByExpr;
+use sqlparser::ast::{OrderByExpr, OrderBySort};
 
 use crate::analysis::same::same;
 use crate::analysis::walk::{is_volatile, used_columns};
 use crate::context::Binder;
 use crate::expressions::call::CallParts;
+use crate::expressions::collation::{Derivation, marked};
 use crate::expressions::resolve::{ResolvedCall, no_function};
 use crate::position_of;
 use crate::scope::names::{Clause, Level};
 use crate::tree::{AggCall, Callee, Expr, SortKey};
+
+const C_COLLATION: Oid = Oid(950);
 
 /// Whether this is an ordered-set aggregate, which takes its last arguments from WITHIN GROUP.
 fn is_ordered_set(name: &str) -> bool {
@@ -68,7 +71,15 @@ impl Binder<'_> {
         position: usize,
     ) -> Result<SortKey, SqlError> {
         self.require_ordering(expr.ty(), position)?;
-        let descending = options.sort == Some(sqlparser::ast::OrderBySort::Desc);
+        let (expr, descending) = match &options.sort {
+            Some(OrderBySort::Using(operator)) => {
+                let (name, ty) = (operator.to_string(), expr.ty().oid);
+                self.operator(&name, ty, ty, position)?;
+                let by_bytes = marked(expr, Derivation::Explicit(C_COLLATION), true);
+                (by_bytes, name == "~>~")
+            }
+            sort => (expr, *sort == Some(OrderBySort::Desc)),
+        };
         Ok(SortKey {
             expr,
             descending,

@@ -387,6 +387,11 @@ impl Binder<'_> {
                 with_ordinality,
                 alias,
             } => self.function_item(name, args, *with_ordinality, alias.as_ref(), outer),
+            TableFactor::TableFunction { expr, alias }
+                if let Some(call) = super::json_table::as_json_table(expr) =>
+            {
+                self.json_table(call, alias.as_ref(), outer)
+            }
             TableFactor::TableFunction { expr, alias } => {
                 let bound = self.expr(expr, outer)?;
                 let bound = self.resolve_unknown(bound)?;

@@ -19,9 +19,20 @@ use crate::tree::{ColId, Column, Expr, JoinKind, Rel};
 pub(crate) struct MatchMarker {
     column: Column,
     used: Arc<AtomicBool>,
+    /// What stands for the column, for a row of RETURNING.
+    value: Option<Box<Expr>>,
 }
 
 impl MatchMarker {
+    /// The marker of a row that is absent where `value` is NULL. No operator produces the `column`.
+    pub(crate) fn computed(column: Column, value: Expr) -> Self {
+        Self {
+            column,
+            used: Arc::default(),
+            value: Some(Box::new(value)),
+        }
+    }
+
     /// The column's id.
     pub(crate) fn id(&self) -> ColId {
         self.column.id
@@ -37,7 +48,8 @@ impl MatchMarker {
         self.mark_used();
         let ty = row.ty();
         let is_absent = Expr::IsNull {
-            arg: Box::new(Expr::Column(self.column.id, self.column.ty)),
+            arg: (self.value.clone())
+                .unwrap_or_else(|| Box::new(Expr::Column(self.column.id, self.column.ty))),
             negated: false,
         };
         Expr::Case {
@@ -89,6 +101,7 @@ impl MatchMarkers {
     /// Reserves `column` for one side of a join and assigns it to the tables that have no marker yet.
     fn reserve(&mut self, side: &mut Rel, tables: &mut Namespace, column: Column) {
         let match_marker = MatchMarker {
+            value: None,
             column: column.clone(),
             used: Arc::new(AtomicBool::new(false)),
         };

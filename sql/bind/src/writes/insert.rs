@@ -14,6 +14,7 @@ use pontoon_parse::statement::{Insert, InsertTarget, Overriding};
 use pontoon_types::{Datum, Oid, PgType};
 use sqlparser::ast::{Expr as Ast, Query, SetExpr};
 
+use super::returning::{Presence, RowImage};
 use super::view_write::{Destination, ViewDefault, Write};
 use super::write::{RowTests, column, column_position};
 use crate::context::Binder;
@@ -247,9 +248,31 @@ impl Binder<'_> {
             false => self.inserted_key(&mut insert)?,
         };
         let row = row.with_system_columns(version, key);
-        insert.returning = self.returning(returning, Namespace::of_table(row))?;
+        insert.returning = self.returning(returning, Namespace::of_table(row), |binder| {
+            binder.inserted_images(&to, alias, &mut insert)
+        })?;
         self.apply_insert_policies(&to, &mut insert)?;
         Ok(insert)
+    }
+
+    /// The rows before and after an insert. Gives one with ON CONFLICT the columns of the row that it may update.
+    fn inserted_images(
+        &mut self,
+        to: &Destination,
+        alias: &str,
+        insert: &mut BoundInsert,
+    ) -> Result<[RowImage; 2], SqlError> {
+        let new = self.scope_of(to, alias, &insert.columns)?;
+        let Some(existed) = &insert.existed else {
+            return Ok([(new.clone(), Presence::Never), (new, Presence::Always)]);
+        };
+        let presence = Presence::Where(Expr::Column(existed.id, existed.ty));
+        let columns = insert.table.live_columns();
+        insert.previous = columns
+            .map(|(at, own)| (at, self.table_column(own)))
+            .collect();
+        let old = self.scope_of(to, alias, &insert.previous)?;
+        Ok([(old, presence), (new, Presence::Always)])
     }
 
     /// The key of a new row. Gives the insert the column of a hidden row id, if a row may get one.
@@ -339,6 +362,7 @@ impl Binder<'_> {
             columns,
             table_oid: None,
             existed: None,
+            previous: Vec::new(),
             row_id: None,
             on_conflict: None,
             returning: None,
@@ -537,6 +561,7 @@ impl BoundInsert {
             columns: self.columns.clone(),
             table_oid: None,
             existed: self.existed.clone(),
+            previous: self.previous.clone(),
             row_id: self.row_id.clone(),
             on_conflict: self.on_conflict.clone(),
             returning: self.returning.clone(),

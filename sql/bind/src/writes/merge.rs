@@ -12,11 +12,12 @@ use pontoon_base::privileges::Privileges;
 use pontoon_catalog::desc::TableDesc;
 use pontoon_parse::ddl::policy::PolicyCommand;
 use pontoon_parse::ddl::trigger::TriggerEvent;
-use pontoon_parse::queries::merge::{Merge, MergeAction, WhenClause};
+use pontoon_parse::queries::merge::{MatchKind, Merge, MergeAction, WhenClause};
 use pontoon_types::{Datum, Oid, PgType};
 use sqlparser::ast::Expr as Ast;
 
 use super::insert::supplied_attnums;
+use super::returning::Presence;
 use super::steps::{BoundSteps, MergedRows, Step, output_of};
 use super::update::Target;
 use super::write::scope_entry;
@@ -41,8 +42,40 @@ struct MergeScope {
     both: Level<'static>,
     /// The names for WHEN NOT MATCHED.
     source: Level<'static>,
+    /// The names for WHEN NOT MATCHED BY SOURCE.
+    target_only: Level<'static>,
+    /// A column that is NULL in the rows without a source, if the join has any.
+    source_marker: Option<Column>,
     /// The statement has RETURNING.
     returns: bool,
+}
+
+impl MergeScope {
+    fn level(&self, kind: MatchKind) -> &Level<'static> {
+        match kind {
+            MatchKind::Matched => &self.both,
+            MatchKind::SourceOnly => &self.source,
+            MatchKind::TargetOnly => &self.target_only,
+        }
+    }
+
+    /// Whether a joined row has a row of the target. A column of its key is NULL only without one.
+    fn has_target(&self) -> Result<Expr, SqlError> {
+        let Target { table, tree, old } = &self.target;
+        let key = old.iter().find(|(position, _)| match tree {
+            Some(tree) => *position == tree.oid_position(),
+            None => table.storage_key.contains(position),
+        });
+        let (_, key) = key.ok_or_else(|| SqlError::internal("a table without a key"))?;
+        Ok(is_set(key))
+    }
+}
+
+fn is_set(column: &Column) -> Expr {
+    Expr::IsNull {
+        arg: Box::new(Expr::Column(column.id, column.ty)),
+        negated: true,
+    }
 }
 
 /// Returns the live columns of a table from one of its rows.
@@ -122,7 +155,10 @@ impl Binder<'_> {
                 }),
                 predicate: self.compare("=", Expr::Column(chosen.id, chosen.ty), number(own), 0)?,
             };
-            steps.push(Step::new(None, self.merge_action(action, rows, &scope)?));
+            steps.push(Step::new(
+                None,
+                self.merge_action((action, clause.kind), rows, &scope)?,
+            ));
         }
         if join_step.is_some() || depends_on_row_order(merge, &scope.target.table, &mut steps) {
             self.uses.add_user_call(FunctionCalls::Volatile);
@@ -172,7 +208,7 @@ impl Binder<'_> {
         );
         self.require_scan(table).watch(&mut written.columns);
         let mut names = scope.source.ns.clone();
-        names.add(Namespace::of_table(written))?;
+        names.add(Namespace::of_table(written.clone()))?;
         let (text, mut whens) = (PgType::new(Oid::TEXT), Vec::new());
         for ((own, clause), chosen) in (1..)
             .zip(&merge.clauses)
@@ -188,12 +224,22 @@ impl Binder<'_> {
                 Expr::Const(Datum::text(name), text),
             ));
         }
-        self.merge_action = Some(Expr::Case {
+        let action = Expr::Case {
             whens,
             otherwise: None,
             ty: text,
+        };
+        self.merge_action = Some(action.clone());
+        let returning = self.returning(&merge.returning, names, |binder| {
+            let mut old = scope_entry(table, &table.name, &scope.target.old);
+            binder.require_scan(table).watch(&mut old.columns);
+            let remains =
+                binder.compare("<>", action, Expr::Const(Datum::text("DELETE"), text), 0)?;
+            Ok([
+                (old, Presence::Where(scope.has_target()?)),
+                (written, Presence::Where(remains)),
+            ])
         });
-        let returning = self.returning(&merge.returning, names);
         self.merge_action = None;
         let Returning { exprs, output } =
             returning?.ok_or_else(|| SqlError::internal("an empty RETURNING"))?;
@@ -237,21 +283,38 @@ impl Binder<'_> {
         let mut scanned = scope_entry(&table, alias, &target.old);
         self.require_scan(&table).watch(&mut scanned.columns);
         let mut both = Namespace::of_table(scanned);
-        let (source, mut names) =
+        let target_only = Level::new(both.clone(), None);
+        let (mut source, mut names) =
             self.additional_tables(&both, std::slice::from_ref(&merge.source))?;
         self.restrict_to_output(&source, &mut names);
         both.add(names.clone())?;
+        let has = |kind| merge.clauses.iter().any(|clause| clause.kind == kind);
+        let source_marker = has(MatchKind::TargetOnly)
+            .then(|| self.new_column("has_source", PgType::new(Oid::INT4)));
+        if let Some(marker) = &source_marker {
+            let passed = source
+                .output()
+                .into_iter()
+                .map(|c| (Expr::Column(c.id, c.ty), c));
+            let exprs = passed.chain([(number(1), marker.clone())]).collect();
+            let input = Box::new(source);
+            source = Rel::Project { input, exprs };
+        }
         let scope = MergeScope {
             target,
             guarded,
             both: Level::new(both, None),
             source: Level::new(names, None),
+            target_only,
+            source_marker,
             returns: !merge.returning.is_empty(),
         };
         let on = self.merge_condition(&merge.on, &scope.both, ("JOIN conditions", "JOIN/ON"))?;
-        let kind = match merge.clauses.iter().all(|clause| clause.is_matched) {
-            true => JoinKind::Inner,
-            false => JoinKind::Left,
+        let kind = match (has(MatchKind::SourceOnly), has(MatchKind::TargetOnly)) {
+            (false, false) => JoinKind::Inner,
+            (true, false) => JoinKind::Left,
+            (false, true) => JoinKind::Right,
+            (true, true) => JoinKind::Full,
         };
         let (left, right) = (Box::new(source), Box::new(scan));
         Ok((
@@ -282,45 +345,48 @@ impl Binder<'_> {
         clauses: &[WhenClause],
         scope: &MergeScope,
     ) -> Result<Expr, SqlError> {
-        let (mut matched, mut unmatched) = (Vec::new(), Vec::new());
+        let (mut matched, mut source_only, mut target_only) = (Vec::new(), Vec::new(), Vec::new());
         for (own, clause) in (1..).zip(clauses) {
-            let (whens, level) = match clause.is_matched {
-                true => (&mut matched, &scope.both),
-                false => (&mut unmatched, &scope.source),
-            };
             let condition = match &clause.condition {
-                Some(condition) => {
-                    self.merge_condition(condition, level, ("MERGE WHEN conditions", "WHEN"))?
-                }
+                Some(condition) => self.merge_condition(
+                    condition,
+                    scope.level(clause.kind),
+                    ("MERGE WHEN conditions", "WHEN"),
+                )?,
                 None => Expr::Const(Datum::Bool(true), PgType::new(Oid::BOOL)),
+            };
+            let whens = match clause.kind {
+                MatchKind::Matched => &mut matched,
+                MatchKind::SourceOnly => &mut source_only,
+                MatchKind::TargetOnly => &mut target_only,
             };
             whens.push((condition, number(own)));
         }
-        // A column of the row's key is NULL only without a match.
-        let Target { table, tree, old } = &scope.target;
-        let key = old.iter().find(|(position, _)| match tree {
-            Some(tree) => *position == tree.oid_position(),
-            None => table.storage_key.contains(position),
-        });
-        let (_, key) = key.ok_or_else(|| SqlError::internal("a table without a key"))?;
-        let case = |whens| Expr::Case {
-            whens,
-            otherwise: None,
-            ty: PgType::new(Oid::INT4),
+        let (ty, has_target) = (PgType::new(Oid::INT4), scope.has_target()?);
+        let case = |whens: Vec<(Expr, Expr)>, otherwise: Option<Expr>| match whens.is_empty() {
+            true => Expr::Const(Datum::Null, ty),
+            false => Expr::Case {
+                whens,
+                otherwise: otherwise.map(Box::new),
+                ty,
+            },
         };
-        let kinds = [(true, matched), (false, unmatched)]
-            .into_iter()
-            .filter(|(_, whens)| !whens.is_empty());
-        let kinds = kinds.map(|(negated, whens)| {
-            let arg = Box::new(Expr::Column(key.id, key.ty));
-            (Expr::IsNull { arg, negated }, case(whens))
-        });
-        Ok(case(kinds.collect()))
+        let mut with_target = case(matched, None);
+        if let Some(marker) = &scope.source_marker {
+            with_target = case(
+                vec![(is_set(marker), with_target)],
+                Some(case(target_only, None)),
+            );
+        }
+        Ok(case(
+            vec![(has_target, with_target)],
+            Some(case(source_only, None)),
+        ))
     }
 
     fn merge_action(
         &mut self,
-        action: &MergeAction,
+        (action, kind): (&MergeAction, MatchKind),
         mut source: Rel,
         scope: &MergeScope,
     ) -> Result<BoundStatement, SqlError> {
@@ -360,7 +426,7 @@ impl Binder<'_> {
                 BoundStatement::Delete(target.delete(source, returning))
             }
             MergeAction::Update(set) => {
-                let mut update = self.update_rows(target, source, set, &scope.both)?;
+                let mut update = self.update_rows(target, source, set, scope.level(kind))?;
                 if let Some(guarded) = &scope.guarded {
                     let (commands, new) = ([command, PolicyCommand::Select], update.new_row());
                     let test = self.policy_test(guarded, &commands, (TestedRow::New, &new))?;

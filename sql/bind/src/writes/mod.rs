@@ -10,6 +10,7 @@ mod conflict;
 mod current_of;
 mod insert;
 pub(crate) mod merge;
+mod returning;
 pub mod steps;
 pub mod triggers;
 mod update;

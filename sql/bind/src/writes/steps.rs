@@ -268,7 +268,8 @@ impl Binder<'_> {
         let (returning, source, row) = match write {
             BoundStatement::Insert(i) => {
                 beside_row.extend(i.table_oid.iter().chain(&i.existed).cloned());
-                beside_row.extend(i.row_id.iter().map(|(_, column)| column.clone()));
+                let by_position = i.row_id.iter().chain(&i.previous);
+                beside_row.extend(by_position.map(|(_, column)| column.clone()));
                 (&mut i.returning, &Rel::Unit, i.columns.as_slice())
             }
             BoundStatement::Update(u) => (&mut u.returning, &u.source, u.returning_row.as_slice()),

@@ -14,6 +14,7 @@ use pontoon_types::Datum;
 use pontoon_types::registry::EvalContext;
 use sqlparser::ast::{Expr as Ast, Ident, Query, TableWithJoins};
 
+use super::returning::Presence;
 use super::view_write::{Destination, Write};
 use super::write::{RowTests, column, column_position, is_default};
 use crate::context::Binder;
@@ -254,7 +255,11 @@ impl Binder<'_> {
         let key = target.key_within(&returning_row);
         let mut ns = Namespace::of_table(new_row.with_system_columns(RowVersion::Written, key));
         ns.add(others)?;
-        let returning = self.returning(returning, ns)?;
+        let returning = self.returning(returning, ns, |binder| {
+            let old = binder.scope_of(&to, alias, &target.old)?;
+            let new = binder.scope_of(&to, alias, &returning_row)?;
+            Ok([(old, Presence::Always), (new, Presence::Always)])
+        })?;
         let mut update = self.update_rows(target, rel, &to.assignments(set)?, &level)?;
         if let Some(guarded) = self.guarded_destination(&to)? {
             let (commands, new) = (to.policy_commands(PolicyCommand::Update), update.new_row());
@@ -431,7 +436,10 @@ impl Binder<'_> {
         }
         let level = Level::new(ns, None);
         let mut source = self.filtered(rel, filter.as_ref(), &level)?;
-        let returning = self.returning(returning, level.ns)?;
+        let returning = self.returning(returning, level.ns, |binder| {
+            let old = binder.scope_of(&to, to.alias(alias.as_ref()), &target.old)?;
+            Ok([(old.clone(), Presence::Always), (old, Presence::Never)])
+        })?;
         if let Some(guarded) = self.guarded_destination(&to)? {
             let commands = to.policy_commands(PolicyCommand::Delete);
             self.hide_rows(&mut source, &guarded, &commands, &target.old)?;

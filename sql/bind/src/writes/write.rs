@@ -1,5 +1,5 @@
-//! Shared binding for INSERT, UPDATE and DELETE: the target table and its alias, defaults, generated columns,
-//! RETURNING. A write is bound to a source query and an action on each row.
+//! Shared binding for INSERT, UPDATE and DELETE: the target table and its alias, defaults and generated columns.
+//! A write is bound to a source query and an action on each row.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_catalog::desc::{ColumnDesc, RelationKind, TableDesc};
 use pontoon_parse::lexer::char_position;
 use pontoon_types::{Datum, Oid, PgType};
-use sqlparser::ast::{Expr as Ast, Ident, SelectItem};
+use sqlparser::ast::{Expr as Ast, Ident};
 
 use crate::context::Binder;
 use crate::expressions::coerce::{Assignee, Context};
@@ -15,7 +15,7 @@ use crate::queries::from::Relation;
 use crate::scope::names::{Clause, Level, NamedColumn, NamedTable, Namespace};
 use crate::scope::table_oid::TableOid;
 use crate::syntax::position::strip_parens;
-use crate::tree::{Column, Expr, OutputColumn, Returning};
+use crate::tree::{Column, Expr};
 
 /// The tests of a new row, which follow its BEFORE triggers and generated columns. Each is true or raises an error.
 #[derive(Clone, Debug, Default)]
@@ -236,34 +236,5 @@ impl Binder<'_> {
         row: &[(usize, Column)],
     ) -> Result<(), SqlError> {
         self.generated_values(t, row).map(drop)
-    }
-
-    pub(crate) fn returning(
-        &mut self,
-        items: &[SelectItem],
-        ns: Namespace,
-    ) -> Result<Option<Returning>, SqlError> {
-        if items.is_empty() {
-            return Ok(None);
-        }
-        let level = Level::new(ns, None);
-        level.clause.set(Clause::Plain("RETURNING"));
-        let items = self.targets(items, &level, true)?;
-        let mut exprs = Vec::with_capacity(items.len());
-        let mut output = Vec::with_capacity(items.len());
-        for item in items {
-            output.push(OutputColumn {
-                domain: item.domain,
-                name: item.name,
-                ty: item.expr.ty(),
-                origin: item.origin,
-                collation: self.derivation(&item.expr),
-            });
-            exprs.push(item.expr);
-        }
-        Ok(Some(Returning {
-            exprs,
-            output: output.into(),
-        }))
     }
 }

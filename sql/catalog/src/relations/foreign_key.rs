@@ -41,6 +41,9 @@ pub struct ForeignKeyDesc {
     pub deferral: Deferral,
     /// NOT VALID: pre-existing rows may have no parent.
     pub not_valid: bool,
+    /// NOT ENFORCED: no write tests it or runs its actions. It is also `not_valid`.
+    #[serde(default)]
+    pub is_unenforced: bool,
 }
 
 impl CatalogSnapshot {

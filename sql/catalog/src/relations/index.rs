@@ -49,6 +49,9 @@ pub struct KeyExpression {
     pub ty: PgType,
     /// The expression.
     pub sql: IndexSql,
+    /// SET STATISTICS. It is only shown.
+    #[serde(default, with = "crate::store::stored_only")]
+    pub statistics_target: Option<i32>,
 }
 
 /// An immutable expression over a row: a key, or the predicate of a partial index.

@@ -30,4 +30,7 @@ pub struct ColumnTuning {
     pub compression: Option<char>,
     /// Such as `n_distinct=5`.
     pub options: Vec<String>,
+    /// A generated column is declared VIRTUAL. It is stored all the same.
+    #[serde(default)]
+    pub is_virtual: bool,
 }

@@ -218,7 +218,7 @@ pub static VARIABLES: &[Variable] = &[
     row("transaction_deferrable", Kind::Bool, "", "off", Changeable::User, false, "Client Connection Defaults / Statement Behavior", "Whether to defer a read-only serializable transaction until it can be executed with no possible serialization failures."),
     row("transaction_isolation", Kind::Enum(&["serializable", "repeatable read", "read committed", "read uncommitted"]), "", "serializable", Changeable::User, false, "Client Connection Defaults / Statement Behavior", "Sets the current transaction's isolation level."),
     row("transaction_read_only", Kind::Bool, "", "off", Changeable::User, false, "Client Connection Defaults / Statement Behavior", "Sets the current transaction's read-only status."),
-    row("transaction_timeout", int(0, 2147483647), "ms", "0", Changeable::User, false, "Client Connection Defaults / Statement Behavior", "Dumps of PostgreSQL 17 and later turn this limit off; it can only be 0."),
+    row("transaction_timeout", int(0, 2147483647), "ms", "0", Changeable::User, false, "Client Connection Defaults / Statement Behavior", "Sets the maximum allowed duration of any transaction within a session."),
     row("vacuum_cost_delay", Kind::Real { min: 0.0, max: 100.0 }, "ms", "0", Changeable::User, false, "Resource Usage / Cost-Based Vacuum Delay", "Vacuum cost delay in milliseconds."),
     row("vacuum_cost_limit", int(1, 10000), "", "200", Changeable::User, false, "Resource Usage / Cost-Based Vacuum Delay", "Vacuum cost amount available before napping."),
     row("vacuum_cost_page_dirty", int(0, 10000), "", "20", Changeable::User, false, "Resource Usage / Cost-Based Vacuum Delay", "Vacuum cost for a page dirtied by vacuum."),

@@ -82,6 +82,8 @@ pub struct SettingValues {
     pub lock_timeout_ms: u64,
     /// `idle_in_transaction_session_timeout`, 0 for none.
     pub idle_in_transaction_timeout_ms: u64,
+    /// `transaction_timeout`, 0 for none.
+    pub transaction_timeout_ms: u64,
     /// `idle_session_timeout`, 0 for none.
     pub idle_session_timeout_ms: u64,
     /// `log_statement`.
@@ -150,6 +152,7 @@ impl Default for SettingValues {
             statement_timeout_ms: 0,
             lock_timeout_ms: 0,
             idle_in_transaction_timeout_ms: 0,
+            transaction_timeout_ms: 0,
             idle_session_timeout_ms: 0,
             log_statement: LoggedStatements::None,
             log_min_duration: None,
@@ -278,6 +281,7 @@ impl SettingValues {
             "statement_timeout" => self.statement_timeout_ms = number(),
             "lock_timeout" => self.lock_timeout_ms = number(),
             "idle_in_transaction_session_timeout" => self.idle_in_transaction_timeout_ms = number(),
+            "transaction_timeout" => self.transaction_timeout_ms = number(),
             "idle_session_timeout" => self.idle_session_timeout_ms = number(),
             "log_statement" => {
                 self.log_statement = match canonical {

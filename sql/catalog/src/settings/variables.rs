@@ -346,7 +346,6 @@ fn check_meaning(variable: &Variable, value: String) -> Result<String, SqlError>
 
         "default_with_oids" => only(&["off"]),
         "array_nulls" => only(&["on"]),
-        "transaction_timeout" => only(&["0"]),
         "timezone_abbreviations" => only(&["", "Default"]),
         "default_tablespace" | "temp_tablespaces" => only(&["", "pg_default"]),
         "default_table_access_method" => only(&["heap"]),

@@ -61,6 +61,7 @@ pub static STANDARD_DOMAINS: LazyLock<Vec<TypeDesc>> = LazyLock::new(|| {
                 name: name.to_owned(),
                 expr: expr.to_owned(),
                 not_valid: false,
+                is_unenforced: false,
             })),
             collation: None,
         }),

@@ -17,6 +17,7 @@ use super::alter_column::cast_for_rewrite;
 use super::rewrite::ColumnSource;
 use crate::execute::Ddl;
 use crate::tables::constraint::{PRIMARY_INDEX_ID, contains_nulls};
+use crate::tables::tuning::key_number;
 
 /// Position of the column of that name in `table.columns`; `42703` if there is none or it is dropped.
 pub fn column(table: &TableDesc, name: &Ident) -> Result<usize, SqlError> {
@@ -126,8 +127,13 @@ impl Ddl {
             AlterAction::Tune(action) => {
                 return match (&relation, action) {
                     (Relation::Table(table), _) => self.tune(table, action),
-                    (Relation::Sequence(_), Tune::Unlogged(_))
-                    | (Relation::Index(..), Tune::Column(..)) => Ok(()),
+                    (Relation::Sequence(_), Tune::Unlogged(_)) => Ok(()),
+                    (Relation::Index(table, index), Tune::Key(number, action)) => {
+                        self.tune_key((table, index), *number, action)
+                    }
+                    (Relation::Index(table, index), Tune::Column(name, action)) => {
+                        self.tune_key((table, index), key_number(table, index, name)?, action)
+                    }
                     (other, _) => Err(not_a_table(other)),
                 };
             }
@@ -174,8 +180,8 @@ impl Ddl {
                 self.drop_constraint(&table, name, *if_exists, *cascade)
                     .await
             }
-            AlterAction::AlterConstraint(name, deferral) => {
-                self.alter_constraint(&table, &name.value, *deferral)
+            AlterAction::AlterConstraint(name, change) => {
+                self.alter_constraint(&table, &name.value, *change).await
             }
             AlterAction::RowSecurity(action) => self.set_row_security(&table, *action),
             AlterAction::EnableTriggers(triggers, mode) => {
@@ -249,6 +255,7 @@ impl Ddl {
             let text = self.bind_generated(expr, &new.name, place, &new.columns)?;
             if let Some(column) = new.columns.get_mut(place) {
                 column.generated = Some(text);
+                column.tuning.is_virtual = def.is_virtual;
             }
         }
         self.add_sequences(&mut new, new_sequences).await?;

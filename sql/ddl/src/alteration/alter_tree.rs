@@ -504,8 +504,14 @@ impl Ddl {
             };
             match now.foreign_keys.iter().find(|key| key.oid == old.oid) {
                 None => self.remove_foreign_key(child, own.oid)?,
-                Some(key) if key.deferral != own.deferral => {
-                    self.alter_constraint(&table, &own.name, key.deferral)?
+                Some(key)
+                    if (key.deferral, key.is_unenforced) != (own.deferral, own.is_unenforced) =>
+                {
+                    let change = pontoon_parse::statement::ConstraintChange {
+                        deferral: Some(key.deferral),
+                        is_enforced: Some(!key.is_unenforced),
+                    };
+                    self.alter_constraint(&table, &own.name, change).await?;
                 }
                 Some(_) => {}
             }

@@ -139,6 +139,8 @@ fn check_mergeable(
 ) -> Result<(), SqlError> {
     let kind = if table.inheritance.no_inherit_checks.contains(&own.oid) {
         "non-inherited"
+    } else if own.is_unenforced && !inherited.is_unenforced {
+        "NOT ENFORCED"
     } else if own.not_valid && !inherited.not_valid {
         "NOT VALID"
     } else {
@@ -385,7 +387,7 @@ impl Ddl {
                 self.inherit_check(
                     table,
                     &CheckDesc {
-                        not_valid: false,
+                        not_valid: check.is_unenforced,
                         ..check.clone()
                     },
                 )

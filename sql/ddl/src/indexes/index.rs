@@ -125,7 +125,12 @@ impl Ddl {
                 (sql, bound) => {
                     let (name, ty) = (name.to_owned(), bound.ty().declared());
                     check_column_type(&name, ty)?;
-                    IndexColumn::of_expression(KeyExpression { name, ty, sql })
+                    IndexColumn::of_expression(KeyExpression {
+                        name,
+                        ty,
+                        sql,
+                        statistics_target: None,
+                    })
                 }
             },
         })

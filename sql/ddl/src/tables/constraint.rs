@@ -225,12 +225,27 @@ impl Ddl {
                 names::choose(&table.name, column, "check", |n| existing.contains(&n))
             }
         };
+        self.check_enforceability(constraint.is_unenforced)?;
         Ok(CheckDesc {
             oid: self.new_oid().await?,
             name,
             expr: text,
-            not_valid: false,
+            not_valid: constraint.is_unenforced,
+            is_unenforced: constraint.is_unenforced,
         })
+    }
+
+    /// Fails for NOT ENFORCED while a node of an earlier release would enforce the constraint.
+    pub(crate) fn check_enforceability(&self, is_unenforced: bool) -> Result<(), SqlError> {
+        match is_unenforced
+            && !self
+                .runner
+                .txn
+                .supports(pontoon_kv::Feature::UnenforcedConstraints)
+        {
+            true => Err(crate::definitions::upgrade_unfinished()),
+            false => Ok(()),
+        }
     }
 
     /// The index of a PRIMARY KEY or UNIQUE constraint. `used` has the relation names that the statement has
@@ -317,7 +332,7 @@ impl Ddl {
         let index = match &constraint.kind {
             ConstraintKind::Check(expr) => {
                 let mut check = self.new_check(table, constraint, expr).await?;
-                check.not_valid = constraint.not_valid;
+                check.not_valid |= constraint.not_valid;
                 if !check.not_valid {
                     self.validate_check(table, &check).await?;
                 }
@@ -393,6 +408,23 @@ impl Ddl {
         table: &Arc<TableDesc>,
         name: &Ident,
     ) -> Result<(), SqlError> {
+        let keys = table
+            .foreign_keys
+            .iter()
+            .map(|key| (&key.name, key.is_unenforced));
+        let mut all = keys.chain(
+            table
+                .checks
+                .iter()
+                .map(|check| (&check.name, check.is_unenforced)),
+        );
+        if all.any(|(own, is_unenforced)| is_unenforced && *own == name.value) {
+            let message = "cannot validate NOT ENFORCED constraint";
+            return Err(SqlError::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                message,
+            ));
+        }
         if let Some(key) = table.foreign_keys.iter().find(|key| key.name == name.value) {
             let valid = ForeignKeyDesc {
                 not_valid: false,

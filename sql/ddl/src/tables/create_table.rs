@@ -345,6 +345,7 @@ impl Ddl {
                         .await?;
                     // A placeholder until bound below, so that a use by another generated column is refused.
                     column.generated = def.generated.as_ref().map(|_| String::new());
+                    column.tuning.is_virtual = def.is_virtual;
                     table.columns.push(column);
                     defs.push(def);
                     constraints.extend(def.constraints.iter().cloned());
@@ -573,6 +574,7 @@ impl Ddl {
                 sequence: None,
                 missing: None,
                 tuning: ColumnTuning {
+                    is_virtual: column.tuning.is_virtual,
                     storage: column.tuning.storage.filter(|_| like.storage),
                     compression: column.tuning.compression.filter(|_| like.compression),
                     ..ColumnTuning::default()
@@ -626,6 +628,7 @@ fn like_constraints(
                 )?)),
                 deferral: Deferral::Never,
                 not_valid: false,
+                is_unenforced: check.is_unenforced,
                 no_inherit: !source.passes_on_check(&check.name),
                 options: Vec::new(),
             });
@@ -670,6 +673,7 @@ pub(crate) fn key_constraint(source: &TableDesc, index: &IndexDesc) -> Option<Co
         name: None,
         kind,
         not_valid: false,
+        is_unenforced: false,
         no_inherit: false,
         options: Vec::new(),
         deferral: index.deferral,

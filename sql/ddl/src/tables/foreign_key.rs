@@ -13,7 +13,9 @@ use pontoon_catalog::names;
 use pontoon_catalog::relations::foreign_key::{ForeignKeyDesc, compared_types};
 use pontoon_exec::integrity::validate_rows;
 use pontoon_parse::ddl::trigger::TriggerMode;
-use pontoon_parse::statement::{Constraint, Deferral, ForeignKeyDef, ReferentialAction, Triggers};
+use pontoon_parse::statement::{
+    Constraint, ConstraintChange, ForeignKeyDef, ReferentialAction, Triggers,
+};
 use pontoon_types::{Oid, PgType, UserTypes, format_type};
 use sqlparser::ast::Ident;
 
@@ -209,8 +211,10 @@ impl Ddl {
             on_delete: def.on_delete,
             delete_sets,
             deferral: constraint.deferral,
-            not_valid,
+            not_valid: not_valid || constraint.is_unenforced,
+            is_unenforced: constraint.is_unenforced,
         };
+        self.check_enforceability(key.is_unenforced)?;
         self.put_foreign_key(table.oid, key).await
     }
 
@@ -274,7 +278,9 @@ impl Ddl {
             for root in [table, key.parent] {
                 scanned.extend(self.with_descendants(root)?.iter().map(|member| member.oid));
             }
-            let is_enforced = existing.as_ref().is_some_and(|existing| existing.not_valid)
+            let is_enforced = existing
+                .as_ref()
+                .is_some_and(|existing| existing.not_valid && !existing.is_unenforced)
                 && self.are_constraints_enforced(table, &scanned).await?;
             for member in scanned.into_iter().filter(|_| !is_enforced) {
                 self.lock_out_writers(member).await?;
@@ -298,19 +304,33 @@ impl Ddl {
         self.change.put_table(child).map(drop)
     }
 
-    /// ALTER CONSTRAINT.
-    pub(crate) fn alter_constraint(
+    /// ALTER CONSTRAINT. A foreign key that becomes enforced is checked for all rows.
+    pub(crate) async fn alter_constraint(
         &mut self,
         table: &TableDesc,
         name: &str,
-        deferral: Deferral,
+        change: ConstraintChange,
     ) -> Result<(), SqlError> {
         let mut new = table.clone();
         let Some(key) = new.foreign_keys.iter_mut().find(|key| key.name == name) else {
             return Err(no_constraint(table, name, "a foreign key"));
         };
-        key.deferral = deferral;
-        self.change.put_table(new).map(drop)
+        key.deferral = change.deferral.unwrap_or(key.deferral);
+        if change.is_enforced != Some(key.is_unenforced) {
+            return self.change.put_table(new).map(drop);
+        }
+        let key = ForeignKeyDesc {
+            not_valid: !key.is_unenforced,
+            is_unenforced: !key.is_unenforced,
+            ..key.clone()
+        };
+        self.check_enforceability(key.is_unenforced)?;
+        // The writers of the referenced tables have to start or stop the key's checks and actions too.
+        for parent in self.with_descendants(key.parent)? {
+            self.lock_out_writers(parent.oid).await?;
+            self.change.put_table(TableDesc::clone(&parent))?;
+        }
+        Box::pin(self.put_foreign_key(table.oid, key)).await
     }
 
     /// ENABLE and DISABLE TRIGGER. ALL includes the checks and actions of constraints. Rows

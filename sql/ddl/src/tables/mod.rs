@@ -12,7 +12,7 @@ mod foreign_key;
 pub(super) mod options;
 pub(super) mod temporary;
 mod truncate;
-mod tuning;
+pub(crate) mod tuning;
 pub(super) mod typed_table;
 mod undrop;
 pub use create_as::rows_to_store;

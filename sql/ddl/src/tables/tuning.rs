@@ -1,5 +1,7 @@
 //! Validates and stores the properties of tables that only PostgreSQL acts on, such as CLUSTER ON.
 
+use std::sync::Arc;
+
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_catalog::desc::{IndexDesc, Relation, SequenceDesc, TableDesc};
 use pontoon_catalog::relations::tuning::ColumnTuning;
@@ -90,6 +92,28 @@ fn tune_column(tuning: &mut ColumnTuning, action: &TuneColumn) -> Result<(), Sql
     Ok(())
 }
 
+fn key_names<'a>(table: &'a TableDesc, index: &'a IndexDesc) -> impl Iterator<Item = &'a str> {
+    let keys = index.columns.iter();
+    let names = keys.filter_map(|key| Some(key.name_and_type(table)?.0));
+    names.chain(table.columns_at(&index.include).map(|own| &*own.name))
+}
+
+/// The number of an index's column, from 1.
+pub(crate) fn key_number(
+    table: &TableDesc,
+    index: &IndexDesc,
+    name: &Ident,
+) -> Result<usize, SqlError> {
+    let at = key_names(table, index).position(|own| own == name.value);
+    at.map(|at| at + 1).ok_or_else(|| {
+        let message = format!(
+            "column \"{}\" of relation \"{}\" does not exist",
+            name.value, index.name
+        );
+        SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+    })
+}
+
 impl Ddl {
     /// CLUSTER records the index. Rows stay in the order of their primary key.
     pub(crate) fn cluster(
@@ -123,6 +147,49 @@ impl Ddl {
         }
     }
 
+    pub(crate) fn tune_key(
+        &mut self,
+        (table, index): (&TableDesc, &IndexDesc),
+        number: usize,
+        action: &TuneColumn,
+    ) -> Result<(), SqlError> {
+        let name = &index.name;
+        let refused = match action {
+            TuneColumn::Statistics(_) => None,
+            TuneColumn::Storage(_) => Some("SET STORAGE"),
+            TuneColumn::Compression(_) => Some("SET COMPRESSION"),
+            TuneColumn::SetOptions(_) => Some("SET"),
+            TuneColumn::ResetOptions(_) => Some("RESET"),
+        };
+        if let Some(refused) = refused {
+            let message = format!(
+                "ALTER action ALTER COLUMN ... {refused} cannot be performed on relation \"{name}\""
+            );
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+                .with_detail("This operation is not supported for indexes."));
+        }
+        let (mut tuning, mut changed) = (ColumnTuning::default(), index.clone());
+        tune_column(&mut tuning, action)?;
+        let column = key_names(table, index).nth(number - 1).ok_or_else(|| {
+            let message = format!("column number {number} of relation \"{name}\" does not exist");
+            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+        })?;
+        let key = changed.columns.get_mut(number - 1);
+        let kind = key.as_ref().map_or("included", |_| "non-expression");
+        let Some(expression) = key.and_then(|key| key.expression.as_mut()) else {
+            let message = format!(
+                "cannot alter statistics on {kind} column \"{column}\" of index \"{name}\""
+            );
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        };
+        expression.statistics_target = tuning.statistics_target.filter(|own| *own >= 0);
+        let mut new = table.clone();
+        if let Some(own) = new.indexes.iter_mut().find(|own| own.oid == index.oid) {
+            *own = Arc::new(changed);
+        }
+        self.change.put_table(new).map(drop)
+    }
+
     pub(crate) fn tune(&mut self, table: &TableDesc, action: &Tune) -> Result<(), SqlError> {
         let mut new = table.clone();
         match action {
@@ -153,6 +220,10 @@ impl Ddl {
                     .map(|name| replica_identity_index(table, name));
                 new.tuning.replica_identity_index = index.transpose()?;
                 new.tuning.replica_identity = Some(*code);
+            }
+            Tune::Key(..) => {
+                let message = "cannot refer to non-index column by number";
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             }
             Tune::Column(name, action) => {
                 if let Some(column) = new.columns.get_mut(column(table, name)?) {

@@ -197,7 +197,12 @@ impl Ddl {
             }),
         };
         check_free_name(domain, domain_name, &name)?;
+        if constraint.is_unenforced {
+            let message = "specifying constraint enforceability not supported for domains";
+            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+        }
         Ok(CheckDesc {
+            is_unenforced: false,
             oid: self.new_oid().await?,
             name,
             expr,

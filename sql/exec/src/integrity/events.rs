@@ -152,11 +152,7 @@ impl Events {
         }
         self.note_parents(table, changes, cx)?;
         self.note_unique_keys(table, changes)?;
-        for foreign_key in table
-            .foreign_keys
-            .iter()
-            .filter(|key| table.is_constraint_enabled(key.oid))
-        {
+        for foreign_key in table.foreign_keys.iter().filter(|key| table.enforces(key)) {
             let subject = Subject {
                 cause: Cause::ChildWritten,
                 constraint: foreign_key.oid,
@@ -213,7 +209,7 @@ impl Events {
     ) -> Result<(), SqlError> {
         let moves = self.take_moves(table, changes)?;
         for (child, foreign_key) in cx.catalog.references_to_rows(table) {
-            if !table.is_constraint_enabled(foreign_key.oid) || child.is_partitioned() {
+            if !table.enforces(foreign_key) || child.is_partitioned() {
                 continue;
             }
             let to_table = key_to(table, foreign_key, cx)?;

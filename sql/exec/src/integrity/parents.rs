@@ -39,9 +39,8 @@ pub(crate) fn parents_to_prefetch(
     if cx.changes_to_check.is_none() || cx.eval.is_replica() {
         return parents;
     }
-    let is_due = |key: &&ForeignKeyDesc| {
-        table.is_constraint_enabled(key.oid) && !cx.deferred.defers(key.oid, key.deferral)
-    };
+    let is_due =
+        |key: &&ForeignKeyDesc| table.enforces(key) && !cx.deferred.defers(key.oid, key.deferral);
     for foreign_key in table.foreign_keys.iter().map(Borrow::borrow).filter(is_due) {
         let mut children = new_children(table, foreign_key, changes).peekable();
         if children.peek().is_some()

@@ -21,6 +21,7 @@ pub(crate) fn insert(table: &Arc<TableDesc>, rows: Vec<Vec<Expr>>) -> BoundInser
         tests: Default::default(),
         table_oid: None,
         existed: None,
+        previous: Vec::new(),
         row_id: None,
         table: Arc::clone(table),
         source: Rel::Values {

@@ -204,7 +204,7 @@ pub fn bind_checks(table: &Arc<TableDesc>, cx: &ExecContext) -> Result<Vec<Bound
             });
         }
     }
-    for check in &table.checks {
+    for check in table.checks.iter().filter(|check| !check.is_unenforced) {
         let condition = bind_text(&check.expr, table, cx)?;
         checks.push(BoundCheck {
             name: check.name.clone(),

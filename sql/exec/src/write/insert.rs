@@ -211,13 +211,22 @@ pub(super) fn return_inserted(
         return Ok(Vec::new());
     };
     let stored = || insert.columns.iter().chain(&insert.row_id);
-    let columns = stored().map(|(_, c)| c).chain(&insert.existed);
+    let columns = stored()
+        .chain(&insert.previous)
+        .map(|(_, c)| c)
+        .chain(&insert.existed);
     let slots = Slots::new(&columns.cloned().collect::<Vec<_>>());
     let mut rows = Vec::with_capacity(changes.len());
     for RowChange { old, new } in changes {
         let Some(new) = new else { continue };
         let row: Vec<Datum> = stored()
             .map(|(p, _)| new.get(*p).cloned().unwrap_or_default())
+            .chain(insert.previous.iter().map(|(p, _)| {
+                old.as_ref()
+                    .and_then(|old| old.get(*p))
+                    .cloned()
+                    .unwrap_or_default()
+            }))
             .chain(insert.existed.iter().map(|_| Datum::Bool(old.is_some())))
             .collect();
         let env = Env::new(&slots, &row, None);

@@ -291,13 +291,17 @@ impl RowByRow<'_> {
             return Ok(true);
         };
         let table = self.writer.table(&own.table)?;
+        let previous = match own.previous.is_empty() {
+            true => Vec::new(),
+            false => old.clone(),
+        };
         if let Some((_, new)) = self
             .writer
             .update((table, old), new, self.reader, &named.tests)
             .await?
         {
             let change = RowChange {
-                old: Some(Vec::new()),
+                old: Some(previous),
                 new: Some(new),
             };
             self.returned

@@ -53,6 +53,7 @@ pub(super) fn insert_into(
         ..insert.without_source()
     };
     move_positions(&mut own.columns, partition)?;
+    move_positions(&mut own.previous, partition)?;
     move_positions(&mut own.tests.row, partition)?;
     // A partition with a primary key has no row id. Any position serves, since its `ctid` does not read it.
     if let Some((position, _)) = &mut own.row_id {

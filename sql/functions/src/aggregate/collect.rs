@@ -12,7 +12,7 @@ use pontoon_types::oid::{Oid, PgType};
 use pontoon_types::registry::{AggregateImpl, AggregateState, EvalContext};
 
 use super::State;
-use crate::json::{append_datum, datum_to_value, key_text};
+use crate::json::{append_datum, check_unique_keys, datum_to_value, key_text};
 
 /// The result to build from the collected rows.
 #[derive(Clone, Copy)]
@@ -34,6 +34,9 @@ struct Collect {
     into: ResultKind,
     /// Memory of the values in `rows`.
     bytes: usize,
+    /// JSON leaves out the rows whose value is NULL.
+    omits_null: bool,
+    has_unique_keys: bool,
 }
 
 impl AggregateState for Collect {
@@ -82,6 +85,13 @@ impl AggregateState for Collect {
             return Ok(Datum::Null);
         }
         let value = |row: &Vec<Datum>, i: usize| row.get(i).cloned().unwrap_or_default();
+        if self.has_unique_keys {
+            let keys = self.rows.iter().filter_map(|row| row.first());
+            check_unique_keys(keys, matches!(self.into, ResultKind::JsonbObject), cx)?;
+        }
+        let is_omitted =
+            |row: &Vec<Datum>| self.omits_null && row.last().is_none_or(Datum::is_null);
+        let kept = || self.rows.iter().filter(|row| !is_omitted(row));
         Ok(match self.into {
             ResultKind::Text => {
                 let mut out = Buffer::default();
@@ -114,7 +124,7 @@ impl AggregateState for Collect {
             ResultKind::Json => {
                 let mut out = Buffer::default();
                 out.push("[")?;
-                for (i, row) in self.rows.iter().enumerate() {
+                for (i, row) in kept().enumerate() {
                     let value = value(row, 0);
                     if i > 0 {
                         out.push(", ")?;
@@ -130,9 +140,7 @@ impl AggregateState for Collect {
             ResultKind::Jsonb => {
                 // Memory for one copy of the values and two of their text.
                 let _reservation = memory_limit::reserve(self.bytes * 3)?;
-                let items = self
-                    .rows
-                    .iter()
+                let items = kept()
                     .map(|row| datum_to_value(&value(row, 0), cx))
                     .collect::<Result<_, _>>()?;
                 let value = Json::Array(items);
@@ -141,7 +149,7 @@ impl AggregateState for Collect {
             ResultKind::JsonObject => {
                 let mut out = Buffer::default();
                 out.push("{ ")?;
-                for (i, row) in self.rows.iter().enumerate() {
+                for (i, row) in kept().enumerate() {
                     if i > 0 {
                         out.push(", ")?;
                     }
@@ -159,11 +167,7 @@ impl AggregateState for Collect {
                     Ok((key, datum_to_value(&value(row, 1), cx)?))
                 };
                 let _reservation = memory_limit::reserve(self.bytes * 3)?;
-                let pairs = self
-                    .rows
-                    .iter()
-                    .map(pair)
-                    .collect::<Result<_, SqlError>>()?;
+                let pairs = kept().map(pair).collect::<Result<_, SqlError>>()?;
                 let value = Json::object(pairs);
                 Datum::Json(catch_interrupt(|| value.to_text())?.into())
             }
@@ -179,6 +183,8 @@ fn collect(into: ResultKind) -> State {
         rows: Vec::new(),
         into,
         bytes: 0,
+        omits_null: false,
+        has_unique_keys: false,
     })
 }
 fn string_agg(_: &[PgType]) -> State {
@@ -190,17 +196,48 @@ fn bytes_agg(_: &[PgType]) -> State {
 fn array_agg(args: &[PgType]) -> State {
     collect(ResultKind::Array(args.first().map_or(Oid::TEXT, |t| t.oid)))
 }
-fn json_agg(_: &[PgType]) -> State {
-    collect(ResultKind::Json)
+fn json_state<const IS_JSONB: bool, const OMITS_NULL: bool, const HAS_UNIQUE_KEYS: bool>(
+    args: &[PgType],
+) -> State {
+    Box::new(Collect {
+        rows: Vec::new(),
+        into: match (args.len(), IS_JSONB) {
+            (2, true) => ResultKind::JsonbObject,
+            (2, false) => ResultKind::JsonObject,
+            (_, true) => ResultKind::Jsonb,
+            (_, false) => ResultKind::Json,
+        },
+        bytes: 0,
+        omits_null: OMITS_NULL,
+        has_unique_keys: HAS_UNIQUE_KEYS,
+    })
 }
-fn jsonb_agg(_: &[PgType]) -> State {
-    collect(ResultKind::Jsonb)
-}
-fn json_object_agg(_: &[PgType]) -> State {
-    collect(ResultKind::JsonObject)
-}
-fn jsonb_object_agg(_: &[PgType]) -> State {
-    collect(ResultKind::JsonbObject)
+
+/// `json_agg`, `json_object_agg` and their variants. The internal ones return `jsonb` for a value of that type.
+fn json_aggregate(name: &str, args: &[Oid]) -> Option<fn(&[PgType]) -> State> {
+    let (family, variant) = name.split_once("_agg")?;
+    let is_jsonb = match family.trim_end_matches("_object") {
+        "json" => false,
+        "jsonb" => true,
+        "pontoon_json" => args.last() == Some(&Oid::JSONB),
+        _ => return None,
+    };
+    Some(
+        match (
+            is_jsonb,
+            variant.contains("strict"),
+            variant.contains("unique"),
+        ) {
+            (false, false, false) => json_state::<false, false, false>,
+            (false, false, true) => json_state::<false, false, true>,
+            (false, true, false) => json_state::<false, true, false>,
+            (false, true, true) => json_state::<false, true, true>,
+            (true, false, false) => json_state::<true, false, false>,
+            (true, false, true) => json_state::<true, false, true>,
+            (true, true, false) => json_state::<true, true, false>,
+            (true, true, true) => json_state::<true, true, true>,
+        },
+    )
 }
 
 /// The implementation of the aggregate `name`; `None` if this file has none for the call.
@@ -210,11 +247,7 @@ pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
         // Without a second argument the delimiter is empty.
         ("string_agg" | "xmlagg", _) => string_agg,
         ("array_agg", _) => array_agg,
-        ("json_agg", _) => json_agg,
-        ("jsonb_agg", _) => jsonb_agg,
-        ("json_object_agg", _) => json_object_agg,
-        ("jsonb_object_agg", _) => jsonb_object_agg,
-        _ => return None,
+        _ => json_aggregate(name, args)?,
     };
     Some(AggregateImpl {
         start,

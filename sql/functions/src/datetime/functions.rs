@@ -117,8 +117,16 @@ fn interval_pl_timestamp(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
         a.interval(0)?,
     )?))
 }
+/// The zone that the argument `at` names, or without it the session's.
+pub(crate) fn zone_argument(
+    cx: &dyn EvalContext,
+    a: &[Datum],
+    at: usize,
+) -> Result<Zone, SqlError> {
+    a.datum(at).as_str().map_or(Ok(cx.time_zone()), Zone::parse)
+}
 fn timestamptz_pl(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    let sum = arith::add_interval_tz(a.temporal(0)?, a.interval(1)?, cx.time_zone())?;
+    let sum = arith::add_interval_tz(a.temporal(0)?, a.interval(1)?, zone_argument(cx, a, 2)?)?;
     Ok(Datum::Timestamptz(sum))
 }
 fn timestamptz_mi(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
@@ -126,7 +134,7 @@ fn timestamptz_mi(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Timestamptz(arith::add_interval_tz(
         a.temporal(0)?,
         span,
-        cx.time_zone(),
+        zone_argument(cx, a, 2)?,
     )?))
 }
 fn interval_pl_timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
@@ -305,10 +313,12 @@ fn clock_timestamp(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
 /// `timezone(zone, value)`: AT TIME ZONE.
 fn at_zone(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let zone = match a.datum(0) {
+        // AT LOCAL
+        _ if a.len() == 1 => cx.time_zone(),
         Datum::Interval(span) => arith::interval_zone(*span)?,
         _ => Zone::parse(a.text(0)?)?,
     };
-    Ok(match a.datum(1) {
+    Ok(match a.datum(a.len().saturating_sub(1)) {
         Datum::Timestamp(v) => Datum::Timestamptz(zone.to_utc(*v)?),
         Datum::Timestamptz(v) => Datum::Timestamp(zone.to_local(*v)),
         Datum::TimeTz(v, old_offset) => {

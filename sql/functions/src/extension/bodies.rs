@@ -25,7 +25,7 @@ pub(crate) fn body(extension: &Extension, function: &str) -> Option<FunctionBody
             &[],
         ),
         "pg_trgm" => (trigram::SCALARS, &[]),
-        "pgcrypto" => (pgcrypto::SCALARS, &[]),
+        "pgcrypto" => (pgcrypto::SCALARS, super::pgp::SET_FUNCTIONS),
         "tablefunc" => (&[], tablefunc::SET_FUNCTIONS),
         "unaccent" => (unaccent::SCALARS, &[]),
         "uuid-ossp" => (uuid_ossp::SCALARS, &[]),

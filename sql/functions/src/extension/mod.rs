@@ -13,6 +13,7 @@ mod hstore;
 pub(crate) mod intarray;
 pub(crate) mod ltree;
 mod pgcrypto;
+mod pgp;
 mod tablefunc;
 pub(crate) mod trigram;
 pub(crate) mod unaccent;

@@ -13,7 +13,7 @@ use pontoon_types::registry::EvalContext;
 use sha1::Sha1;
 use sha2::{Sha224, Sha256, Sha384, Sha512};
 
-use super::{cipher, crypt};
+use super::{cipher, crypt, pgp};
 
 const RANDOM_BYTES_MAX: usize = 1_024;
 
@@ -63,7 +63,7 @@ fn hash_named(name: &str) -> Result<HashFn, SqlError> {
 }
 
 /// An argument of type text or bytea.
-fn data(a: &[Datum], i: usize) -> Result<&[u8], SqlError> {
+pub(super) fn data(a: &[Datum], i: usize) -> Result<&[u8], SqlError> {
     a.datum(i)
         .as_str()
         .map_or_else(|| a.bytes(i), |text| Ok(text.as_bytes()))
@@ -102,4 +102,10 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("encrypt_iv", cipher::encrypt),
     ("decrypt", cipher::decrypt),
     ("decrypt_iv", cipher::decrypt),
+    ("pgp_sym_encrypt", pgp::encrypt),
+    ("pgp_sym_encrypt_bytea", pgp::encrypt),
+    ("pgp_sym_decrypt", pgp::decrypt_text),
+    ("pgp_sym_decrypt_bytea", pgp::decrypt_bytes),
+    ("armor", pgp::armor),
+    ("dearmor", pgp::dearmor),
 ];

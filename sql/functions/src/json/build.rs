@@ -201,7 +201,7 @@ fn check_even_count(a: &[Datum]) -> Result<(), SqlError> {
     )
 }
 
-fn build_object(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+pub(super) fn build_object(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     check_even_count(a)?;
     let mut out = String::from("{");
     for (i, pair) in a.chunks(2).enumerate() {
@@ -215,7 +215,7 @@ fn build_object(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     out.push('}');
     Ok(Datum::Json(out.into()))
 }
-fn jsonb_build_object(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+pub(super) fn jsonb_build_object(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     check_even_count(a)?;
     let pairs = a
         .chunks(2)
@@ -229,7 +229,7 @@ fn jsonb_build_object(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
         .collect::<Result<_, SqlError>>()?;
     Ok(Datum::Json(Json::object(pairs).to_text().into()))
 }
-fn build_array(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+pub(super) fn build_array(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let mut out = String::from("[");
     for (i, value) in a.iter().enumerate() {
         if i > 0 {
@@ -240,7 +240,7 @@ fn build_array(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     out.push(']');
     Ok(Datum::Json(out.into()))
 }
-fn jsonb_build_array(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+pub(super) fn jsonb_build_array(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let items = a.iter().map(|v| datum_to_value(v, cx));
     let items = items.collect::<Result<_, _>>()?;
     Ok(Datum::Json(Json::Array(items).to_text().into()))

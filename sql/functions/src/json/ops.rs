@@ -473,18 +473,23 @@ fn pretty(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::text(out))
 }
 fn strip_nulls(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    Ok(jsonb(jsonb_arg(a, 0)?.strip_nulls()))
+    Ok(jsonb(
+        jsonb_arg(a, 0)?.strip_nulls(a.datum(1).as_bool() == Some(true)),
+    ))
 }
 fn json_strip_nulls(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    fn write(value: &Raw<'_>, out: &mut String) {
+    fn write(value: &Raw<'_>, in_arrays: bool, out: &mut String) {
         match &value.kind {
             RawKind::Array(items) => {
                 out.push('[');
-                for (i, item) in items.iter().enumerate() {
+                let kept = items
+                    .iter()
+                    .filter(|own| !(in_arrays && matches!(own.kind, RawKind::Null)));
+                for (i, item) in kept.enumerate() {
                     if i > 0 {
                         out.push(',');
                     }
-                    write(item, out);
+                    write(item, in_arrays, out);
                 }
                 out.push(']');
             }
@@ -499,7 +504,7 @@ fn json_strip_nulls(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
                     }
                     pontoon_types::json::quote(key, out);
                     out.push(':');
-                    write(item, out);
+                    write(item, in_arrays, out);
                 }
                 out.push('}');
             }
@@ -508,7 +513,11 @@ fn json_strip_nulls(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
         }
     }
     let mut out = String::new();
-    write(&parse_raw(a.text(0)?)?, &mut out);
+    write(
+        &parse_raw(a.text(0)?)?,
+        a.datum(1).as_bool() == Some(true),
+        &mut out,
+    );
     Ok(Datum::Json(out.into()))
 }
 

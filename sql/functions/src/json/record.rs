@@ -134,7 +134,7 @@ fn rows_of(
 }
 
 /// Converts the member `key` of an object, or an element of that.
-fn field(value: &Raw<'_>, key: &str, ty: PgType, cx: &dyn EvalContext) -> DatumResult {
+pub(super) fn field(value: &Raw<'_>, key: &str, ty: PgType, cx: &dyn EvalContext) -> DatumResult {
     let ty = ty.oid;
     match (&value.kind, registry().element_of(ty)) {
         (RawKind::Null, _) => Ok(Datum::Null),

@@ -14,7 +14,7 @@ use pontoon_types::registry::EvalContext;
 const DEPTH_MAX: usize = 10_000;
 
 /// Why an evaluation ends early.
-pub(super) enum Halt {
+pub(crate) enum Halt {
     /// There is a result, and [`Sink::Probe`] needs no more.
     Found,
     /// The document does not fit the path. A predicate is then unknown; the SQL argument `silent` hides
@@ -30,14 +30,14 @@ impl From<SqlError> for Halt {
     }
 }
 
-pub(super) type Evaluated<T = ()> = Result<T, Halt>;
+pub(crate) type Evaluated<T = ()> = Result<T, Halt>;
 
 pub(super) fn mismatch<T>(state: SqlState, message: impl Into<String>) -> Evaluated<T> {
     Err(Halt::Mismatch(SqlError::new(state, message.into())))
 }
 
 /// The receiver of results.
-pub(super) enum Sink<'a> {
+pub(crate) enum Sink<'a> {
     All(&'a mut Vec<Item>),
     /// Ends the evaluation at the first result, with `Halt::Found`.
     Probe,
@@ -45,7 +45,7 @@ pub(super) enum Sink<'a> {
 
 /// What an expression takes from the steps around it.
 #[derive(Clone, Copy)]
-pub(super) struct PathScope<'a> {
+pub(crate) struct PathScope<'a> {
     /// `@`
     pub(super) current: &'a Item,
     /// The length of the array that `last` refers to.
@@ -75,7 +75,7 @@ impl PathScope<'_> {
 }
 
 /// The state of one evaluation.
-pub(super) struct PathEvaluator<'a> {
+pub(crate) struct PathEvaluator<'a> {
     pub(super) cx: &'a dyn EvalContext,
     pub(super) root: &'a Item,
     /// An object with the values of the variables. Without one, all are null.
@@ -107,7 +107,7 @@ impl PathEvaluator<'_> {
         result
     }
 
-    pub(super) fn evaluate(
+    pub(crate) fn evaluate(
         &mut self,
         expr: &PathExpr,
         scope: PathScope<'_>,
@@ -160,7 +160,7 @@ impl PathEvaluator<'_> {
     }
 
     /// Whether an expression has a result. Strict mode computes them all, because any can fail.
-    pub(super) fn exists(&mut self, expr: &PathExpr, scope: PathScope<'_>) -> Evaluated<bool> {
+    pub(crate) fn exists(&mut self, expr: &PathExpr, scope: PathScope<'_>) -> Evaluated<bool> {
         if !self.is_lax {
             return Ok(!self.items(expr, scope)?.is_empty());
         }
@@ -307,6 +307,10 @@ impl PathEvaluator<'_> {
                 }
             }
             PathStep::Method(method) => self.method(*method, item, rest, scope, sink),
+            PathStep::Conversion(to, digits) => {
+                let converted = self.converted(item, *to, digits)?;
+                self.follow(&converted, rest, scope, sink)
+            }
             PathStep::DateTime(template) => {
                 follow(&super::method::datetime(item, template.as_deref())?)
             }

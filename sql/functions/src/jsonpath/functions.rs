@@ -9,7 +9,7 @@ use pontoon_types::errors::invalid_parameter;
 use pontoon_types::json::{Json, parse_value};
 use pontoon_types::jsonpath::item::Item;
 use pontoon_types::jsonpath::parser::parse;
-use pontoon_types::jsonpath::tree::PathExpr;
+use pontoon_types::jsonpath::tree::{JsonPath, PathExpr};
 use pontoon_types::registry::EvalContext;
 
 use super::evaluate::{Evaluated, Halt, PathEvaluator, PathScope, Sink};
@@ -59,26 +59,15 @@ impl<'a> PathCall<'a> {
         let variables = Item::of(variables, 1, with_ids);
         let variables = (self.form != Form::Operator).then_some(&variables);
         let root = Item::of(parse_value(self.args.text(0)?)?, 0, with_ids);
-        let mut evaluator = PathEvaluator {
-            cx: self.cx,
-            root: &root,
-            variables,
-            is_lax: path.is_lax,
-            uses_zone: self.form == Form::WithZone,
-            documents: 1 + i64::from(variables.is_some()),
-            depth: 0,
-            steps: InterruptCounter::default(),
-        };
-        let scope = PathScope {
-            current: &root,
-            array_length: 0,
-            is_lenient: path.is_lax,
-        };
-        match body(&mut evaluator, &path.root, scope) {
-            Ok(result) => Ok(Some(result)),
+        match with_evaluator(
+            self.cx,
+            &path,
+            (&root, variables),
+            self.form == Form::WithZone,
+            body,
+        ) {
             Err(Halt::Mismatch(_)) if self.is_silent() => Ok(None),
-            Err(Halt::Mismatch(error) | Halt::Error(error)) => Err(error),
-            Err(Halt::Found) => Err(SqlError::internal("a jsonpath result without a receiver")),
+            result => result.map(Some).map_err(Halt::into_error),
         }
     }
 
@@ -135,6 +124,41 @@ impl<'a> PathCall<'a> {
             memory_limit::push_row(&mut rows, vec![Datum::Json(text.into())])?;
         }
         Ok(rows)
+    }
+}
+
+/// Runs `body` at the root of a document.
+pub(crate) fn with_evaluator<T>(
+    cx: &dyn EvalContext,
+    path: &JsonPath,
+    (root, variables): (&Item, Option<&Item>),
+    uses_zone: bool,
+    body: impl FnOnce(&mut PathEvaluator<'_>, &PathExpr, PathScope<'_>) -> Evaluated<T>,
+) -> Evaluated<T> {
+    let mut evaluator = PathEvaluator {
+        cx,
+        root,
+        variables,
+        is_lax: path.is_lax,
+        uses_zone,
+        documents: 1 + i64::from(variables.is_some()),
+        depth: 0,
+        steps: InterruptCounter::default(),
+    };
+    let scope = PathScope {
+        current: root,
+        array_length: 0,
+        is_lenient: path.is_lax,
+    };
+    body(&mut evaluator, &path.root, scope)
+}
+
+impl Halt {
+    pub(crate) fn into_error(self) -> SqlError {
+        match self {
+            Self::Mismatch(error) | Self::Error(error) => error,
+            Self::Found => SqlError::internal("a jsonpath result without a receiver"),
+        }
     }
 }
 

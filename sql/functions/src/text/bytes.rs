@@ -51,7 +51,7 @@ fn digest512(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 const BASE64: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 /// Breaks lines after 76 characters (57 input bytes), as PostgreSQL does.
-fn base64_encode(bytes: &[u8]) -> String {
+pub(crate) fn base64_encode(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len() / 3 * 4 + bytes.len() / 57 + 4);
     let (mut line, mut steps) = (0, InterruptCounter::default());
     for chunk in bytes.chunks(3) {
@@ -75,7 +75,7 @@ fn base64_encode(bytes: &[u8]) -> String {
     out
 }
 
-fn base64_decode(text: &str) -> Result<Vec<u8>, SqlError> {
+pub(crate) fn base64_decode(text: &str) -> Result<Vec<u8>, SqlError> {
     let bad = |message: String| invalid_parameter(message);
     let mut out = Vec::new();
     let (mut word, mut count, mut padding) = (0u32, 0, 0);

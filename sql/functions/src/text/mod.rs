@@ -4,7 +4,7 @@
 //! `basic` has length, substring, concatenation and the like; `bytes` has bytea, encodings, digests, quoting.
 
 pub(crate) mod basic;
-mod bytes;
+pub(crate) mod bytes;
 pub(crate) mod case;
 mod format;
 mod pad;

@@ -7,17 +7,20 @@ use sqlparser::tokenizer::Token;
 use super::storage::index_options;
 use crate::cursor::{Parse, Parser};
 use crate::expressions::expr::expr;
-use crate::statement::{Constraint, ConstraintKind, Deferral, ForeignKeyDef, ReferentialAction};
+use crate::statement::{
+    Constraint, ConstraintChange, ConstraintKind, Deferral, ForeignKeyDef, ReferentialAction,
+};
 
 fn fail<T>(state: SqlState, message: impl Into<String>, position: usize) -> Parse<T> {
     Err(SqlError::new(state, message.into()).at(position).into())
 }
 
-/// DEFERRABLE and INITIALLY, where specified.
+/// DEFERRABLE, INITIALLY and ENFORCED, where specified.
 #[derive(Default)]
 struct Attributes {
     deferrable: Option<bool>,
     deferred: Option<bool>,
+    enforced: Option<bool>,
 }
 
 impl Attributes {
@@ -32,6 +35,10 @@ impl Attributes {
             (&mut self.deferred, true)
         } else if p.eat(&["initially", "immediate"]) {
             (&mut self.deferred, false)
+        } else if p.eat(&["enforced"]) {
+            (&mut self.enforced, true)
+        } else if p.eat(&["not", "enforced"]) {
+            (&mut self.enforced, false)
         } else {
             return Ok(false);
         };
@@ -55,11 +62,47 @@ impl Attributes {
     }
 }
 
-/// Parses any DEFERRABLE and INITIALLY attributes.
-pub(crate) fn deferral(p: &mut Parser<'_>) -> Parse<Deferral> {
+fn attributes(p: &mut Parser<'_>) -> Parse<Attributes> {
     let mut attributes = Attributes::default();
     while attributes.eat(p)? {}
-    Ok(attributes.deferral())
+    Ok(attributes)
+}
+
+/// Parses any DEFERRABLE and INITIALLY attributes of a constraint trigger.
+pub(crate) fn deferral(p: &mut Parser<'_>) -> Parse<Deferral> {
+    let (position, attributes) = (p.position(), attributes(p)?);
+    match attributes.enforced {
+        Some(false) => fail(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "TRIGGER constraints cannot be marked NOT ENFORCED",
+            position,
+        ),
+        _ => Ok(attributes.deferral()),
+    }
+}
+
+/// Parses the attributes of ALTER CONSTRAINT.
+pub(crate) fn change(p: &mut Parser<'_>) -> Parse<ConstraintChange> {
+    let attributes = attributes(p)?;
+    let is_timed = attributes.deferrable.or(attributes.deferred).is_some();
+    Ok(ConstraintChange {
+        deferral: (is_timed || attributes.enforced.is_none()).then(|| attributes.deferral()),
+        is_enforced: attributes.enforced,
+    })
+}
+
+/// Parses the columns of a key.
+fn key_columns(p: &mut Parser<'_>) -> Parse<Vec<Ident>> {
+    p.parens(|p| {
+        p.commas(|p| {
+            let is_period = p.at(&["period"]) && matches!(p.ahead(1), Token::Word(_));
+            let name = p.column_id()?;
+            match is_period || p.at(&["without", "overlaps"]) {
+                true => super::table::refuse(p, "a key with WITHOUT OVERLAPS or PERIOD"),
+                false => Ok(name),
+            }
+        })
+    })
 }
 
 /// Consumes a DEFERRABLE or INITIALLY attribute of a column that follows no PRIMARY KEY, UNIQUE or
@@ -68,6 +111,8 @@ pub(crate) fn stray_attribute(p: &mut Parser<'_>) -> Parse<bool> {
     let (position, mut attributes) = (p.position(), Attributes::default());
     let found = attributes.eat(p)?;
     let message = match attributes.deferral() {
+        _ if attributes.enforced == Some(true) => "misplaced ENFORCED clause",
+        _ if attributes.enforced == Some(false) => "misplaced NOT ENFORCED clause",
         Deferral::Never => return Ok(found),
         Deferral::InitiallyImmediate => "misplaced DEFERRABLE clause",
         Deferral::InitiallyDeferred => "misplaced INITIALLY DEFERRED clause",
@@ -178,22 +223,37 @@ pub(crate) fn of_column(
     } else {
         return Ok(None);
     };
-    let (no_inherit, deferral) = match kind {
-        ConstraintKind::Check(_) => (p.eat(&["no", "inherit"]), Deferral::Never),
-        _ => (false, deferral(p)?),
-    };
+    let (mut no_inherit, mut given, position) = (false, Attributes::default(), p.position());
+    if let ConstraintKind::Check(_) = kind {
+        no_inherit = p.eat(&["no", "inherit"]);
+        if p.at(&["enforced"]) || p.at(&["not", "enforced"]) {
+            given.eat(p)?;
+        }
+    } else {
+        given = attributes(p)?;
+    }
+    if let (Some(is_enforced), ConstraintKind::PrimaryKey { .. } | ConstraintKind::Unique { .. }) =
+        (given.enforced, &kind)
+    {
+        let message = format!(
+            "misplaced {}ENFORCED clause",
+            if is_enforced { "" } else { "NOT " }
+        );
+        return fail(SqlState::SYNTAX_ERROR, message, position);
+    }
     Ok(Some(Constraint {
         name,
         kind,
         not_valid: false,
+        is_unenforced: given.enforced == Some(false),
         no_inherit,
         options,
-        deferral,
+        deferral: given.deferral(),
     }))
 }
 
-/// NOT VALID, NO INHERIT and the deferral of a table constraint.
-fn table_attributes(p: &mut Parser<'_>, kind: &ConstraintKind) -> Parse<(bool, bool, Deferral)> {
+/// NOT VALID, NO INHERIT and the other attributes of a table constraint.
+fn table_attributes(p: &mut Parser<'_>, kind: &ConstraintKind) -> Parse<(bool, bool, Attributes)> {
     let (position, mut attributes) = (p.position(), Attributes::default());
     let (mut not_valid, mut no_inherit) = (false, false);
     loop {
@@ -206,19 +266,26 @@ fn table_attributes(p: &mut Parser<'_>, kind: &ConstraintKind) -> Parse<(bool, b
         }
     }
     let deferral = attributes.deferral();
-    let (what, mark) = match kind {
-        ConstraintKind::Check(_) if deferral.is_deferrable() => ("CHECK", "DEFERRABLE"),
-        // A key cannot be NOT VALID: its index covers all rows.
-        ConstraintKind::PrimaryKey { .. } | ConstraintKind::UsingIndex { primary: true, .. }
-            if not_valid =>
-        {
-            ("PRIMARY KEY", "NOT VALID")
+    let what = match kind {
+        ConstraintKind::Check(_) => "CHECK",
+        ConstraintKind::ForeignKey(_) => "FOREIGN KEY",
+        ConstraintKind::PrimaryKey { .. } | ConstraintKind::UsingIndex { primary: true, .. } => {
+            "PRIMARY KEY"
         }
-        ConstraintKind::Unique { .. } | ConstraintKind::UsingIndex { .. } if not_valid => {
-            ("UNIQUE", "NOT VALID")
-        }
-        ConstraintKind::Exclude(_) if not_valid => ("EXCLUDE", "NOT VALID"),
-        _ => return Ok((not_valid, no_inherit, deferral)),
+        ConstraintKind::Unique { .. } | ConstraintKind::UsingIndex { .. } => "UNIQUE",
+        ConstraintKind::Exclude(_) => "EXCLUDE",
+    };
+    // An index covers all rows.
+    let has_index = !matches!(
+        kind,
+        ConstraintKind::Check(_) | ConstraintKind::ForeignKey(_)
+    );
+    let mark = match attributes.enforced {
+        _ if what == "CHECK" && deferral.is_deferrable() => "DEFERRABLE",
+        _ if has_index && not_valid => "NOT VALID",
+        Some(true) if has_index => "ENFORCED",
+        Some(false) if has_index => "NOT ENFORCED",
+        _ => return Ok((not_valid, no_inherit, attributes)),
     };
     let message = format!("{what} constraints cannot be marked {mark}");
     fail(SqlState::FEATURE_NOT_SUPPORTED, message, position)
@@ -235,7 +302,7 @@ pub(crate) fn table_constraint(p: &mut Parser<'_>) -> Parse<Constraint> {
             let index = p.column_id()?;
             ConstraintKind::UsingIndex { primary, index }
         } else {
-            let columns = p.column_list()?;
+            let columns = key_columns(p)?;
             let include = include(p)?;
             options = index_options(p)?;
             if primary {
@@ -251,7 +318,7 @@ pub(crate) fn table_constraint(p: &mut Parser<'_>) -> Parse<Constraint> {
     } else if p.eat(&["check"]) {
         ConstraintKind::Check(Box::new(p.parens(expr)?))
     } else if p.eat(&["foreign", "key"]) {
-        let columns = p.column_list()?;
+        let columns = key_columns(p)?;
         p.expect_words(&["references"])?;
         references(p, columns)?
     } else if p.eat(&["exclude"]) {
@@ -259,13 +326,14 @@ pub(crate) fn table_constraint(p: &mut Parser<'_>) -> Parse<Constraint> {
     } else {
         return p.unexpected();
     };
-    let (not_valid, no_inherit, deferral) = table_attributes(p, &kind)?;
+    let (not_valid, no_inherit, attributes) = table_attributes(p, &kind)?;
     Ok(Constraint {
         name,
         kind,
         not_valid,
+        is_unenforced: attributes.enforced == Some(false),
         no_inherit,
         options,
-        deferral,
+        deferral: attributes.deferral(),
     })
 }

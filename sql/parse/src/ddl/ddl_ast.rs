@@ -98,6 +98,8 @@ pub struct ColumnDef {
     pub identity: Option<IdentityDef>,
     /// GENERATED ALWAYS AS (...) STORED.
     pub generated: Option<Expr>,
+    /// It is generated, and not declared STORED.
+    pub is_virtual: bool,
     /// PRIMARY KEY, UNIQUE, CHECK, REFERENCES of this column, as table constraints: `UNIQUE (column)`.
     pub constraints: Vec<Constraint>,
 }
@@ -120,12 +122,21 @@ pub struct Constraint {
     pub kind: ConstraintKind,
     /// NOT VALID: existing rows are not checked.
     pub not_valid: bool,
+    /// NOT ENFORCED: no row is checked.
+    pub is_unenforced: bool,
     /// NO INHERIT of a check.
     pub no_inherit: bool,
     /// WITH (...) of its index.
     pub options: Vec<StorageOption>,
     /// DEFERRABLE, INITIALLY.
     pub deferral: Deferral,
+}
+
+/// What ALTER CONSTRAINT changes.
+#[derive(Debug, Clone, Copy)]
+pub struct ConstraintChange {
+    pub deferral: Option<Deferral>,
+    pub is_enforced: Option<bool>,
 }
 
 /// FOREIGN KEY or REFERENCES.
@@ -372,7 +383,7 @@ pub enum AlterAction {
     /// SET SCHEMA.
     SetSchema(Ident),
     /// ALTER CONSTRAINT.
-    AlterConstraint(Ident, Deferral),
+    AlterConstraint(Ident, ConstraintChange),
     /// VALIDATE CONSTRAINT.
     ValidateConstraint(Ident),
     /// ENABLE and DISABLE TRIGGER.
@@ -671,6 +682,7 @@ impl ColumnDef {
             default: None,
             identity: None,
             generated: None,
+            is_virtual: false,
             constraints: Vec::new(),
         }
     }

@@ -324,7 +324,7 @@ fn generated(p: &mut Parser<'_>, out: &mut ColumnDef) -> Parse<()> {
         )
         .into());
     }
-    p.expect_words(&["stored"])?;
+    out.is_virtual = p.eat(&["virtual"]) || !p.eat(&["stored"]);
     out.generated = Some(e);
     Ok(())
 }
@@ -426,9 +426,12 @@ fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
             p.advance();
             if p.eat(&["constraint"]) {
                 let name = p.column_id()?;
-                return Ok(AlterAction::AlterConstraint(name, constraint::deferral(p)?));
+                return Ok(AlterAction::AlterConstraint(name, constraint::change(p)?));
             }
             p.eat(&["column"]);
+            if matches!(p.peek().token, Token::Number(..)) {
+                return tuning::of_key(p).map(AlterAction::Tune);
+            }
             let name = p.column_id()?;
             alter_column(p, name)
         }

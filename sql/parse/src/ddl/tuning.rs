@@ -1,11 +1,13 @@
 //! Parses the actions of ALTER TABLE that tune PostgreSQL's storage, planner and logical replication.
 //! Pontoon records them for `pg_catalog` and dumps; they have no other effect.
 
+use pontoon_base::error::{SqlError, SqlState};
 use sqlparser::ast::Ident;
 use sqlparser::tokenizer::Token;
 
 use super::storage::parenthesized;
 use crate::cursor::{Parse, Parser};
+use crate::lexer::char_position;
 use crate::statement::StorageOption;
 
 /// An action on a table.
@@ -19,6 +21,8 @@ pub enum Tune {
     ReplicaIdentity(char, Option<Ident>),
     /// ALTER COLUMN.
     Column(Ident, TuneColumn),
+    /// ALTER COLUMN with the number of an index's key, and its SET STATISTICS.
+    Key(usize, TuneColumn),
 }
 
 /// An action on a column.
@@ -56,6 +60,19 @@ pub(crate) fn of_table(p: &mut Parser<'_>) -> Parse<Option<Tune>> {
     } else {
         return Ok(None);
     }))
+}
+
+/// What follows ALTER COLUMN if that is a number.
+pub(crate) fn of_key(p: &mut Parser<'_>) -> Parse<Tune> {
+    let at = char_position(p.peek().span.start);
+    let number = i16::try_from(p.integer()?).ok().filter(|own| *own > 0);
+    let number = number.ok_or_else(|| {
+        let message = "column number must be in range from 1 to 32767";
+        SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message).at(at)
+    })?;
+    p.expect_words(&["set", "statistics"])?;
+    let target = TuneColumn::Statistics(p.integer()?);
+    Ok(Tune::Key(number.unsigned_abs().into(), target))
 }
 
 pub(crate) fn of_column(p: &mut Parser<'_>) -> Parse<Option<TuneColumn>> {

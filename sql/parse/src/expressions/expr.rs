@@ -172,7 +172,7 @@ fn next_power(p: &Parser<'_>, is_b_expr: bool) -> Option<u8> {
                 Some("between" | "in" | "like" | "ilike" | "similar") => power::BETWEEN,
                 _ => return None,
             },
-            "at" if p.word_at(1) == Some("time") => power::AT,
+            "at" if matches!(p.word_at(1), Some("time" | "local")) => power::AT,
             "collate" => power::COLLATE,
             "overlaps" => power::OPERATOR,
             _ => return None,
@@ -331,6 +331,9 @@ fn keyword_operator(
         "is" => is(p, left, is_b_expr),
         "at" => {
             let span = p.peek().span;
+            if p.eat(&["at", "local"]) {
+                return Ok(pg_catalog_call("timezone", span, vec![left]));
+            }
             p.expect_words(&["at", "time", "zone"])?;
             let zone = subexpr(p, min, is_b_expr)?;
             Ok(pg_catalog_call("timezone", span, vec![zone, left]))

@@ -5,5 +5,6 @@
 pub(crate) mod expr;
 pub(crate) mod primary;
 pub(crate) mod special;
+pub(crate) mod sql_json;
 pub(crate) mod type_name;
 pub(crate) mod xml;

@@ -318,7 +318,7 @@ pub(crate) fn call(p: &mut Parser<'_>, name: ObjectName) -> Parse<Function> {
         }
         Ok(list)
     })?;
-    let mut out = Function {
+    let out = Function {
         name,
         uses_odbc_syntax: false,
         parameters: FunctionArguments::None,
@@ -328,6 +328,11 @@ pub(crate) fn call(p: &mut Parser<'_>, name: ObjectName) -> Parse<Function> {
         over: None,
         within_group: Vec::new(),
     };
+    call_clauses(p, out)
+}
+
+/// Parses the clauses after the parentheses of a call.
+pub(super) fn call_clauses(p: &mut Parser<'_>, mut out: Function) -> Parse<Function> {
     if p.at(&["within", "group"]) && matches!(p.ahead(2), Token::LParen) {
         p.expect_words(&["within", "group"])?;
         out.within_group = p.parens(|p| {

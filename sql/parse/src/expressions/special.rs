@@ -10,6 +10,7 @@ use sqlparser::tokenizer::{Span, Token};
 
 use super::expr::{b_expr, expr, pg_catalog_call, string_value};
 use super::primary::{array, call, case};
+use super::sql_json::{is_sql_json, sql_json};
 use super::type_name::type_name;
 use super::xml::xml_form;
 use crate::cursor::{Parse, Parser};
@@ -190,6 +191,7 @@ pub(crate) fn keyword_expr(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<
             p.advance();
             Some(p.parens(|p| xml_form(p, word, span))?)
         }
+        _ if paren && is_sql_json(word) => Some(sql_json(p)?),
         "treat" if paren => {
             return Err(SqlError::unsupported("TREAT")
                 .at(char_position(span.start))

@@ -1,6 +1,6 @@
 //! Parses INSERT, UPDATE and DELETE.
 
-use pontoon_base::error::SqlError;
+use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::keywords;
 use sqlparser::ast::{AccessExpr, Expr, Ident, ObjectName, With};
 use sqlparser::tokenizer::Token;
@@ -10,8 +10,8 @@ use super::query::{query, target_list};
 use crate::cursor::{Parse, Parser};
 use crate::expressions::expr::expr;
 use crate::statement::{
-    ConflictTarget, Delete, Insert, InsertTarget, OnConflict, Overriding, SetClause, Statement,
-    Update, WriteFilter,
+    ConflictTarget, Delete, Insert, InsertTarget, OnConflict, Overriding, ReturningList, RowAlias,
+    SetClause, Statement, Update, WriteFilter,
 };
 
 /// Parses an optional alias of the target table. Without AS, a word in `clause_keywords` is not an alias.
@@ -40,12 +40,46 @@ pub(crate) fn target(
     Ok((table, only, alias(p, clause_keywords)?))
 }
 
-pub(super) fn returning(p: &mut Parser<'_>) -> Parse<Vec<sqlparser::ast::SelectItem>> {
-    if p.eat(&["returning"]) {
-        target_list(p)
-    } else {
-        Ok(Vec::new())
+pub(super) fn returning(p: &mut Parser<'_>) -> Parse<ReturningList> {
+    const ROWS: [&str; 2] = ["old", "new"];
+    let mut list = ReturningList::default();
+    if !p.eat(&["returning"]) {
+        return Ok(list);
     }
+    if p.eat(&["with"]) {
+        p.parens(|p| {
+            p.commas(|p| {
+                let position = p.position();
+                let mut rows = ROWS.into_iter().zip(&mut list.rows);
+                let Some((word, row)) = rows.find(|(word, _)| p.eat(&[word])) else {
+                    return p.unexpected();
+                };
+                p.expect_words(&["as"])?;
+                let (name, is_declared) = (p.column_id()?, true);
+                if row.replace(RowAlias { name, is_declared }).is_some() {
+                    let message =
+                        format!("{} cannot be specified multiple times", word.to_uppercase());
+                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, message)
+                        .at(position)
+                        .into());
+                }
+                Ok(())
+            })
+        })?;
+    }
+    let start = p.index();
+    list.items = target_list(p)?;
+    for token in (start..p.index()).map(|at| p.token_at(at)) {
+        for (word, row) in ROWS.into_iter().zip(&mut list.rows) {
+            if let (Token::Word(own), None) = (&token.token, &row)
+                && own.value == word
+            {
+                let (name, is_declared) = (own.to_ident(token.span), false);
+                *row = Some(RowAlias { name, is_declared });
+            }
+        }
+    }
+    Ok(list)
 }
 
 /// Parses a column, and the subscripts and fields that follow it.

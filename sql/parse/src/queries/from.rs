@@ -14,7 +14,7 @@ use super::query::{paren_is_query, query, table_alias};
 use crate::cursor::{Parse, Parser};
 use crate::expressions::expr::{clause_expr, expr};
 use crate::expressions::primary::{call, primary};
-use crate::expressions::special;
+use crate::expressions::{special, sql_json};
 use crate::lexer::char_position;
 use crate::syntax::clauses::Sample;
 use crate::syntax::node::SyntaxNode;
@@ -182,6 +182,11 @@ fn factor(p: &mut Parser<'_>) -> Parse<TableFactor> {
     if p.at(&["xmltable"]) && *p.ahead(1) == Token::LParen {
         return crate::ddl::table::refuse(p, "XMLTABLE");
     }
+    if sql_json::at_json_table(p) {
+        let expr = sql_json::json_table(p)?;
+        let alias = table_alias(p, false)?;
+        return Ok(TableFactor::TableFunction { expr, alias });
+    }
     let only = p.eat(&["only"]);
     if only && matches!(p.peek().token, Token::LParen) {
         let name = p.parens(Parser::qualified)?;
@@ -282,7 +287,7 @@ fn starts_special_call(word: &str, paren: bool) -> bool {
         "current_schema" => !paren,
         "coalesce" | "nullif" | "greatest" | "least" | "extract" | "position" | "substring"
         | "overlay" | "trim" | "cast" => paren,
-        _ => false,
+        _ => paren && sql_json::is_sql_json(word),
     }
 }
 
@@ -305,9 +310,13 @@ fn table_or_function_name(p: &mut Parser<'_>) -> Parse<ObjectName> {
 fn function(p: &mut Parser<'_>, e: Expr, lateral: bool) -> Parse<TableFactor> {
     let with_ordinality = p.eat(&["with", "ordinality"]);
     let alias = table_alias(p, true)?;
+    let is_sql_json = matches!(&e, Expr::Function(f) if f.uses_odbc_syntax && f.name.0.len() == 1);
     match e {
         Expr::Function(f)
-            if f.filter.is_none() && f.over.is_none() && f.within_group.is_empty() =>
+            if f.filter.is_none()
+                && f.over.is_none()
+                && f.within_group.is_empty()
+                && !is_sql_json =>
         {
             let args = match f.args {
                 FunctionArguments::List(list)

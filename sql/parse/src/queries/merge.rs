@@ -1,13 +1,13 @@
 //! Parses MERGE.
 
 use pontoon_base::error::{SqlError, SqlState};
-use sqlparser::ast::{Expr, Ident, SelectItem, TableWithJoins, With};
+use sqlparser::ast::{Expr, Ident, TableWithJoins, With};
 
 use super::dml::{insert_targets, returning, set_clause, target};
 use super::from::joined;
 use crate::cursor::{Parse, Parser};
 use crate::expressions::expr::expr;
-use crate::statement::{InsertTarget, Name, Overriding, SetClause, Statement};
+use crate::statement::{InsertTarget, Name, Overriding, ReturningList, SetClause, Statement};
 
 /// `MERGE INTO table USING source ON condition WHEN ...`.
 #[derive(Debug, Clone)]
@@ -20,13 +20,23 @@ pub struct Merge {
     pub on: Expr,
     pub clauses: Vec<WhenClause>,
     /// RETURNING, of PostgreSQL 17.
-    pub returning: Vec<SelectItem>,
+    pub returning: ReturningList,
 }
 
-/// `WHEN [NOT] MATCHED [AND condition] THEN action`.
+/// The rows of the join that a WHEN clause is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MatchKind {
+    Matched,
+    /// NOT MATCHED, or NOT MATCHED BY TARGET.
+    SourceOnly,
+    /// NOT MATCHED BY SOURCE.
+    TargetOnly,
+}
+
+/// `WHEN [NOT] MATCHED [BY ...] [AND condition] THEN action`.
 #[derive(Debug, Clone)]
 pub struct WhenClause {
-    pub is_matched: bool,
+    pub kind: MatchKind,
     pub condition: Option<Expr>,
     /// `None` for DO NOTHING.
     pub action: Option<MergeAction>,
@@ -55,9 +65,7 @@ pub(crate) fn merge(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement> 
     let mut clauses = vec![when_clause(p)?];
     while p.at(&["when"]) {
         let clause = when_clause(p)?;
-        let previous = clauses
-            .iter()
-            .rfind(|other| other.is_matched == clause.is_matched);
+        let previous = clauses.iter().rfind(|other| other.kind == clause.kind);
         if previous.is_some_and(|previous| previous.condition.is_none()) {
             let message = "unreachable WHEN clause specified after unconditional WHEN clause";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).into());
@@ -81,11 +89,19 @@ fn when_clause(p: &mut Parser<'_>) -> Parse<WhenClause> {
     p.expect_words(&["when"])?;
     let is_matched = !p.eat(&["not"]);
     p.expect_words(&["matched"])?;
+    let kind = if is_matched {
+        MatchKind::Matched
+    } else if p.eat(&["by", "source"]) {
+        MatchKind::TargetOnly
+    } else {
+        p.eat(&["by", "target"]);
+        MatchKind::SourceOnly
+    };
     let condition = p.eat(&["and"]).then(|| expr(p)).transpose()?;
     p.expect_words(&["then"])?;
     let action = if p.eat(&["do", "nothing"]) {
         None
-    } else if !is_matched {
+    } else if kind == MatchKind::SourceOnly {
         Some(insert(p)?)
     } else if p.eat(&["delete"]) {
         Some(MergeAction::Delete)
@@ -94,7 +110,7 @@ fn when_clause(p: &mut Parser<'_>) -> Parse<WhenClause> {
         Some(MergeAction::Update(p.commas(set_clause)?))
     };
     Ok(WhenClause {
-        is_matched,
+        kind,
         condition,
         action,
     })

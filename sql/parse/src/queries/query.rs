@@ -503,6 +503,31 @@ fn group_item(p: &mut Parser<'_>) -> Parse<Expr> {
     expr(p)
 }
 
+/// The operator after USING. Only those that compare text by its bytes remain as operators.
+fn ordering_operator(p: &mut Parser<'_>) -> Parse<OrderBySort> {
+    let (position, span) = (p.position(), p.peek().span);
+    let name = match p.at(&["operator"]) {
+        true => crate::expressions::expr::operator_name(p)?,
+        false => crate::expressions::expr::any_operator(p)?,
+    };
+    let error = match name.as_str() {
+        "<" => return Ok(OrderBySort::Asc),
+        ">" => return Ok(OrderBySort::Desc),
+        "~<~" | "~>~" => {
+            let name = Ident::with_span(span, name);
+            return Ok(OrderBySort::Using(vec![name].into()));
+        }
+        "*<" | "*>" => SqlError::unsupported("ORDER BY ... USING with this operator"),
+        _ if name.contains('.') => SqlError::unsupported("ORDER BY ... USING with this operator"),
+        _ => SqlError::new(
+            pontoon_base::error::SqlState::WRONG_OBJECT_TYPE,
+            format!("operator {name} is not a valid ordering operator"),
+        )
+        .with_hint("Ordering operators must be \"<\" or \">\" members of btree operator families."),
+    };
+    Err(error.at(position).into())
+}
+
 /// Parses the keys after ORDER BY.
 pub(crate) fn order_by_list(p: &mut Parser<'_>) -> Parse<Vec<OrderByExpr>> {
     p.commas(|p| {
@@ -512,19 +537,7 @@ pub(crate) fn order_by_list(p: &mut Parser<'_>) -> Parse<Vec<OrderByExpr>> {
         } else if p.eat(&["desc"]) {
             Some(OrderBySort::Desc)
         } else if p.eat(&["using"]) {
-            let token = p.next_token();
-            match token.token {
-                Token::Lt => Some(OrderBySort::Asc),
-                Token::Gt => Some(OrderBySort::Desc),
-                _ => {
-                    p.back();
-                    return Err(
-                        SqlError::unsupported("ORDER BY ... USING with this operator")
-                            .at(p.position())
-                            .into(),
-                    );
-                }
-            }
+            Some(ordering_operator(p)?)
         } else {
             None
         };

@@ -4,6 +4,8 @@
 
 use sqlparser::ast::{BinaryOperator, Expr, Function};
 
+pub use crate::expressions::sql_json::{Label, is_sql_json};
+
 /// A binary operator that the binder looks up by name: any but AND and OR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NamedOperator<'e> {

@@ -19,6 +19,9 @@ pub struct CheckDesc {
     /// NOT VALID: pre-existing rows may violate it.
     #[serde(default)]
     pub not_valid: bool,
+    /// NOT ENFORCED: no write tests it. It is also `not_valid`.
+    #[serde(default, with = "crate::defined::stored_only")]
+    pub is_unenforced: bool,
 }
 
 /// The definition of a domain. Expressions are SQL text in canonical form.

@@ -7,6 +7,7 @@ pub mod composite;
 pub mod composition;
 pub mod domain;
 pub mod enumeration;
+pub mod stored_only;
 pub mod text_search;
 pub(crate) mod user;
 pub mod user_function;

@@ -164,15 +164,20 @@ impl Json {
         out
     }
 
-    /// Without object members that are null.
-    pub fn strip_nulls(self) -> Self {
+    /// Without object members that are null, and without such elements if `in_arrays`.
+    pub fn strip_nulls(self, in_arrays: bool) -> Self {
         match self {
-            Self::Array(items) => Self::Array(items.into_iter().map(Self::strip_nulls).collect()),
+            Self::Array(items) => {
+                let kept = items
+                    .into_iter()
+                    .filter(|own| !in_arrays || *own != Self::Null);
+                Self::Array(kept.map(|own| own.strip_nulls(in_arrays)).collect())
+            }
             Self::Object(pairs) => Self::Object(
                 pairs
                     .into_iter()
                     .filter(|(_, v)| *v != Self::Null)
-                    .map(|(k, v)| (k, v.strip_nulls()))
+                    .map(|(k, v)| (k, v.strip_nulls(in_arrays)))
                     .collect(),
             ),
             other => other,

@@ -160,6 +160,10 @@ impl PathStep {
             }
             Self::Filter(predicate) => write_enclosed("?(", predicate, ")", out),
             Self::Method(method) => out.extend([".", method.name(), "()"]),
+            Self::Conversion(to, digits) => {
+                let digits = Vec::from_iter(digits.iter().map(i32::to_string)).join(",");
+                out.extend([".", to.name(), "(", &digits, ")"]);
+            }
             Self::DateTime(template) => {
                 out.push_str(".datetime(");
                 template.iter().for_each(|template| quote(template, out));

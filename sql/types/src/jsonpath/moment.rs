@@ -32,6 +32,20 @@ fn iso_templates() -> impl Iterator<Item = String> {
 }
 
 impl Moment {
+    /// A value of SQL as a moment. An instant gets the offset of the session's zone.
+    pub fn of(value: &Datum, cx: &dyn EvalContext) -> Option<Self> {
+        Some(match *value {
+            Datum::Date(days) => Self::Date(days),
+            Datum::Time(micros) => Self::Time(micros),
+            Datum::TimeTz(micros, offset) => Self::TimeTz(micros, offset),
+            Datum::Timestamp(micros) => Self::Timestamp(micros),
+            Datum::Timestamptz(micros) => {
+                Self::TimestampTz(micros, cx.time_zone().offset_at(micros))
+            }
+            _ => return None,
+        })
+    }
+
     /// Reads a text in any ISO format.
     pub fn recognize(text: &str) -> Option<Self> {
         iso_templates()
@@ -90,7 +104,7 @@ impl Moment {
     }
 
     /// Its value. A time gets the current offset of the session's zone if it `needs_zone`.
-    fn datum(self, needs_zone: bool, cx: &dyn EvalContext) -> Datum {
+    pub fn datum(self, needs_zone: bool, cx: &dyn EvalContext) -> Datum {
         match self {
             Self::Date(days) => Datum::Date(days),
             Self::Time(micros) if needs_zone => {

@@ -10,8 +10,8 @@ use pontoon_base::stack::{too_deep, with_stack};
 use super::item::Item;
 use super::lexer::{PathLexer, PathToken};
 use super::tree::{
-    Arithmetic, COMPARISONS, JsonPath, LAST_LEVEL, Method, PathExpr, PathRegex, PathStep,
-    Predicate, Source,
+    Arithmetic, COMPARISONS, Conversion, JsonPath, LAST_LEVEL, Method, PathExpr, PathRegex,
+    PathStep, Predicate, Source,
 };
 use crate::errors::invalid_input;
 use crate::io::parse_integer;
@@ -390,7 +390,25 @@ impl<'a> PathParser<'a> {
         };
         let is_datetime = self.at_word("datetime");
         let method = Method::ALL.into_iter().find(|m| self.at_word(m.name()));
+        let conversion = Conversion::ALL
+            .into_iter()
+            .find(|(_, name, _)| self.at_word(name));
         self.advance()?;
+        if let Some((to, _, arguments_max)) = conversion
+            && self.eat("(")?
+        {
+            let mut digits = Vec::new();
+            while digits.len() < arguments_max && !self.at(")") {
+                if !digits.is_empty() {
+                    self.expect(",")?;
+                }
+                let is_negative = to == Conversion::Decimal && !self.eat("+")? && self.eat("-")?;
+                self.require(!self.at_word("last"))?;
+                let value = self.level()?.cast_signed();
+                digits.push(if is_negative { -value } else { value });
+            }
+            return self.expect(")").map(|()| PathStep::Conversion(to, digits));
+        }
         if !(is_datetime || method.is_some()) || !self.eat("(")? {
             return Ok(PathStep::Member(name));
         }

@@ -127,6 +127,46 @@ pub enum PathStep {
     Method(Method),
     /// `.datetime()`, with its template.
     DateTime(Option<String>),
+    /// With its precision and scale.
+    Conversion(Conversion, Vec<i32>),
+}
+
+/// An item method that gives an item another type.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Conversion {
+    Bigint,
+    Boolean,
+    Date,
+    Decimal,
+    Integer,
+    Number,
+    String,
+    Time,
+    TimeTz,
+    Timestamp,
+    TimestampTz,
+}
+
+impl Conversion {
+    /// Each with its name, and the most arguments that it takes.
+    pub(super) const ALL: [(Self, &str, usize); 11] = [
+        (Self::Bigint, "bigint", 0),
+        (Self::Boolean, "boolean", 0),
+        (Self::Date, "date", 0),
+        (Self::Decimal, "decimal", 2),
+        (Self::Integer, "integer", 0),
+        (Self::Number, "number", 0),
+        (Self::String, "string", 0),
+        (Self::Time, "time", 1),
+        (Self::TimeTz, "time_tz", 1),
+        (Self::Timestamp, "timestamp", 1),
+        (Self::TimestampTz, "timestamp_tz", 1),
+    ];
+
+    pub fn name(self) -> &'static str {
+        let found = Self::ALL.iter().find(|(own, ..)| *own == self);
+        found.map_or("", |(_, name, _)| name)
+    }
 }
 
 /// An item method without arguments.
@@ -169,7 +209,11 @@ impl PathStep {
     /// Whether lax mode applies it to the elements of an array instead of the array.
     pub fn unwraps(&self) -> bool {
         match self {
-            Self::Member(_) | Self::Members | Self::Filter(_) | Self::DateTime(_) => true,
+            Self::Member(_)
+            | Self::Members
+            | Self::Filter(_)
+            | Self::DateTime(_)
+            | Self::Conversion(..) => true,
             Self::Method(method) => !matches!(method, Method::Size | Method::Type),
             Self::Elements | Self::Subscripts(_) | Self::Descendants(..) => false,
         }

@@ -443,6 +443,14 @@ impl QueryPrinter<'_> {
         print: impl Fn(&Ast) -> Option<String>,
     ) -> Option<String> {
         joined(keys, ", ", |OrderByExpr { expr, options, .. }| {
+            if let Some(OrderBySort::Using(operator)) = &options.sort {
+                let operator = operator.to_string();
+                let nulls = match options.nulls_first.unwrap_or(operator == "~>~") {
+                    true => "FIRST",
+                    false => "LAST",
+                };
+                return Some(format!("{} USING {operator} NULLS {nulls}", print(expr)?));
+            }
             let order = match (options.sort == Some(OrderBySort::Desc), options.nulls_first) {
                 (true, Some(false)) => " DESC NULLS LAST",
                 (true, _) => " DESC",

@@ -1,18 +1,17 @@
-//! Scalar functions of PostgreSQL 16 to 18: UUIDs of version 7 (RFC 9562), and `IS JSON`.
+//! UUIDs of version 7 (RFC 9562), and `IS JSON`.
 
-use std::collections::HashSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use pontoon_base::error::{SqlError, SqlState};
-use pontoon_base::stack::with_stack;
 use pontoon_types::Datum;
 use pontoon_types::body::{Args, DatumResult, Scalar};
 use pontoon_types::call::call_built_in;
 use pontoon_types::errors::wrong_argument;
-use pontoon_types::json::{Raw, RawKind, parse_raw, parse_structure};
+use pontoon_types::json::{RawKind, parse_raw, parse_structure};
 use pontoon_types::registry::EvalContext;
 
 use crate::extension::uuid_ossp::{TICKS_TO_1970, of_version};
+use crate::json::has_unique_keys;
 
 /// The bits of version 7 that hold a fraction of its millisecond.
 const FRACTION_BITS: u32 = 12;
@@ -81,19 +80,6 @@ fn timestamp_of(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(micros.map_or(Datum::Null, Datum::Timestamptz))
 }
 
-fn has_unique_keys(value: &Raw<'_>) -> bool {
-    with_stack(|| match &value.kind {
-        RawKind::Array(items) => items.iter().all(has_unique_keys),
-        RawKind::Object(members) => {
-            let mut keys = HashSet::new();
-            members
-                .iter()
-                .all(|(key, value)| keys.insert(key) && has_unique_keys(value))
-        }
-        _ => true,
-    })
-}
-
 /// `IS JSON`. The further arguments are the word after it, and whether the keys must be unique.
 fn is_json(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (text, is_unique) = (
@@ -121,7 +107,7 @@ fn is_json(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     ))
 }
 
-pub(crate) const SCALARS: &[Scalar] = &[
+pub(super) const SCALARS: &[Scalar] = &[
     ("uuidv7", version_7),
     ("uuid_extract_version", |_, a| {
         Ok(versioned(a)?.map_or(Datum::Null, |(version, _)| Datum::Int2(version)))
