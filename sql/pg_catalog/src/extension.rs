@@ -10,6 +10,7 @@ use pontoon_catalog::types::extension::{
     ExtensionDesc, PLPGSQL_EXTENSION, PONTOON_EXTENSION, all_extensions,
 };
 use pontoon_types::extension::Extension;
+use pontoon_types::load::SUPPORT_FUNCTIONS;
 use pontoon_types::order::opclass::OperatorClass;
 use pontoon_types::registry::{EvalContext, registry};
 use pontoon_types::{Datum, Oid};
@@ -101,6 +102,7 @@ pub(crate) fn members(s: &CatalogSnapshot) -> impl Iterator<Item = (u32, Oid, Oi
         .chain(
             registry()
                 .functions()
+                .chain(&*SUPPORT_FUNCTIONS)
                 .map(|function| (PG_PROC, function.oid)),
         )
         .chain(

@@ -73,25 +73,91 @@ const FUNCTIONS: &str = with_extensions!("proc.tsv");
 pub static SUPPORT_FUNCTIONS: LazyLock<Vec<Function>> = LazyLock::new(|| {
     let all = rows(include_str!("rows/support.tsv")).map(
         |[oid, name, args, result, volatility, strict]| Function {
-            oid: number(oid),
-            name,
-            args: Vec::from_iter(args.split_terminator(',').map(number)).leak(),
-            variadic: None,
-            defaults: 0,
-            result: number(result),
             strict: strict == "t",
             volatility: Volatility::of_letter(letter(volatility)),
-            is_long: false,
-            properties: Properties::NONE,
-            body: FunctionBody::Scalar {
-                eval: |_, _| Err(SqlError::internal("a support function is called")),
-                vector: None,
-            },
+            ..support_function(
+                (number(oid), name),
+                args.split_terminator(',').map(number).collect(),
+                number(result),
+            )
         },
     );
+    let of_extensions = registry().extension_types().flat_map(|ty| {
+        let Some(([input, output, receive, send], start)) =
+            extension_io(ty.oid).zip(io_name_start(ty.name))
+        else {
+            return Vec::new();
+        };
+        let all = [
+            (input, "in", Oid::CSTRING, ty.oid),
+            (output, "out", ty.oid, Oid::CSTRING),
+            (receive, "recv", Oid::INTERNAL, ty.oid),
+            (send, "send", ty.oid, Oid::BYTEA),
+        ];
+        let existing = all.into_iter().filter(|(oid, ..)| *oid != Oid::INVALID);
+        Vec::from_iter(existing.map(|(oid, end, argument, result)| {
+            support_function(
+                (oid, format!("{start}{end}").leak()),
+                vec![argument],
+                result,
+            )
+        }))
+    });
     all.filter(|function| registry().function(function.oid).is_none())
+        .chain(of_extensions)
         .collect()
 });
+
+fn support_function((oid, name): (Oid, &'static str), args: Vec<Oid>, result: Oid) -> Function {
+    Function {
+        oid,
+        name,
+        args: args.leak(),
+        variadic: None,
+        defaults: 0,
+        result,
+        strict: true,
+        volatility: Volatility::Immutable,
+        is_long: false,
+        properties: Properties::NONE,
+        body: FunctionBody::Scalar {
+            eval: |_, _| Err(SqlError::internal("a support function is called")),
+            vector: None,
+        },
+    }
+}
+
+/// The start of the names of the input and output functions of an extension's type; `None` for an array.
+fn io_name_start(ty: &str) -> Option<String> {
+    match ty {
+        _ if ty.starts_with('_') => None,
+        "citext" => Some(ty.to_owned()),
+        "ltxtquery" => Some("ltxtq_".to_owned()),
+        "query_int" => Some("bqarr_".to_owned()),
+        _ => Some(format!("{ty}_")),
+    }
+}
+
+/// `typinput`, `typoutput`, `typreceive` and `typsend` of an extension's type that is no array. Drivers choose a
+/// decoder by their names.
+pub fn extension_io(ty: Oid) -> Option<[Oid; 4]> {
+    /// Above the numbers of all other members.
+    const FIRST_MEMBER: u32 = 0xf000;
+    let (extension, start) = (
+        ty.extension()?,
+        io_name_start(registry().type_info(ty)?.name)?,
+    );
+    let own = |number| Oid(extension.0 + FIRST_MEMBER + (ty.0 - extension.0) * 4 + number);
+    // PostgreSQL has no binary format for `query_int`.
+    let binary = |number| {
+        if start == "bqarr_" {
+            Oid::INVALID
+        } else {
+            own(number)
+        }
+    };
+    Some([own(0), own(1), binary(2), binary(3)])
+}
 
 /// A built-in function of pg_proc.
 pub fn cataloged_function(oid: Oid) -> Option<&'static Function> {

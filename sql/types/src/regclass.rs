@@ -233,7 +233,10 @@ fn functions(text: &str, cx: &dyn EvalContext) -> Result<Vec<(Oid, Vec<Oid>)>, S
     let (name, schema) = (parts.pop().unwrap_or_default(), parts.pop());
     let mut own = cx.types().user_functions_named(schema.as_deref(), &name);
     own.retain(|own| own.is_routine());
-    let supporting = SUPPORT_FUNCTIONS.iter().filter(|f| f.name == name);
+    let supporting = SUPPORT_FUNCTIONS.iter().filter(|f| {
+        f.name == name
+            && (f.oid.extension().is_none() || cx.types().finds_built_in(f.oid, schema.as_deref()))
+    });
     let of_catalog = registry()
         .functions_named(&name)
         .iter()

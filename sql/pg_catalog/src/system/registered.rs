@@ -11,7 +11,7 @@ use pontoon_catalog::types::standard_domains::STANDARD_DOMAINS;
 use pontoon_catalog::types::type_scope::shown_sql;
 use pontoon_catalog::virtual_tables::VIRTUAL_RELATIONS;
 use pontoon_types::defined::domain::DomainDesc;
-use pontoon_types::load::SUPPORT_FUNCTIONS;
+use pontoon_types::load::{SUPPORT_FUNCTIONS, extension_io};
 use pontoon_types::registry::{
     CastMethod, EvalContext, Function, FunctionBody, Operator, TypeInfo, Volatility, registry,
 };
@@ -24,6 +24,9 @@ use crate::row::*;
 /// One line per type, from PostgreSQL 15's pg_type: oid; seven function OIDs (typinput, typoutput,
 /// typreceive, typsend, typmodin, typmodout, typsubscript); typstorage; typcollation.
 const TYPE_IO: &str = include_str!("type_io.tsv");
+
+/// domain_in and domain_recv.
+const DOMAIN_INPUT: [u32; 2] = [2597, 2598];
 
 struct TypeIo {
     functions: [u32; 7],
@@ -76,7 +79,7 @@ fn io_of(ty: Oid) -> Option<&'static TypeIo> {
         Some(_) if ty.is_enum() => Some(&ENUM),
         // An array of a user type has the same generic array functions as oid[].
         Some(_) => IO.get(&Oid::OID_ARRAY.0),
-        // The input and output functions of an extension's type have no rows in pg_proc.
+        // `extension_io` has the functions of such a type.
         None if ty.extension().is_some() => IO.get(&match type_facts(ty)?.category {
             'A' => Oid::OID_ARRAY.0,
             'S' => Oid::TEXT.0,
@@ -200,6 +203,9 @@ fn type_row(
         modifier_out,
         subscript,
     ] = io.map_or([0; 7], |io| io.functions);
+    let [input, output, receive, send] =
+        extension_io(stored_as).map_or([input, output, receive, send], |all| all.map(|own| own.0));
+    let [input, receive] = domain.map_or([input, receive], |_| DOMAIN_INPUT);
     vec![
         Datum::Oid(x.oid),
         Datum::text(name),
