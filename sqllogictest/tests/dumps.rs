@@ -148,3 +148,52 @@ fn pg_dumpall_round_trips_with_postgresql() {
     }
     assert_eq!(contents(&source, "shop"), original);
 }
+
+/// The answers are those of PostgreSQL 18, to queries like those of its pg_dump.
+#[test]
+fn a_database_can_report_postgresql_18() {
+    let server = Server::start(Engine::Pontoon).unwrap();
+    let mut earlier = server.session().unwrap();
+    let setup = "ALTER DATABASE postgres SET pontoon.postgres_version = 18;
+        CREATE TABLE t (id serial PRIMARY KEY, n int CHECK (n > 0) NOT ENFORCED, twice int GENERATED ALWAYS AS (n * 2));
+        CREATE TABLE child () INHERITS (t); CREATE VIEW v AS SELECT id FROM t WHERE n = (SELECT max(c.n) FROM child c)";
+    earlier.query_all(setup).unwrap();
+    let mut later = server.session().unwrap();
+    let constraints = "SELECT string_agg(concat_ws(' ', conname, contype, conenforced, conperiod, pg_get_constraintdef(oid)), ', ' ORDER BY conname)
+        FROM pg_constraint WHERE conrelid = 't'::regclass";
+    for (sql, expected) in [
+        ("SHOW server_version_num", "180000"),
+        ("SELECT left(version(), 15)", "PostgreSQL 18.0"),
+        (
+            constraints,
+            "t_id_not_null n t f NOT NULL id, t_n_check c f f CHECK ((n > 0)) NOT ENFORCED, t_pkey p t f PRIMARY KEY (id)",
+        ),
+        (
+            "SELECT concat(conislocal, coninhcount, to_jsonb(c) ? 'conenforced', c IS NULL) FROM pg_constraint c
+             WHERE oid = (SELECT oid FROM pg_constraint WHERE conrelid = 'child'::regclass AND contype = 'n')",
+            "f1tf",
+        ),
+        (
+            "SELECT concat(attgenerated, attstattarget) FROM pg_attribute WHERE attrelid = 't'::regclass AND attnum = 3",
+            "v",
+        ),
+        (
+            "SELECT concat(last_value, is_called) FROM pg_sequence, pg_get_sequence_data(seqrelid)",
+            "1f",
+        ),
+        (
+            "SELECT regexp_replace(pg_get_viewdef('v'), '\\s+', ' ', 'g')",
+            " SELECT id FROM t WHERE (n = ( SELECT max(c.n) AS max FROM child c));",
+        ),
+    ] {
+        assert_eq!(later.scalar(sql).unwrap().as_deref(), Some(expected), "{sql}");
+    }
+    let refusal = later
+        .query("SET pontoon.postgres_version = 15")
+        .unwrap_err();
+    assert_eq!(refusal.code(), Some("55P02"));
+    assert_eq!(
+        earlier.query(constraints).unwrap_err().code(),
+        Some("42703")
+    );
+}

@@ -142,8 +142,11 @@ impl Side {
         Ok(self.value(&format!("SELECT EXISTS (SELECT FROM {from})"))? == "t")
     }
 
-    /// Whether the server has this major version of PostgreSQL, or a later one.
+    /// Whether the server has this major version of PostgreSQL, or a later one. Pontoon replicates as version 15.
     pub(super) fn is_at_least(&mut self, major: u32) -> Result<bool> {
+        if self.place == Place::Target {
+            return Ok(false);
+        }
         self.has(&format!(
             "pg_settings WHERE name = 'server_version_num' AND setting::int >= {major}0000"
         ))

@@ -398,6 +398,12 @@ pub(super) fn database(source: &mut Side, name: &str) -> Result<Vec<Entry>> {
         }
         entries.push(Entry::new("RIGHTS on the database", sql));
     }
+    if source.is_at_least(VERSION_MIN + 1)? {
+        entries.extend(setting_entry(
+            &format!("DATABASE {name}"),
+            "pontoon.postgres_version=18",
+        ));
+    }
     for setting in server_settings(source)?.0 {
         entries.extend(setting_entry(&format!("DATABASE {name}"), &setting));
     }

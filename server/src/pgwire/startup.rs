@@ -18,6 +18,7 @@ use pgwire::messages::startup::{
 use pontoon_client::ALPN_PROTOCOL;
 use pontoon_replication::Walsender;
 use pontoon_sql::catalog::access::host_rules::LoginRequest;
+use pontoon_sql::catalog::settings::variables::POSTGRES_VERSION;
 use pontoon_sql::engine::SessionStart;
 use pontoon_sql::error::Severity;
 use pontoon_sql::session::{Session, SessionSource};
@@ -437,6 +438,10 @@ fn parse_startup(body: &[u8]) -> Result<Startup, SqlError> {
             other if other.starts_with("_pq_.") => unknown.push(other.to_owned()),
             other => settings.push((other.to_owned(), value.to_owned())),
         }
+    }
+    // A consumer chooses the options of its stream by the version.
+    if replication.as_deref() == Some("database") {
+        settings.push((POSTGRES_VERSION.to_owned(), "15".to_owned()));
     }
     let user = user.filter(|u| !u.is_empty()).ok_or_else(|| {
         SqlError::new(

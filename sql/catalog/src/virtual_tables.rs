@@ -16,6 +16,7 @@ use crate::desc::{
     CatalogSnapshot, ColumnDesc, INFORMATION_SCHEMA, PG_CATALOG, PONTOON_INTERNAL, TableDesc,
 };
 use crate::listing::{KeyKind, Listing};
+use crate::settings::variables::reports_later_version;
 
 /// Computes rows from the catalog snapshot of the transaction.
 pub type CatalogRowsFn =
@@ -64,7 +65,20 @@ pub struct VirtualTable {
     pub columns: &'static [(&'static str, Oid)],
     /// Computes its rows.
     pub rows: VirtualRowSource,
+    /// Its form for sessions that report PostgreSQL 18, if that differs. It has the same columns, and then the new ones.
+    pub later: Option<&'static VirtualTable>,
+    /// In such a form, what completes the rows.
+    pub upgrade: Option<UpgradeFn>,
 }
+
+/// Changes the rows of PostgreSQL 15 into those of a table's later form.
+pub type UpgradeFn = fn(
+    &VirtualTable,
+    &mut Vec<Vec<Datum>>,
+    &CatalogSnapshot,
+    &Listing,
+    &dyn EvalContext,
+) -> Result<(), SqlError>;
 
 /// The virtual tables of a crate above this one, which `inventory::submit!` registers before `main`.
 pub struct VirtualTables(pub fn() -> &'static [VirtualTable]);
@@ -79,6 +93,13 @@ pub static VIRTUAL_RELATIONS: LazyLock<BTreeMap<Oid, Arc<TableDesc>>> = LazyLock
 });
 
 impl VirtualTable {
+    /// The form that a session has.
+    pub fn as_seen_by(&'static self, cx: &dyn EvalContext) -> &'static Self {
+        self.later
+            .filter(|_| reports_later_version(cx))
+            .unwrap_or(self)
+    }
+
     /// The OID of its schema.
     pub fn schema_oid(&self) -> Oid {
         match self.schema {

@@ -23,6 +23,7 @@ use crate::definitions::{
     check_constraint, foreign_key_constraint, index_definition, key_constraint, qualified, quoted,
     view_definition, writable_columns,
 };
+use crate::later::not_null_definition;
 use crate::live::sizes::{SizeParts, database_size, relation_size, tablespace_size};
 use crate::quoted_names::with_all_quoted;
 use crate::rights::inquiry::{has_privilege, has_role};
@@ -157,9 +158,10 @@ fn evaluate(
         CatalogFunction::IndexDefinition => {
             text_or_null(indexdef(s, cx, search_path, (oid(0), number(1)), flag(2)))
         }
-        CatalogFunction::ConstraintDefinition => {
-            text_or_null(constraintdef(s, cx, search_path, oid(0), flag(1)))
-        }
+        CatalogFunction::ConstraintDefinition => text_or_null(
+            constraintdef(s, cx, search_path, oid(0), flag(1))
+                .or_else(|| not_null_definition(s, oid(0))),
+        ),
         CatalogFunction::ViewDefinition => {
             let found =
                 text(0).map_or(Ok(oid(0)), |name| relation_named(s, cx, search_path, name))?;

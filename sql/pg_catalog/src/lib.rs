@@ -15,6 +15,7 @@
 //! * `functions`: the rows and definitions of user-defined functions.
 //! * `usage`: information_schema's lists of what views and columns use. `row`: builds catalog rows.
 //! * `lock_mode`: `pg_locks.mode`.
+//! * `later`: the catalogs of PostgreSQL 18. `events`: what event triggers learn about a command.
 
 #![cfg_attr(
     test,
@@ -36,6 +37,7 @@ mod extension;
 mod functions;
 mod index_property;
 mod information_schema;
+mod later;
 mod live;
 mod object_names;
 mod objects;

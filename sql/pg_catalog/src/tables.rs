@@ -13,6 +13,7 @@ use pontoon_catalog::virtual_tables::{
 use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, Oid};
 
+use crate::later::with_later_form;
 use crate::live::{
     activity, cluster, counters, dropped, events, jobs, locks, session_views, sizes, statements,
 };
@@ -39,7 +40,7 @@ pub static TABLES: LazyLock<Vec<VirtualTable>> = LazyLock::new(|| {
         events::COLUMNS,
     ];
     let lines = lists.into_iter().flat_map(str::lines);
-    lines.filter_map(parse).collect()
+    lines.filter_map(parse).map(with_later_form).collect()
 });
 
 static BY_NAME: LazyLock<HashMap<(&'static str, &'static str), &'static VirtualTable>> =
@@ -89,6 +90,8 @@ fn parse(line: &'static str) -> Option<VirtualTable> {
         name,
         kind,
         columns: columns.leak(),
+        later: None,
+        upgrade: None,
         rows: match schema {
             "pontoon_internal" if name == "sizes" => VirtualRowSource::Catalog(sizes::sizes),
             "pontoon_internal" if name == "jobs" => VirtualRowSource::Catalog(jobs::jobs),
@@ -119,7 +122,7 @@ fn parse(line: &'static str) -> Option<VirtualTable> {
 }
 
 /// The type of that name; any type not listed here, such as anyarray, maps to text.
-fn column_type(name: &str) -> Oid {
+pub(crate) fn column_type(name: &str) -> Oid {
     match name {
         "bool" => Oid::BOOL,
         "bytea" => Oid::BYTEA,
@@ -147,6 +150,7 @@ fn column_type(name: &str) -> Oid {
         "_char" => Oid::CHAR_ARRAY,
         "_name" => Oid::NAME_ARRAY,
         "_int2" => Oid::INT2_ARRAY,
+        "_int4" => Oid::INT4_ARRAY,
         "_int8" => Oid::INT8_ARRAY,
         "_text" => Oid::TEXT_ARRAY,
         "_oid" => Oid::OID_ARRAY,

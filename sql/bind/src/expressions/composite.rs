@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::stack::with_stack;
+use pontoon_catalog::virtual_tables::VIRTUAL_RELATIONS;
 use pontoon_parse::lexer::char_position;
 use pontoon_types::defined::composite::{Attribute, attributes};
 use pontoon_types::{Datum, Oid, PgType, format_type, record_columns};
@@ -200,7 +201,10 @@ impl Binder<'_> {
         let origin = named.and_then(|table| {
             let (relation, _) = table.columns.first()?.origin?;
             // A subquery passes on the origins of its columns, but has no row type.
-            table.is_relation.then_some(relation)
+            // The later form of a catalog has more columns than its row type.
+            let typed = VIRTUAL_RELATIONS.get(&relation);
+            let fits = typed.is_none_or(|own| own.columns.len() >= table.columns.len());
+            (table.is_relation && fits).then_some(relation)
         });
         match origin.and_then(|oid| self.cx.catalog.typed_relation(oid)?.oid.row_type()) {
             Some(ty) if value.ty().oid == Oid::RECORD => self.coerce(

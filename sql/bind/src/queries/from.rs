@@ -438,7 +438,7 @@ impl Binder<'_> {
         }
         let lookup = |schema: &str| -> Option<Result<Relation, SqlError>> {
             if let Some(v) = (self.cx.virtual_table)(schema, &table.value) {
-                return Some(Ok(Relation::Virtual(v)));
+                return Some(Ok(Relation::Virtual(v.as_seen_by(self.cx.eval))));
             }
             let oid = self.relation_oid(schema, &table.value)?;
             if let Some(t) = catalog.tables.get(&oid) {

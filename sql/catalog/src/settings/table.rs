@@ -175,6 +175,7 @@ pub static VARIABLES: &[Variable] = &[
     row("pontoon.force_datafusion", Kind::Bool, "", "off", Changeable::User, false, "Developer Options", "Runs scans of any size on DataFusion, and in parallel. For tests."),
     row("pontoon.force_replay", Kind::Bool, "", "off", Changeable::User, false, "Developer Options", "Replays the transaction before each statement and before its commit, as after a conflict. For tests."),
     row("pontoon.force_row_by_row", Kind::Bool, "", "off", Changeable::User, false, "Developer Options", "Writes one row at a time, as for a table with triggers. For tests."),
+    row("pontoon.postgres_version", Kind::Enum(&["15", "18"]), "", "15", Changeable::Start, false, "Version and Platform Compatibility / Other Platforms and Clients", "Sets the version of PostgreSQL that new sessions report, and whose catalogs they have."),
     row("pontoon.replicas", Kind::Enum(&["1", "3", "5", "7"]), "", "3", Changeable::Reload, false, "Replication", "Sets the number of replicas of tables that specify none. ALTER SYSTEM and ALTER DATABASE change it."),
     row("pontoon.workers", int(0, 1024), "", "0", Changeable::User, false, "Resource Usage / Asynchronous Behavior", "Sets the number of threads that share a large scan on each node; 0 means one for each core."),
     row("port", int(1, 65535), "", "5432", Changeable::Restart, false, "Connections and Authentication / Connection Settings", "Sets the TCP port the server listens on."),

@@ -215,6 +215,17 @@ impl SettingValues {
 
     fn put(&mut self, variable: &Variable, canonical: String) {
         self.derive(variable, &canonical);
+        if variable.name == variables::POSTGRES_VERSION {
+            let shown = format!("{canonical}.0 (Pontoon {})", env!("CARGO_PKG_VERSION"));
+            for (name, value) in [
+                ("server_version", shown),
+                ("server_version_num", format!("{canonical}0000")),
+            ] {
+                variables::find(name)
+                    .into_iter()
+                    .for_each(|own| self.put(own, value.clone()));
+            }
+        }
         if canonical == variable.default {
             self.changed.remove(variable.name);
         } else {
@@ -431,6 +442,10 @@ impl Settings {
         match variable.changeable {
             Changeable::User => {}
             Changeable::Start if starting => {}
+            Changeable::Start if variable.name == variables::POSTGRES_VERSION => {
+                let hint = "Use ALTER SYSTEM, ALTER DATABASE or ALTER ROLE, and connect again.";
+                return Err(cannot_be("set after connection start").with_hint(hint));
+            }
             Changeable::Start => return Err(cannot_be("set after connection start")),
             Changeable::Internal => return Err(cannot_be("changed")),
             Changeable::Restart => {

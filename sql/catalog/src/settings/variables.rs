@@ -10,6 +10,7 @@ use pontoon_base::keywords::quoted;
 use pontoon_parse::statement::SetValue;
 use pontoon_types::datetime::{DateStyle, Unit, Zone, parse_interval};
 use pontoon_types::encoding::Encoding;
+use pontoon_types::registry::EvalContext;
 
 use super::zone;
 use crate::settings::table::VARIABLES;
@@ -52,6 +53,14 @@ pub enum Changeable {
     Reload,
     /// Only when the connection is made.
     Start,
+}
+
+/// The version of PostgreSQL that a session reports.
+pub const POSTGRES_VERSION: &str = "pontoon.postgres_version";
+
+/// Whether a session reports PostgreSQL 18.
+pub fn reports_later_version(cx: &dyn EvalContext) -> bool {
+    cx.setting(POSTGRES_VERSION).as_deref() == Some("18")
 }
 
 /// A row of the table of variables.

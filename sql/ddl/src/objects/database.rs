@@ -166,7 +166,8 @@ pub(crate) fn store_variable(
     variables::check_settable(name, is_superuser)?;
     // Validates the name and the value on settings that are then discarded.
     let mut discarded = Settings::new(&[])?;
-    discarded.assign(name, value.as_deref(), false, false)?;
+    let is_of_start = name.eq_ignore_ascii_case(variables::POSTGRES_VERSION);
+    discarded.assign(name, value.as_deref(), false, is_of_start)?;
     if discarded.current().escapes_plain_strings {
         return Err(SqlError::unsupported(
             "standard_conforming_strings = off beyond one session",

@@ -116,7 +116,7 @@ impl Executor {
             listing.statistics = Some(Arc::clone(&self.cx.node_resources.statistics));
         }
         let (catalog, eval) = (&self.cx.catalog, self.cx.eval.as_ref());
-        let rows = match table.rows {
+        let mut rows = match table.rows {
             VirtualRowSource::Catalog(rows) => rows(catalog, eval)?,
             VirtualRowSource::Listed(rows, _) => rows(catalog, &listing, eval)?,
             VirtualRowSource::Cluster(rows) => {
@@ -131,6 +131,9 @@ impl Executor {
                 rows(store.events().await?)
             }
         };
+        if let Some(upgrade) = table.upgrade {
+            upgrade(table, &mut rows, catalog, &listing, eval)?;
+        }
         let project = |row: Vec<_>| -> Values {
             let wanted = positions.iter();
             wanted

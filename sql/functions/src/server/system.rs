@@ -17,16 +17,19 @@ use pontoon_types::oid::{Oid, PgType};
 use pontoon_types::registry::EvalContext;
 use pontoon_types::{Representation, io};
 
-fn version(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
+fn version(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     let system = match OS {
         "linux" if cfg!(target_env = "musl") => "unknown-linux-musl",
         "linux" => "unknown-linux-gnu",
         "macos" => "apple-darwin",
         other => other,
     };
-    let (release, bits) = (env!("CARGO_PKG_VERSION"), usize::BITS);
+    let (release, bits) = (
+        cx.setting("server_version").unwrap_or_default(),
+        usize::BITS,
+    );
     Ok(Datum::text(format!(
-        "PostgreSQL 15.0 (Pontoon {release}) on {ARCH}-{system}, {bits}-bit"
+        "PostgreSQL {release} on {ARCH}-{system}, {bits}-bit"
     )))
 }
 fn current_user(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use pontoon_catalog::settings::variables::reports_later_version;
 use pontoon_catalog::stored_sql::defined_names::StoredQuery;
 use pontoon_parse::{LockClauseId, NodeId, SyntaxNode, parse_query};
 use pontoon_types::{Datum, PgType};
@@ -23,8 +24,8 @@ use crate::tree::{BoundQuery, ColId, Expr, Rel};
 pub(crate) struct ViewLayout {
     /// Whether redundant parentheses are omitted.
     pub(super) is_pretty: bool,
-    /// Whether the query is that of a policy.
-    is_policy: bool,
+    /// The columns of the outermost query are printed without their table.
+    has_bare_columns: bool,
     pub(super) bound: BTreeMap<NodeId, Expr>,
     /// The text of each locking clause.
     pub(super) locks: BTreeMap<LockClauseId, String>,
@@ -116,7 +117,7 @@ impl Binder<'_> {
                 _ => bound,
             };
             let printer = QueryPrinter {
-                has_bare_columns: layout.is_policy && level.parent.is_none(),
+                has_bare_columns: layout.has_bare_columns && level.parent.is_none(),
                 ..binder.printer(layout)
             };
             let Some(text) = printer.form(written, bound, level)? else {
@@ -238,12 +239,18 @@ pub fn laid_out(
     names: &[&str],
     is_pretty: bool,
 ) -> Option<String> {
+    let has_bare_columns = reports_later_version(cx.eval) && reads_one_table(sql);
     let layout = ViewLayout {
         is_pretty,
+        has_bare_columns,
         ..ViewLayout::default()
     };
     let (text, shown) = printed(cx, sql, layout, |printer, query| {
-        printer.query(query, names)
+        QueryPrinter {
+            has_bare_columns,
+            ..printer
+        }
+        .query(query, names)
     })?;
     let own = shown.output.iter().map(|column| &*column.name);
     own.eq(names.iter().copied()).then_some(text)
@@ -253,7 +260,7 @@ pub fn laid_out(
 pub(crate) fn laid_out_condition(cx: &BindContext<'_>, sql: &str) -> Option<String> {
     let (layout, mut condition) = (
         ViewLayout {
-            is_policy: true,
+            has_bare_columns: true,
             ..ViewLayout::default()
         },
         String::new(),
@@ -303,4 +310,18 @@ pub(crate) fn outline(rel: &Rel) -> Vec<(PgType, String)> {
         false
     });
     nodes.into_inner()
+}
+
+/// From version 16 PostgreSQL prints the columns of such a query without their table.
+fn reads_one_table(sql: &str) -> bool {
+    let parsed = pontoon_parse::split(sql).unwrap_or_default();
+    let Some(pontoon_parse::Statement::Query(query)) = parsed.first().map(|own| &own.statement)
+    else {
+        return false;
+    };
+    let SetExpr::Select(select) = &*query.body else {
+        return false;
+    };
+    query.with.is_none()
+        && matches!(&*select.from, [only] if only.joins.is_empty() && matches!(only.relation, TableFactor::Table { .. }))
 }
