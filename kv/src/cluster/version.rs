@@ -57,6 +57,8 @@ impl ClusterVersion {
             Feature::TenantGroups => Self(4),
             Feature::ChangeStream => Self(4),
             Feature::UnenforcedConstraints => Self(4),
+            Feature::EventTriggers => Self(4),
+            Feature::ExtendedStatistics => Self(4),
         }
     }
 
@@ -168,6 +170,10 @@ pub enum Feature {
     ChangeStream,
     /// Checks and foreign keys can be NOT ENFORCED.
     UnenforcedConstraints,
+    /// The catalog holds event triggers and their functions.
+    EventTriggers,
+    /// The catalog holds the objects of CREATE STATISTICS.
+    ExtendedStatistics,
 }
 
 impl NodeRow {

@@ -12,6 +12,7 @@ use pontoon_catalog::types::type_scope::TypeScope;
 use pontoon_engine::node::Engine;
 use pontoon_engine::run::Runner;
 use pontoon_engine::session_locks::table_lock::Queueing;
+use pontoon_kv::Feature;
 use pontoon_parse::statement::{Name, SchemaChange};
 use pontoon_plan::result::CommandTag;
 use pontoon_types::Oid;
@@ -84,6 +85,14 @@ impl Ddl {
         }
     }
 
+    /// Fails until all nodes know a stored form.
+    pub(crate) fn require_feature(&self, feature: Feature) -> Result<(), SqlError> {
+        match self.runner.txn.supports(feature) {
+            true => Ok(()),
+            false => Err(crate::definitions::upgrade_unfinished()),
+        }
+    }
+
     /// See [`execute`].
     pub(super) async fn run(mut self, statement: &SchemaChange) -> Result<DdlResult, SqlError> {
         self.authorize(statement)?;
@@ -152,6 +161,7 @@ impl Ddl {
         tag: CommandTag,
         queueing: Queueing,
     ) -> Result<DdlResult, SqlError> {
+        self.drop_orphaned_statistics()?;
         self.follow_row_types().await?;
         self.store_definitions().await?;
         Ok(DdlResult {

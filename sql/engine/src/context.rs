@@ -28,6 +28,7 @@ use pontoon_types::context::catalog::{CatalogFunction, CatalogLookup};
 use pontoon_types::context::eval::{Clock, EvalContext, SettingSource};
 use pontoon_types::context::services::Services;
 use pontoon_types::datetime::{DateStyle, IntervalStyle, Zone};
+use pontoon_types::defined::user_function::EventRows;
 use pontoon_types::defined::user_function::{TriggerCall, UserCallee};
 use pontoon_types::encoding::Encoding;
 use pontoon_types::{Datum, Oid, UserTypes};
@@ -305,6 +306,8 @@ pub trait FunctionRunner: Send + Sync {
     ) -> Result<Datum, SqlError>;
 
     fn trigger_depth(&self) -> i32;
+
+    fn event_rows(&self) -> Option<Arc<EventRows>>;
 }
 
 /// The evaluation context of one statement.

@@ -33,6 +33,7 @@ use pontoon_types::context::statistics::{
     StatementConflicts, StatementFilter, StatementStatistics, StatementTraffic,
 };
 use pontoon_types::context::stored::{DroppedTable, StoredObject};
+use pontoon_types::defined::user_function::EventRows;
 use pontoon_types::defined::user_function::{TriggerCall, UserCallee};
 use pontoon_types::{Datum, Oid, PgType};
 use rand::Rng;
@@ -418,6 +419,10 @@ impl UserCode for StatementContext {
 
     fn call_trigger(&self, call: &TriggerCall<'_>) -> Result<Datum, SqlError> {
         self.with_functions(|functions| functions.call_trigger(self, call))
+    }
+
+    fn event_rows(&self) -> Option<Arc<EventRows>> {
+        self.functions.as_ref()?.event_rows()
     }
 
     fn trigger_depth(&self) -> i32 {

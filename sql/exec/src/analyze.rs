@@ -1,5 +1,6 @@
 //! Computes the statistics of a table from a sample of its rows.
 
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -9,15 +10,15 @@ use pontoon_base::{memory_limit, scheduling};
 use pontoon_bind::definitions::index::BoundIndex;
 use pontoon_bind::routines::user_function::calls_user_function;
 use pontoon_bind::tree::{ColId, Expr};
-use pontoon_catalog::desc::{IndexDesc, TableDesc};
+use pontoon_catalog::desc::{ColumnDesc, IndexDesc, TableDesc};
 use pontoon_catalog::statistics::{
-    ColumnStatistics, IndexStatistics, TableStatistics, estimate_distinct,
+    ColumnStatistics, GroupStatistics, IndexStatistics, TableStatistics, estimate_distinct,
 };
 use pontoon_catalog::table::{Layout, key};
 use pontoon_kv::Value;
 use pontoon_plan::eval::{Row, eval};
-use pontoon_types::Datum;
 use pontoon_types::context::fixed_settings::FixedSettings;
+use pontoon_types::{Datum, Oid};
 
 use crate::context::ExecContext;
 use crate::rows::append_group_key;
@@ -88,6 +89,13 @@ impl TableSample<'_> {
         {
             let (values, ty) = (self.values_of(key)?, key.ty().oid);
             if !matches!(key, Expr::Column(..)) {
+                let own = index
+                    .columns
+                    .get(at)
+                    .and_then(|key| key.expression.as_ref()?.statistics_target);
+                let target = own
+                    .and_then(|own| usize::try_from(own).ok())
+                    .map_or(target, |own| own.max(1));
                 statistics.expressions.insert(
                     at,
                     Arc::new(ColumnStatistics::of(ty, &values, self.rows, target)),
@@ -108,6 +116,59 @@ impl TableSample<'_> {
             }
         }
         Some(statistics)
+    }
+
+    /// A number for the value of a column in each row, equal for equal values.
+    fn codes_of(&self, position: usize, ty: Oid) -> Result<Vec<usize>, SqlError> {
+        let mut known = HashMap::new();
+        let codes = self.values.iter().map(|row| {
+            let (mut key, next) = (Vec::new(), known.len());
+            append_group_key(
+                &self.layout.datum(&self.layout.view(row)?, position)?,
+                ty,
+                &mut key,
+            );
+            Ok(*known.entry(key).or_insert(next))
+        });
+        codes.collect()
+    }
+
+    fn distinct_among(&self, columns: &[&Vec<usize>]) -> f64 {
+        let mut counts = HashMap::new();
+        for row in 0..self.values.len() {
+            let codes = Vec::from_iter(columns.iter().map(|codes| codes.get(row)));
+            *counts.entry(codes).or_default() += 1;
+        }
+        estimate_distinct(counts.into_values(), self.rows)
+    }
+
+    /// The statistics of each subset of an object's columns.
+    async fn of_object(
+        &self,
+        columns: &[(usize, &ColumnDesc)],
+    ) -> Result<Vec<GroupStatistics>, SqlError> {
+        let (mut all, mut groups) = (Vec::new(), Vec::new());
+        for (position, column) in columns {
+            let codes = self.codes_of(*position, column.ty.oid)?;
+            all.push((column.attnum, self.distinct_among(&[&codes]), codes));
+        }
+        for subset in (0..1_u32 << all.len()).filter(|subset| subset.count_ones() > 1) {
+            self.pause().await?;
+            let members = Vec::from_iter(
+                all.iter()
+                    .zip(0..)
+                    .filter(|(_, at)| subset >> at & 1 == 1)
+                    .map(|(own, _)| own),
+            );
+            let possible: f64 = members.iter().map(|(_, distinct, _)| distinct).product();
+            let distinct =
+                self.distinct_among(&Vec::from_iter(members.iter().map(|(.., codes)| codes)));
+            groups.push(GroupStatistics {
+                columns: members.iter().map(|(attnum, ..)| *attnum).collect(),
+                occurring: (distinct / possible).min(1.0),
+            });
+        }
+        Ok(groups)
     }
 
     async fn pause(&self) -> Result<(), SqlError> {
@@ -193,6 +254,18 @@ pub fn sample<'a>(
                 .indexes
                 .extend(found.map(|found| (index.id, found)));
         }
+        let objects = cx
+            .catalog
+            .statistics_of(table.oid)
+            .filter(|(_, own)| own.target != Some(0));
+        for columns in
+            Vec::from_iter(objects.filter_map(|(_, own)| cx.catalog.sampled_columns(own)))
+        {
+            statistics.groups.extend(sample.of_object(&columns).await?);
+        }
+        statistics
+            .groups
+            .sort_by_key(|own| Reverse(own.columns.len()));
         Ok(statistics)
     })
 }

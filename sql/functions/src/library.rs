@@ -63,6 +63,7 @@ impl Bodies {
             .into_iter()
             .chain(text::sets())
             .chain(range::SET_FUNCTIONS.iter().copied())
+            .chain(server::events::SET_FUNCTIONS.iter().copied())
             .chain(jsonpath::SET_FUNCTIONS.iter().copied())
             .chain(search::SET_FUNCTIONS.iter().copied())
             .chain(json::STANDARD_SET_FUNCTIONS.iter().copied())

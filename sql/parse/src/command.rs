@@ -255,11 +255,9 @@ pub(crate) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
     let unique = p.eat(&["unique"]);
     let word = p.word().unwrap_or("").to_owned();
     let unsupported = match word.as_str() {
-        "event" => Some("CREATE EVENT TRIGGER"),
         "user" => Some("USER MAPPING"),
         "operator" => Some("CREATE OPERATOR CLASS or FAMILY"),
         "rule" => Some("CREATE RULE"),
-        "statistics" => Some("CREATE STATISTICS"),
 
         "conversion" | "default" => Some("CREATE CONVERSION"),
         "foreign" => Some("CREATE FOREIGN TABLE"),
@@ -328,12 +326,10 @@ fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
         "user" => "USER MAPPING",
 
         "rule" => "DROP RULE",
-        "statistics" => "DROP STATISTICS",
 
         "foreign" => "DROP FOREIGN TABLE",
         "server" => "DROP SERVER",
         "tablespace" => "DROP TABLESPACE",
-        "event" => "DROP EVENT TRIGGER",
         "language" | "operator" | "conversion" | "access" | "text" | "transform" => {
             "DROP of this kind of object"
         }
@@ -406,7 +402,6 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
         }
 
         "user" => "USER MAPPING",
-        "event" => "ALTER EVENT TRIGGER",
         "materialized" => {
             p.expect_words(&["materialized", "view"])?;
             return table::alter_table(p, ObjectKind::MaterializedView);
@@ -416,8 +411,8 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
             p.expect_words(&["language"])?;
             return extension::alter_language(p);
         }
-        "operator" | "conversion" | "foreign" | "large" | "rule" | "server" | "statistics"
-        | "tablespace" | "text" => "ALTER of this kind of object",
+        "operator" | "conversion" | "foreign" | "large" | "rule" | "server" | "tablespace"
+        | "text" => "ALTER of this kind of object",
         _ => return p.unexpected(),
     };
     Ok(skip_unsupported(p, what))

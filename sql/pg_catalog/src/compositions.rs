@@ -1,9 +1,11 @@
-//! The rows of user-defined aggregates, operators and casts in pg_aggregate, pg_operator and pg_cast.
+//! The rows of user-defined aggregates, operators, casts, event triggers and statistics objects.
 
+use pontoon_base::error::SqlError;
+use pontoon_base::keywords::quoted;
 use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_types::defined::composition::{Composition, Conversion, Fold, OperatorDesc};
-use pontoon_types::registry::registry;
-use pontoon_types::{Datum, FunctionDesc, Oid};
+use pontoon_types::registry::{EvalContext, registry};
+use pontoon_types::{Datum, FunctionDesc, Oid, PgType, io};
 
 use crate::extension::PG_OPERATOR;
 use crate::functions::PG_PROC;
@@ -11,12 +13,16 @@ use crate::row::*;
 
 /// The OID of pg_cast.
 const PG_CAST: u32 = 2605;
+pub(crate) const PG_EVENT_TRIGGER: u32 = 3466;
+const PG_STATISTIC_EXT: u32 = 3381;
 
 /// The OID of the catalog that lists a descriptor.
 pub(crate) fn class_of_function(function: &FunctionDesc) -> u32 {
     match function.composition {
         Some(Composition::Operator(_)) => PG_OPERATOR,
         Some(Composition::Cast(_)) => PG_CAST,
+        Some(Composition::EventTrigger(_)) => PG_EVENT_TRIGGER,
+        Some(Composition::Statistics(_)) => PG_STATISTIC_EXT,
         Some(Composition::SearchConfiguration(_)) => crate::system::text_search::PG_TS_CONFIG,
         Some(Composition::SearchDictionary(_)) => crate::system::text_search::PG_TS_DICT,
         Some(Composition::Aggregate(_)) | None => PG_PROC,
@@ -111,4 +117,93 @@ pub(crate) fn cast_row(function: &FunctionDesc) -> Option<Row> {
             .chain([own.context.letter(), method].map(Datum::text))
             .collect(),
     )
+}
+
+pub(crate) fn pg_event_trigger(
+    s: &CatalogSnapshot,
+    _: &dyn EvalContext,
+) -> Result<Vec<Row>, SqlError> {
+    let rows = s.non_routines.values().filter_map(|desc| {
+        let own = desc.as_event_trigger()?;
+        let tags = Vec::from_iter(own.tags.iter().map(|tag| Datum::text(&**tag)));
+        Some(vec![
+            Datum::Oid(desc.oid),
+            Datum::text(&*desc.name),
+            Datum::text(&*own.event),
+            Datum::Oid(desc.owner),
+            Datum::Oid(own.function),
+            Datum::text(own.mode.to_string()),
+            if tags.is_empty() {
+                NULL
+            } else {
+                array(Oid::TEXT, tags)
+            },
+        ])
+    });
+    Ok(rows.collect())
+}
+
+pub(crate) fn pg_statistic_ext(
+    s: &CatalogSnapshot,
+    _: &dyn EvalContext,
+) -> Result<Vec<Row>, SqlError> {
+    let rows = s.non_routines.values().filter_map(|desc| {
+        let own = desc
+            .as_statistics()
+            .filter(|own| s.sampled_columns(own).is_some())?;
+        let kinds = own.kinds.chars().map(|kind| Datum::text(kind.to_string()));
+        Some(vec![
+            Datum::Oid(desc.oid),
+            Datum::Oid(own.table),
+            Datum::text(&*desc.name),
+            Datum::Oid(desc.schema),
+            Datum::Oid(desc.owner),
+            Datum::Int4(own.target.unwrap_or(-1)),
+            vector(
+                Oid::INT2,
+                own.columns.iter().copied().map(Datum::Int2).collect(),
+            ),
+            array(Oid::CHAR, kinds.collect()),
+            NULL,
+        ])
+    });
+    Ok(rows.collect())
+}
+
+/// `pg_get_statisticsobjdef_columns`.
+pub(crate) fn statistics_columns(s: &CatalogSnapshot, oid: Oid) -> Option<String> {
+    let columns = s.sampled_columns(s.non_routines.get(&oid)?.as_statistics()?)?;
+    Some(Vec::from_iter(columns.iter().map(|(_, own)| quoted(&own.name))).join(", "))
+}
+
+/// `pg_get_statisticsobjdef`.
+pub(crate) fn statistics_definition(
+    s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+    oid: Oid,
+) -> Option<String> {
+    let (desc, columns) = (s.non_routines.get(&oid)?, statistics_columns(s, oid)?);
+    let (own, mut table) = (desc.as_statistics()?, String::new());
+    io::output(
+        &Datum::Oid(own.table),
+        PgType::new(Oid::REGCLASS),
+        cx,
+        &mut table,
+    );
+    let kinds = Vec::from_iter(own.kinds.chars().map(|kind| match kind {
+        'd' => "ndistinct",
+        'f' => "dependencies",
+        _ => "mcv",
+    }));
+    let kinds = if kinds.len() < 3 {
+        format!(" ({})", kinds.join(", "))
+    } else {
+        String::new()
+    };
+    let name = [&s.schemas.get(&desc.schema)?.name, &desc.name]
+        .map(|own| quoted(own))
+        .join(".");
+    Some(format!(
+        "CREATE STATISTICS {name}{kinds} ON {columns} FROM {table}"
+    ))
 }

@@ -388,7 +388,7 @@ fn collation_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
 fn function_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
     for function in s.functions.values() {
         let class = class_of_function(function);
-        if function.as_cast().is_none() {
+        if function.as_cast().is_none() && function.as_event_trigger().is_none() {
             edges.push((
                 class,
                 function.oid,
@@ -398,6 +398,20 @@ fn function_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
                 0,
                 "n",
             ));
+        }
+        if let Some(own) = function.as_statistics() {
+            let edge = |attnum: &i16| {
+                (
+                    class,
+                    function.oid,
+                    0,
+                    PG_CLASS,
+                    own.table,
+                    i32::from(*attnum),
+                    "a",
+                )
+            };
+            edges.extend(own.columns.iter().map(edge));
         }
         for ty in BTreeSet::from_iter(function.required_types()) {
             edges.push((class, function.oid, 0, class_of(s, ty), ty, 0, "n"));

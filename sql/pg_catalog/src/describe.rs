@@ -18,6 +18,7 @@ use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, Oid};
 use sqlparser::ast::Ident;
 
+use crate::compositions::{statistics_columns, statistics_definition};
 use crate::constraints::foreign_keys;
 use crate::definitions::{
     check_constraint, foreign_key_constraint, index_definition, key_constraint, qualified, quoted,
@@ -208,10 +209,9 @@ fn evaluate(
             oid(0),
             flag(1),
         )),
-        // Kinds of objects that do not exist here.
-        CatalogFunction::StatisticsDefinition
-        | CatalogFunction::StatisticsColumns
-        | CatalogFunction::StatisticsExpressions => NULL,
+        CatalogFunction::StatisticsDefinition => text_or_null(statistics_definition(s, cx, oid(0))),
+        CatalogFunction::StatisticsColumns => text_or_null(statistics_columns(s, oid(0))),
+        CatalogFunction::StatisticsExpressions => NULL,
         CatalogFunction::Relation(property) => of_relation(s, cx, property, oid(0), args)?,
     })
 }

@@ -33,6 +33,7 @@ mod constraints;
 mod definitions;
 pub mod describe;
 mod domains;
+pub mod events;
 mod extension;
 mod functions;
 mod index_property;

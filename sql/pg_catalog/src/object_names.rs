@@ -109,13 +109,13 @@ impl CatalogRow {
     }
 }
 
-struct ObjectNames {
-    kind: String,
-    schema: Option<String>,
+pub(crate) struct ObjectNames {
+    pub(crate) kind: String,
+    pub(crate) schema: Option<String>,
     /// Its name, if that is unique in its schema or database.
-    name: Option<String>,
+    pub(crate) name: Option<String>,
     /// Unambiguous under any search path.
-    identity: String,
+    pub(crate) identity: String,
     /// For a message: the kind, and names as the search path shows them.
     description: String,
 }
@@ -417,7 +417,7 @@ impl NameLookup<'_> {
 pub(crate) type ObjectAddress = (Oid, Oid, i64);
 
 /// The kind of the objects of a catalog, and the names of one, if that exists.
-fn look_up(
+pub(crate) fn look_up(
     s: &CatalogSnapshot,
     cx: &dyn EvalContext,
     (class, oid, attnum): ObjectAddress,

@@ -278,6 +278,8 @@ fn rows(schema: &str, name: &str) -> CatalogRowsFn {
         "pg_enum" => registered::pg_enum,
         "pg_operator" => registered::pg_operator,
         "pg_cast" => registered::pg_cast,
+        "pg_event_trigger" => crate::compositions::pg_event_trigger,
+        "pg_statistic_ext" => crate::compositions::pg_statistic_ext,
         "pg_aggregate" => registered::pg_aggregate,
         "pg_prepared_statements" => session_views::pg_prepared_statements,
         "pg_cursors" => session_views::pg_cursors,

@@ -1,12 +1,13 @@
 //! Estimates the *share* of rows that satisfy conditions, and the number of distinct values. Conditions on
-//! different columns count as independent. Without statistics the shares are fixed guesses.
+//! different columns count as independent, unless a statistics object covers them.
+//! Without statistics the shares are fixed guesses.
 
 use std::sync::Arc;
 
 use pontoon_base::stack::with_stack;
 use pontoon_bind::analysis::comparable::strip_binary_casts;
 use pontoon_bind::analysis::same::same;
-use pontoon_bind::tree::{Callee, Column, Expr};
+use pontoon_bind::tree::{Callee, ColId, Column, Expr};
 use pontoon_catalog::statistics::{ColumnStatistics, SampledValue, TableEstimate};
 use pontoon_types::Datum;
 use pontoon_types::registry::{Comparison, Meaning};
@@ -39,6 +40,8 @@ pub(crate) struct ColumnFacts {
     is_unique: bool,
     /// The number of columns in the table's key, if it is one of them.
     pub(crate) key_columns: usize,
+    /// The column of a scan whose values it has.
+    pub(crate) origin: Option<ColId>,
     statistics: Option<Arc<ColumnStatistics>>,
 }
 
@@ -59,6 +62,7 @@ impl ColumnFacts {
             new_share,
             is_unique,
             key_columns: 0,
+            origin: None,
             statistics: statistics.filter(|_| new_share < 0.9).cloned(),
         }
     }
@@ -176,6 +180,24 @@ fn literals(pattern: &str) -> impl Iterator<Item = &str> {
     pattern.split(['%', '_', '\\'])
 }
 
+/// Raises the shares of `members`, whose values occur only in some combinations. Their product stays within the least.
+fn raise_together(shares: &mut [f64], members: &[usize], occurring: f64) {
+    let mut own = Vec::from_iter(
+        shares
+            .iter_mut()
+            .enumerate()
+            .filter(|(at, _)| members.contains(at))
+            .map(|(_, share)| share),
+    );
+    own.sort_by(|a, b| a.total_cmp(b));
+    let mut factor = 1.0 / occurring;
+    for share in own.into_iter().skip(1).filter(|share| **share > 0.0) {
+        let raised = (*share * factor).min(1.0);
+        factor *= *share / raised;
+        *share = raised;
+    }
+}
+
 impl Planner<'_> {
     pub(crate) fn facts(&self, expr: &Expr) -> Option<&ColumnFacts> {
         match strip_binary_casts(expr) {
@@ -254,10 +276,37 @@ impl Planner<'_> {
     }
 
     pub(crate) fn restriction_shares(&mut self, restrictions: &[Restriction<'_>]) -> Vec<f64> {
-        restrictions
+        let share = |own: &Restriction<'_>| self.constraint_share(own.key, &own.constraint);
+        let mut shares = Vec::from_iter(restrictions.iter().map(share));
+        let terms = restrictions
             .iter()
-            .map(|own| self.constraint_share(own.key, &own.constraint))
-            .collect()
+            .map(|own| matches!(own.constraint, Constraint::Term(_)).then_some(own.key));
+        for (members, occurring) in self.dependent_among(terms) {
+            raise_together(&mut shares, &members, occurring);
+        }
+        shares
+    }
+
+    /// Disjoint groups of dependent columns, each with the numbers of its members among `keys`.
+    fn dependent_among<'e>(
+        &self,
+        keys: impl Iterator<Item = Option<&'e Expr>>,
+    ) -> Vec<(Vec<usize>, f64)> {
+        if self.dependent.is_empty() {
+            return Vec::new();
+        }
+        let mut free = Vec::from_iter(keys.map(|key| self.facts(key?)?.origin));
+        let groups = self.dependent.iter().filter_map(|(ids, occurring)| {
+            let members = ids
+                .iter()
+                .map(|id| free.iter().position(|own| *own == Some(*id)));
+            let members: Vec<_> = members.collect::<Option<_>>()?;
+            for own in &mut free {
+                own.take_if(|id| ids.contains(id));
+            }
+            Some((members, *occurring))
+        });
+        groups.collect()
     }
 
     /// The share that satisfies those conditions that are not among `restrictions`.
@@ -351,9 +400,10 @@ impl Planner<'_> {
             Some(facts) if facts.statistics.is_some() || facts.is_unique => facts.distinct(),
             _ => (rows * WIDE_SHARE).max(1.0),
         };
-        keys.into_iter()
-            .map(distinct)
-            .product::<f64>()
+        let keys = Vec::from_iter(keys);
+        let dependent = self.dependent_among(keys.iter().copied().map(Some));
+        let occurring: f64 = dependent.iter().map(|(_, occurring)| occurring).product();
+        (keys.into_iter().map(distinct).product::<f64>() * occurring)
             .min(rows)
             .max(1.0)
     }

@@ -54,6 +54,8 @@ pub(crate) struct Planner<'a> {
     /// What is known about the columns planned so far, and about indexed expressions.
     pub(crate) columns: BTreeMap<ColId, ColumnFacts>,
     pub(crate) expressions: Vec<(Expr, ColumnFacts)>,
+    /// Columns that depend on each other, and the share of their combinations that occurs.
+    pub(crate) dependent: Vec<(Vec<ColId>, f64)>,
     /// The estimated rows and the columns of each CTE.
     pub(crate) ctes: BTreeMap<u32, (f64, Vec<Column>)>,
     /// The CTEs that are kept as batches.
@@ -79,6 +81,7 @@ impl<'a> Planner<'a> {
             indexes: BTreeMap::new(),
             columns: BTreeMap::new(),
             expressions: Vec::new(),
+            dependent: Vec::new(),
             ctes: BTreeMap::new(),
             batched_ctes: BTreeSet::new(),
             subplans: HashMap::new(),

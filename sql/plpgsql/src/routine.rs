@@ -103,6 +103,7 @@ impl Routine {
             has_outputs: !function.outputs.is_empty(),
             returns_set: function.returns_set,
             is_trigger: function.result == Oid::TRIGGER,
+            is_event_trigger: function.result == Oid::EVENT_TRIGGER,
             is_procedure: function.is_procedure,
             settings: function
                 .settings
@@ -110,7 +111,7 @@ impl Routine {
                 .fold(settings, |all, (name, value)| {
                     all.with(name, value).unwrap_or(all)
                 }),
-            returns_void: function.result == Oid::VOID,
+            returns_void: matches!(function.result, Oid::VOID | Oid::EVENT_TRIGGER),
         };
         let program = match function.language {
             Language::Sql => parse_sql(&function.body, &heading)?,
@@ -144,7 +145,10 @@ impl Routine {
         host: &mut dyn Host,
     ) -> Result<Datum, SqlError> {
         let signature = CallSignature {
-            result: Oid::RECORD,
+            result: match self.function.result {
+                Oid::EVENT_TRIGGER => Oid::VOID,
+                _ => Oid::RECORD,
+            },
             ..CallSignature::default()
         };
         with_ample_stack(|| {

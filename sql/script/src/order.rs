@@ -83,6 +83,8 @@ pub(super) enum Section {
     /// After all objects, to which they must not apply.
     DefaultPrivileges,
     Refreshes,
+    /// After all statements that would fire one.
+    EventTriggers,
 }
 
 /// What an entry provides to others.

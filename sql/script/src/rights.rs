@@ -83,7 +83,7 @@ fn has_direct_usage(catalog: &CatalogSnapshot, schema: &str, role: &str) -> Opti
 }
 
 impl Printer<'_> {
-    fn role(&self, role: Oid) -> String {
+    pub(super) fn role(&self, role: Oid) -> String {
         role_name(&self.catalog.roles, role)
     }
 

@@ -11,6 +11,7 @@ use pontoon_types::defined::catalog_text::string_literal;
 use pontoon_types::defined::composition::{
     AggregateDesc, CastDesc, Composition, Conversion, Fold, OperatorDesc,
 };
+use pontoon_types::defined::composition::{EventTriggerDesc, StatisticsDesc};
 use pontoon_types::defined::text_search::{DictionaryDesc, Mapping};
 use pontoon_types::registry::{CastContext, registry};
 use pontoon_types::search::token_type::TokenType;
@@ -34,6 +35,13 @@ impl Printer<'_> {
     pub(super) fn routine(&mut self, own: &FunctionDesc) -> Result<(), SqlError> {
         let subject = self.routine_subject(own)?;
         let statements = match &own.composition {
+            Some(Composition::EventTrigger(trigger)) => {
+                self.event_trigger(&subject, own, trigger);
+                return Ok(());
+            }
+            Some(Composition::Statistics(statistics)) => {
+                return self.statistics(&subject, own, statistics);
+            }
             None => vec![self.part(own, FunctionPart::Whole)?.trim_end().to_owned()],
             Some(Composition::Aggregate(aggregate)) => {
                 let attributes = self.aggregate_attributes(own, aggregate);
@@ -72,6 +80,68 @@ impl Printer<'_> {
             let granted = GrantedObject::new(&subject, AclClass::Function, own.owner);
             self.grants(&granted.in_schema(own.schema), &own.grants);
         }
+        Ok(())
+    }
+
+    /// The statements that follow CREATE for an object of a late section.
+    fn late_properties(&mut self, subject: &str, own: &FunctionDesc) -> Vec<String> {
+        self.roles.insert(own.owner);
+        let owner = format!("ALTER {subject} OWNER TO {}", self.role(own.owner));
+        let comment = own
+            .comment
+            .iter()
+            .map(|text| format!("COMMENT ON {subject} IS {}", string_literal(text)));
+        std::iter::once(owner).chain(comment).collect()
+    }
+
+    fn event_trigger(&mut self, subject: &str, own: &FunctionDesc, trigger: &EventTriggerDesc) {
+        let filter = match trigger.tags.is_empty() {
+            true => String::new(),
+            false => format!(
+                " WHEN TAG IN ({})",
+                list(trigger.tags.iter().map(|tag| string_literal(tag)))
+            ),
+        };
+        let function = self.alias_text(trigger.function, Oid::REGPROCEDURE);
+        let mut statements = vec![format!(
+            "CREATE {subject} ON {}{filter} EXECUTE FUNCTION {function}",
+            trigger.event
+        )];
+        let mode = [
+            ('R', "ENABLE REPLICA"),
+            ('A', "ENABLE ALWAYS"),
+            ('D', "DISABLE"),
+        ]
+        .into_iter();
+        statements.extend(
+            mode.filter(|(letter, _)| *letter == trigger.mode)
+                .map(|(_, words)| format!("ALTER {subject} {words}")),
+        );
+        statements.extend(self.late_properties(subject, own));
+        let mut entry = Entry::new(Section::EventTriggers, statements);
+        entry.creates(own.oid).uses([trigger.function]);
+        self.entries.push(entry);
+    }
+
+    fn statistics(
+        &mut self,
+        subject: &str,
+        own: &FunctionDesc,
+        statistics: &StatisticsDesc,
+    ) -> Result<(), SqlError> {
+        if self.catalog.sampled_columns(statistics).is_none() {
+            return Ok(());
+        }
+        let mut statements = vec![self.definition(CatalogFunction::StatisticsDefinition, own.oid)?];
+        statements.extend(
+            statistics
+                .target
+                .map(|target| format!("ALTER {subject} SET STATISTICS {target}")),
+        );
+        statements.extend(self.late_properties(subject, own));
+        let mut entry = Entry::new(Section::Indexes, statements);
+        entry.creates(own.oid).uses([own.schema, statistics.table]);
+        self.entries.push(entry);
         Ok(())
     }
 
@@ -132,6 +202,8 @@ impl Printer<'_> {
                 let source = list(own.parameter_types.iter().map(|ty| self.bare_type(*ty)));
                 format!("CAST ({source} AS {})", self.bare_type(own.result))
             }
+            Some(Composition::EventTrigger(_)) => format!("EVENT TRIGGER {}", quoted(&own.name)),
+            Some(Composition::Statistics(_)) => format!("STATISTICS {name}"),
             Some(Composition::SearchConfiguration(_) | Composition::SearchDictionary(_)) => {
                 format!("{} {name}", own.kind_name().to_uppercase())
             }

@@ -162,7 +162,12 @@ impl Printer<'_> {
             };
             pending = admit(needed, &mut seen)?;
             if pending.is_empty() {
-                pending = admit(self.used_casts(tables, &seen), &mut seen)?;
+                let objects = tables
+                    .iter()
+                    .flat_map(|table| self.catalog.statistics_of(*table));
+                let mut further = self.used_casts(tables, &seen);
+                further.extend(objects.map(|(desc, _)| desc.oid));
+                pending = admit(further, &mut seen)?;
             }
         }
         Ok(())

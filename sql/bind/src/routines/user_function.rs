@@ -439,7 +439,7 @@ impl<'a> Binder<'a> {
             arguments,
             signature,
         } = call;
-        if function.result == Oid::TRIGGER {
+        if matches!(function.result, Oid::TRIGGER | Oid::EVENT_TRIGGER) {
             return Err(SqlError::new(
                 SqlState::FEATURE_NOT_SUPPORTED,
                 "trigger functions can only be called as triggers",

@@ -49,7 +49,7 @@ pub struct KeyExpression {
     pub ty: PgType,
     /// The expression.
     pub sql: IndexSql,
-    /// SET STATISTICS. It is only shown.
+    /// SET STATISTICS.
     #[serde(default, with = "crate::store::stored_only")]
     pub statistics_target: Option<i32>,
 }

@@ -6,9 +6,10 @@
 
 mod cache;
 mod column;
+mod objects;
 pub mod stored;
 mod table;
 
 pub use cache::{CHANGED_ROWS_MIN, StatisticsCache, TableEstimate};
 pub use column::{ColumnStatistics, SampledValue, estimate_distinct};
-pub use table::{IndexStatistics, TableStatistics};
+pub use table::{GroupStatistics, IndexStatistics, TableStatistics};

@@ -64,7 +64,8 @@ pub fn write<'a>(
         txn.put(LAST_REVISION.into(), encoded.clone())?;
         if let Some(statistics) = statistics {
             let mut value = vec![FORM];
-            postcard::to_extend(statistics, &mut value).map_err(SqlError::internal)?;
+            postcard::to_extend(&(statistics, &statistics.groups), &mut value)
+                .map_err(SqlError::internal)?;
             txn.put(key(LISTED, storage), encoded)?;
             txn.put(key(VALUES, storage), value.into())?;
         } else {
@@ -104,8 +105,10 @@ pub fn refresh<'a>(db: &'a Db, cache: &'a StatisticsCache) -> BoxFuture<'a, Resu
         }
         for (storage, revision) in cache.reconcile(listed, last) {
             if let Some([FORM, encoded @ ..]) = txn.get(&key(VALUES, storage)).await?.as_deref()
-                && let Ok(statistics) = postcard::from_bytes(encoded)
+                && let Ok((mut statistics, rest)) =
+                    postcard::take_from_bytes::<TableStatistics>(encoded)
             {
+                statistics.groups = postcard::from_bytes(rest).unwrap_or_default();
                 cache.install(
                     storage,
                     statistics,

@@ -23,6 +23,18 @@ pub struct TableStatistics {
     pub columns: BTreeMap<i16, Arc<ColumnStatistics>>,
     /// The b-trees, by index id.
     pub indexes: BTreeMap<u32, IndexStatistics>,
+    /// The largest first. They are stored after the other fields, where earlier releases do not read.
+    #[serde(skip)]
+    pub groups: Vec<GroupStatistics>,
+}
+
+/// Two or more columns of a statistics object.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct GroupStatistics {
+    /// Attnums.
+    pub columns: Vec<i16>,
+    /// The share of the combinations of their distinct values that occurs; 1 for independent columns.
+    pub occurring: f64,
 }
 
 /// The statistics of a b-tree.

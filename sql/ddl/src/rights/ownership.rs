@@ -78,6 +78,9 @@ impl Ddl {
         rights.check_member_of(new)?;
         match (&object, object.schema()) {
             (Securable::Replication(own), _) => self.check_replication_owner(own, new)?,
+            (Securable::Function(own), _) if own.as_event_trigger().is_some() => {
+                self.check_event_trigger_owner(own, new)?;
+            }
             _ if rights.is_superuser() => {}
             (_, Some(schema)) => self
                 .catalog()

@@ -132,6 +132,12 @@ impl Ddl {
                 _ => self.create_operator(create).await,
             },
             FunctionChange::CreateCast(create) => self.create_cast(create).await,
+            FunctionChange::CreateEventTrigger(create) => self.create_event_trigger(create).await,
+            FunctionChange::SetMode(signature, mode) => self.set_mode(signature, *mode),
+            FunctionChange::CreateStatistics(create) => self.create_statistics(create).await,
+            FunctionChange::SetTarget(signature, target, if_exists) => {
+                self.set_target(signature, *target, *if_exists)
+            }
             FunctionChange::AlterMapping(alter) => self.alter_mapping(alter).await,
             FunctionChange::Alter(signature, action) => self.alter_function(signature, action),
             FunctionChange::SetOptions(signature, options) => {
@@ -171,6 +177,8 @@ impl Ddl {
                 self.operator(&signature.name, self.input_types(signature)?)
             }
             RoutineKeyword::Cast => self.owned_cast(signature),
+            RoutineKeyword::EventTrigger => self.event_trigger(signature),
+            RoutineKeyword::Statistics => self.statistics_object(signature),
             RoutineKeyword::SearchConfiguration => {
                 self.search_object(SearchObject::Configuration, &signature.name)
             }
@@ -625,7 +633,11 @@ impl Ddl {
             }
             _ => return Err(SqlError::internal("unexpected ALTER FUNCTION action")),
         }
-        self.put_function(function).map(drop)
+        match signature.keyword {
+            RoutineKeyword::EventTrigger => self.put_event_trigger(function),
+            RoutineKeyword::Statistics => self.put_statistics(function),
+            _ => self.put_function(function).map(drop),
+        }
     }
 
     fn dropped_functions(

@@ -6,6 +6,7 @@ use pontoon_bind::routines::component::FoundComponent;
 use pontoon_bind::routines::user_function::variadic_element;
 use pontoon_bind::routines::variable::DeclaredType;
 use pontoon_bind::{BindContext, StoredKind, canonical, is_polymorphic};
+use pontoon_kv::Feature;
 use pontoon_parse::ddl::function::{CreateFunction, WrittenParameter, WrittenType};
 use pontoon_parse::statement::Name;
 use pontoon_types::defined::user_function::Language;
@@ -137,11 +138,29 @@ impl Ddl {
     }
 
     fn result_type(&self, function: &FunctionDesc, written: &WrittenType) -> Result<Oid, SqlError> {
+        let (is_sql, has_parameters) = (
+            function.language == Language::Sql,
+            function.parameters().next().is_some(),
+        );
         match self.written_type(written)? {
-  Oid::TRIGGER if function.language == Language::Sql => Err(invalid("SQL functions cannot return type trigger")),
-  Oid::TRIGGER if function.parameters().next().is_some() => Err(invalid("trigger functions cannot have declared arguments").with_hint("The arguments of the trigger can be accessed through TG_NARGS and TG_ARGV instead.")),
-  Oid::TRIGGER if !function.returns_set => Ok(Oid::TRIGGER),
-  _ => self.function_type(written, false) }
+            Oid::TRIGGER if is_sql => Err(invalid("SQL functions cannot return type trigger")),
+            Oid::EVENT_TRIGGER if is_sql => {
+                Err(invalid("SQL functions cannot return type event_trigger"))
+            }
+            Oid::TRIGGER if has_parameters => {
+                let hint = "The arguments of the trigger can be accessed through TG_NARGS and TG_ARGV instead.";
+                Err(invalid("trigger functions cannot have declared arguments").with_hint(hint))
+            }
+            Oid::EVENT_TRIGGER if has_parameters => Err(invalid(
+                "event trigger functions cannot have declared arguments",
+            )),
+            Oid::TRIGGER if !function.returns_set => Ok(Oid::TRIGGER),
+            Oid::EVENT_TRIGGER if !function.returns_set => {
+                self.require_feature(Feature::EventTriggers)?;
+                Ok(Oid::EVENT_TRIGGER)
+            }
+            _ => self.function_type(written, false),
+        }
     }
 
     fn add_parameter(

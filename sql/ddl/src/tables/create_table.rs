@@ -261,6 +261,17 @@ impl Ddl {
                 self.add_foreign_key(oid, constraint, def, false).await?;
             }
         }
+        for element in &create.elements {
+            if let TableElement::Like(
+                like @ LikeClause {
+                    statistics: true, ..
+                },
+            ) = element
+            {
+                let source = self.like_source(like)?;
+                Box::pin(self.copy_statistics(&source, oid, like.comments)).await?;
+            }
+        }
         self.warn_if_unplaceable(&*self.table_now(oid)?);
         Ok(TAG)
     }

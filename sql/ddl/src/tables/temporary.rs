@@ -75,6 +75,10 @@ pub fn changes_only_temporary(
             FunctionChange::Alter(..)
             | FunctionChange::SetOptions(..)
             | FunctionChange::CreateCast(_)
+            | FunctionChange::CreateEventTrigger(_)
+            | FunctionChange::SetMode(..)
+            | FunctionChange::CreateStatistics(_)
+            | FunctionChange::SetTarget(..)
             | FunctionChange::AlterMapping(_) => false,
         },
         SchemaChange::Cluster(table, _) => table.as_ref().is_some_and(is_temporary),

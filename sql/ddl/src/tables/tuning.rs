@@ -92,6 +92,13 @@ fn tune_column(tuning: &mut ColumnTuning, action: &TuneColumn) -> Result<(), Sql
     Ok(())
 }
 
+/// The target that SET STATISTICS leaves; `None` for the default.
+pub(crate) fn statistics_target(action: &TuneColumn) -> Result<Option<i32>, SqlError> {
+    let mut tuning = ColumnTuning::default();
+    tune_column(&mut tuning, action)?;
+    Ok(tuning.statistics_target.filter(|own| *own >= 0))
+}
+
 fn key_names<'a>(table: &'a TableDesc, index: &'a IndexDesc) -> impl Iterator<Item = &'a str> {
     let keys = index.columns.iter();
     let names = keys.filter_map(|key| Some(key.name_and_type(table)?.0));
@@ -168,8 +175,7 @@ impl Ddl {
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
                 .with_detail("This operation is not supported for indexes."));
         }
-        let (mut tuning, mut changed) = (ColumnTuning::default(), index.clone());
-        tune_column(&mut tuning, action)?;
+        let (target, mut changed) = (statistics_target(action)?, index.clone());
         let column = key_names(table, index).nth(number - 1).ok_or_else(|| {
             let message = format!("column number {number} of relation \"{name}\" does not exist");
             SqlError::new(SqlState::UNDEFINED_COLUMN, message)
@@ -182,7 +188,7 @@ impl Ddl {
             );
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         };
-        expression.statistics_target = tuning.statistics_target.filter(|own| *own >= 0);
+        expression.statistics_target = target;
         let mut new = table.clone();
         if let Some(own) = new.indexes.iter_mut().find(|own| own.oid == index.oid) {
             *own = Arc::new(changed);

@@ -13,6 +13,7 @@ use pontoon_exec::on_demand::{OnDemandRows, rows_on_demand};
 use pontoon_exec::unlocked::UnlockedRows;
 use pontoon_kv::Txn;
 use pontoon_types::Datum;
+use pontoon_types::defined::user_function::EventRows;
 use pontoon_types::defined::user_function::{TriggerCall, UserCallee};
 
 use crate::context::{FunctionRunner, StatementContext};
@@ -76,6 +77,10 @@ impl FunctionRunner for FetcherCalls {
         call: &TriggerCall<'_>,
     ) -> Result<Datum, SqlError> {
         self.within(cx, |functions, cx| functions.call_trigger(cx, call))
+    }
+
+    fn event_rows(&self) -> Option<Arc<EventRows>> {
+        self.0.lock().as_ref()?.functions.as_ref()?.event_rows()
     }
 
     fn trigger_depth(&self) -> i32 {

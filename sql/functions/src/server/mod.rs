@@ -8,6 +8,7 @@ pub(crate) mod advisory;
 pub(crate) mod clause;
 pub(crate) mod cluster;
 pub(crate) mod counters;
+pub(crate) mod events;
 pub(crate) mod notify;
 pub(crate) mod replication;
 pub(crate) mod sequence;

@@ -126,9 +126,10 @@ pub(super) fn composed_signature(
 ) -> Parse<FunctionSignature> {
     let (name, parameters) = match keyword {
         RoutineKeyword::Operator => (operator_symbol(p)?, operands(p)?),
-        RoutineKeyword::SearchConfiguration | RoutineKeyword::SearchDictionary => {
-            (p.qualified()?, Vec::new())
-        }
+        RoutineKeyword::SearchConfiguration
+        | RoutineKeyword::SearchDictionary
+        | RoutineKeyword::Statistics => (p.qualified()?, Vec::new()),
+        RoutineKeyword::EventTrigger => (p.column_id()?.into(), Vec::new()),
         RoutineKeyword::Cast => {
             let types = p.parens(|p| {
                 let source = written_type(p)?;

@@ -77,6 +77,8 @@ pub struct LikeClause {
     pub storage: bool,
     /// INCLUDING COMPRESSION.
     pub compression: bool,
+    /// INCLUDING STATISTICS.
+    pub statistics: bool,
 }
 
 /// A column.

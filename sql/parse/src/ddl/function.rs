@@ -8,8 +8,11 @@ use sqlparser::ast::{DataType, Expr};
 use sqlparser::tokenizer::Token;
 
 use super::composition::{CreateCast, CreateComposed, composed_signature};
+use super::event_trigger::CreateEventTrigger;
+use super::statistics::CreateStatistics;
 use super::table::{cascade, refuse};
 use super::text_search::{AlterMapping, alter_mapping};
+use super::trigger::TriggerMode;
 use super::user_type::{AlterType, common_action};
 use crate::cursor::{Parse, Parser};
 use crate::expressions::type_name::type_name;
@@ -46,6 +49,8 @@ pub enum RoutineKeyword {
     SearchConfiguration,
     /// TEXT SEARCH DICTIONARY.
     SearchDictionary,
+    EventTrigger,
+    Statistics,
 }
 
 impl RoutineKeyword {
@@ -59,6 +64,8 @@ impl RoutineKeyword {
             Self::Cast => "cast",
             Self::SearchConfiguration => "configuration",
             Self::SearchDictionary => "dictionary",
+            Self::EventTrigger => "event trigger",
+            Self::Statistics => "statistics",
         }
     }
 
@@ -71,6 +78,8 @@ impl RoutineKeyword {
         Self::eat(p)
             .or_else(|| composed.find(|own| !is_class && p.eat(&[own.word()])))
             .or_else(|| of_search.find(|own| p.eat(&["text", "search", own.word()])))
+            .or_else(|| p.eat(&["event", "trigger"]).then_some(Self::EventTrigger))
+            .or_else(|| p.eat(&["statistics"]).then_some(Self::Statistics))
     }
 
     /// Whether it names something else than a function or a procedure.
@@ -142,6 +151,12 @@ pub enum FunctionChange {
     CreateComposed(CreateComposed),
     /// CREATE CAST.
     CreateCast(CreateCast),
+    CreateEventTrigger(CreateEventTrigger),
+    /// ENABLE or DISABLE of an event trigger.
+    SetMode(FunctionSignature, TriggerMode),
+    CreateStatistics(CreateStatistics),
+    /// ALTER STATISTICS with SET STATISTICS, and its IF EXISTS.
+    SetTarget(FunctionSignature, i64, bool),
     /// ALTER FUNCTION with a new name, schema or owner.
     Alter(FunctionSignature, AlterType),
     /// ALTER FUNCTION with options.
@@ -164,9 +179,13 @@ impl FunctionChange {
         let (signature, verb) = match self {
             Self::Create(CreateFunction { signature, .. })
             | Self::CreateComposed(CreateComposed { signature, .. })
+            | Self::CreateEventTrigger(CreateEventTrigger { signature, .. })
+            | Self::CreateStatistics(CreateStatistics { signature, .. })
             | Self::CreateCast(CreateCast { signature, .. }) => (Some(signature), 0),
             Self::Alter(own, _)
             | Self::SetOptions(own, _)
+            | Self::SetMode(own, _)
+            | Self::SetTarget(own, ..)
             | Self::AlterMapping(AlterMapping { signature: own, .. }) => (Some(own), 1),
             Self::Drop { signatures, .. } => (signatures.first(), 2),
         };
@@ -183,6 +202,14 @@ impl FunctionChange {
             }
             Some(RoutineKeyword::Operator) => {
                 ["CREATE OPERATOR", "ALTER OPERATOR", "DROP OPERATOR"]
+            }
+            Some(RoutineKeyword::EventTrigger) => [
+                "CREATE EVENT TRIGGER",
+                "ALTER EVENT TRIGGER",
+                "DROP EVENT TRIGGER",
+            ],
+            Some(RoutineKeyword::Statistics) => {
+                ["CREATE STATISTICS", "ALTER STATISTICS", "DROP STATISTICS"]
             }
             Some(RoutineKeyword::Cast) => ["CREATE CAST", "", "DROP CAST"],
             Some(RoutineKeyword::SearchConfiguration) => [
@@ -510,6 +537,12 @@ pub(crate) fn create(
             p.back();
             return p.unexpected();
         }
+        RoutineKeyword::EventTrigger | RoutineKeyword::Statistics if replace => {
+            p.back();
+            return p.unexpected();
+        }
+        RoutineKeyword::EventTrigger => return super::event_trigger::create(p),
+        RoutineKeyword::Statistics => return super::statistics::create(p),
         _ => return super::composition::create(p, keyword, replace),
     }
     let mut signature = signature(p, keyword)?;
@@ -546,8 +579,13 @@ pub(crate) fn create(
 
 /// The rest of ALTER FUNCTION.
 pub(crate) fn alter(p: &mut Parser<'_>, keyword: RoutineKeyword) -> Parse<Statement> {
+    let if_exists = keyword == RoutineKeyword::Statistics && p.eat(&["if", "exists"]);
     let signature = signature(p, keyword)?;
     let may_change = match keyword {
+        RoutineKeyword::EventTrigger | RoutineKeyword::Statistics if !p.at(&["set", "schema"]) => {
+            !if_exists && !p.at(&["set"])
+        }
+        RoutineKeyword::EventTrigger => false,
         RoutineKeyword::Operator => !p.at(&["rename"]),
         _ => keyword != RoutineKeyword::Cast,
     };
@@ -556,6 +594,16 @@ pub(crate) fn alter(p: &mut Parser<'_>, keyword: RoutineKeyword) -> Parse<Statem
     }
     match keyword {
         RoutineKeyword::Operator if p.at(&["set"]) => return refuse(p, "ALTER OPERATOR ... SET"),
+        RoutineKeyword::EventTrigger => return super::event_trigger::alter(p, signature),
+        RoutineKeyword::Statistics => {
+            p.expect_words(&["set", "statistics"])?;
+            let target = if p.eat(&["default"]) {
+                -1
+            } else {
+                p.integer()?
+            };
+            return Ok(FunctionChange::SetTarget(signature, target, if_exists).into_statement());
+        }
         RoutineKeyword::SearchConfiguration => return alter_mapping(p, signature),
         RoutineKeyword::SearchDictionary => {
             return refuse(p, "changing the options of a dictionary");

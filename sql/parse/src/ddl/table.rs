@@ -162,6 +162,7 @@ fn like(p: &mut Parser<'_>) -> Parse<LikeClause> {
         comments: false,
         storage: false,
         compression: false,
+        statistics: false,
     };
     loop {
         let on = if p.eat(&["including"]) {
@@ -190,6 +191,7 @@ fn like(p: &mut Parser<'_>) -> Parse<LikeClause> {
             ("comments", &mut out.comments),
             ("storage", &mut out.storage),
             ("compression", &mut out.compression),
+            ("statistics", &mut out.statistics),
         ] {
             if all || what == name {
                 *flag = on;

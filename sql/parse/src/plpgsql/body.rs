@@ -23,6 +23,7 @@ pub struct Heading<'a> {
     pub returns_set: bool,
     pub returns_void: bool,
     pub is_trigger: bool,
+    pub is_event_trigger: bool,
     pub is_procedure: bool,
     pub settings: BodySettings,
 }
@@ -71,6 +72,12 @@ pub fn parse_plpgsql(text: &str, heading: &Heading<'_>) -> Result<Program, SqlEr
         body.declare("$0");
         body.declare("found");
         for name in TRIGGER_VARIABLES.iter().filter(|_| heading.is_trigger) {
+            body.declare(name);
+        }
+        for name in ["tg_event", "tg_tag"]
+            .iter()
+            .filter(|_| heading.is_event_trigger)
+        {
             body.declare(name);
         }
         body.directives()?;

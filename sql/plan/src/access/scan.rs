@@ -189,10 +189,24 @@ impl Planner<'_> {
                 statistics,
                 is_unique(&Expr::Column(column.id, column.ty)),
             );
+            facts.origin = Some(column.id);
             if table.storage_key.contains(position) {
                 facts.key_columns = table.storage_key.len();
             }
             self.columns.insert(column.id, facts);
+        }
+        for group in estimate.statistics.iter().flat_map(|known| &known.groups) {
+            let id_of = |attnum: &i16| {
+                let is_it = |position: &usize| {
+                    table
+                        .columns
+                        .get(*position)
+                        .is_some_and(|own| own.attnum == *attnum)
+                };
+                Some(columns.iter().find(|(position, _)| is_it(position))?.1.id)
+            };
+            let ids: Option<Vec<_>> = group.columns.iter().map(id_of).collect();
+            self.dependent.extend(ids.map(|ids| (ids, group.occurring)));
         }
         for index in indexes.iter().filter(|_| !is_known) {
             for (at, key) in index

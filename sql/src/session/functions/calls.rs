@@ -24,6 +24,7 @@ use pontoon_exec::{self as exec, ExecContext, Executable};
 use pontoon_kv::Txn;
 use pontoon_plan::result::Outcome;
 use pontoon_plpgsql::{CallSite, Routine, Routines};
+use pontoon_types::defined::user_function::EventRows;
 use pontoon_types::defined::user_function::{CalleeKind, Language, TriggerCall, UserCallee};
 use pontoon_types::{Datum, FunctionDesc, Oid};
 use tokio::sync::{Semaphore, TryAcquireError};
@@ -78,6 +79,8 @@ pub(in crate::session) struct Nesting {
     pub(in crate::session) depth: usize,
     pub(in crate::session) access: WriteAccess,
     pub(in crate::session) trigger_depth: i32,
+    /// What the innermost event trigger may ask about its command.
+    pub(in crate::session) event_rows: Option<Arc<EventRows>>,
     /// The statement of a function that has made the call.
     pub(in crate::session) site: Option<Arc<CallSite>>,
     /// The innermost one that writes.
@@ -345,6 +348,10 @@ impl FunctionRunner for Caller {
             .of(function, Some(call), None, cx.values.plpgsql)?;
         check_backslashes(function, cx)?;
         self.run(function, cx, |host| routine.call_trigger(call, host))
+    }
+
+    fn event_rows(&self) -> Option<Arc<EventRows>> {
+        self.nesting.event_rows.clone()
     }
 
     fn trigger_depth(&self) -> i32 {

@@ -10,8 +10,9 @@
 pub(crate) mod constraints;
 pub(crate) mod copy;
 pub(crate) mod databases;
+pub(crate) mod event_triggers;
 pub(crate) mod explain;
-pub(crate) mod fill_table;
+mod fill_table;
 pub(crate) mod jobs;
 pub(crate) mod lock_table;
 pub(crate) mod maintenance;

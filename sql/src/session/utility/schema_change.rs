@@ -113,9 +113,17 @@ impl Session {
         is_repeated: bool,
     ) -> Result<CommandTag, SqlError> {
         let interrupts = self.interrupts();
-        let (mut runner, catalog) = interrupts
-            .run(self.begin_ddl(statement, is_repeated).boxed())
-            .await?;
+        let beginning = async {
+            let (runner, catalog) = self.begin_ddl(statement, is_repeated).await?;
+            match !is_repeated && self.fire_start_event(statement, &catalog).await? {
+                true => self.begin_ddl(statement, false).await,
+                false => Ok((runner, catalog)),
+            }
+        };
+        let (mut runner, catalog) = interrupts.run(beginning.boxed()).await?;
+        let earlier = self
+            .has_end_events(statement, &catalog)
+            .then(|| Arc::clone(&catalog));
         if let SchemaChange::Truncate(_) = statement {
             let nesting = Nesting {
                 has_fixed_catalog: true,
@@ -158,6 +166,12 @@ impl Session {
                 .run(self.fill_table(table, &create.query).boxed())
                 .await?;
             done.tag = CommandTag::counted("SELECT", count);
+        }
+        if let Some(earlier) = earlier {
+            done.notices
+                .drain(..)
+                .for_each(|notice| self.shared.notice(notice));
+            self.fire_end_events(statement, &earlier).boxed().await?;
         }
         self.transaction().statements += 1;
         if is_whole_txn {

@@ -19,6 +19,7 @@ use crate::context::statistics::{
 };
 use crate::context::stored::{DroppedTable, StoredObject};
 use crate::datum::Datum;
+use crate::defined::user_function::EventRows;
 use crate::defined::user_function::{TriggerCall, UserCallee};
 use crate::oid::Oid;
 
@@ -213,6 +214,8 @@ pub trait UserCode: Send + Sync {
     fn call_trigger(&self, call: &TriggerCall<'_>) -> Result<Datum, SqlError>;
     /// How many trigger functions enclose the statement.
     fn trigger_depth(&self) -> i32;
+    /// Those of the innermost event trigger that encloses the statement.
+    fn event_rows(&self) -> Option<Arc<EventRows>>;
     /// Tests values against the domains within their type.
     fn check_domains(&self, values: &[Datum], ty: Oid) -> Result<(), SqlError>;
 }

@@ -1,5 +1,5 @@
-//! [`Composition`]: a user-defined aggregate, operator, cast or object of text search. Each is a [`FunctionDesc`]
-//! without a body, and so shares the names, owners, locks and dependencies of functions.
+//! [`Composition`]: a user-defined aggregate, operator, cast, event trigger, statistics object or object of text
+//! search. Each is a [`FunctionDesc`] without a body, and so shares the names, owners, locks and dependencies of functions.
 
 use pontoon_base::error::SqlError;
 use serde::{Deserialize, Serialize};
@@ -24,6 +24,31 @@ pub enum Composition {
     SearchConfiguration(Mapping),
     /// CREATE TEXT SEARCH DICTIONARY.
     SearchDictionary(DictionaryDesc),
+    /// CREATE EVENT TRIGGER. Its descriptor lies in pg_catalog.
+    EventTrigger(EventTriggerDesc),
+    /// CREATE STATISTICS.
+    Statistics(StatisticsDesc),
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct EventTriggerDesc {
+    /// `ddl_command_start`, `ddl_command_end` or `sql_drop`.
+    pub event: String,
+    /// The tags of the commands that fire it; empty for all.
+    pub tags: Vec<String>,
+    pub function: Oid,
+    /// `evtenabled`.
+    pub mode: char,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct StatisticsDesc {
+    pub table: Oid,
+    /// Attnums, ascending.
+    pub columns: Vec<i16>,
+    /// The letters of `stxkind`.
+    pub kinds: String,
+    pub target: Option<i32>,
 }
 
 /// One way to compute an aggregate.
@@ -118,6 +143,20 @@ impl FunctionDesc {
         }
     }
 
+    pub fn as_event_trigger(&self) -> Option<&EventTriggerDesc> {
+        match &self.composition {
+            Some(Composition::EventTrigger(own)) => Some(own),
+            _ => None,
+        }
+    }
+
+    pub fn as_statistics(&self) -> Option<&StatisticsDesc> {
+        match &self.composition {
+            Some(Composition::Statistics(own)) => Some(own),
+            _ => None,
+        }
+    }
+
     /// Whether SQL calls it by its name, as it does all that pg_proc lists.
     pub fn is_routine(&self) -> bool {
         matches!(self.composition, None | Some(Composition::Aggregate(_)))
@@ -146,6 +185,7 @@ impl FunctionDesc {
                 )
                 .collect(),
             Some(Composition::Operator(own)) => vec![own.function],
+            Some(Composition::EventTrigger(own)) => vec![own.function],
             Some(Composition::Cast(CastDesc {
                 conversion: Conversion::Function(oid),
                 ..
@@ -157,7 +197,12 @@ impl FunctionDesc {
                 .into_iter()
                 .collect()
             }
-            Some(Composition::Cast(_) | Composition::SearchDictionary(_)) | None => Vec::new(),
+            Some(
+                Composition::Cast(_)
+                | Composition::SearchDictionary(_)
+                | Composition::Statistics(_),
+            )
+            | None => Vec::new(),
         }
     }
 

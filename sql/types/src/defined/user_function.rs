@@ -112,12 +112,21 @@ pub struct TriggerCall<'a> {
     pub trigger: Oid,
     pub function: Oid,
     pub row_type: Oid,
-    /// OLD and NEW.
+    /// OLD and NEW; for an event trigger, `TG_EVENT` and `TG_TAG`.
     pub rows: &'a [Datum; 2],
     /// The types and values of `TG_NAME` to `TG_ARGV`.
     pub variables: &'a [(Oid, Datum)],
     /// The name of each transition table, and the array of its rows.
     pub tables: Vec<(&'a str, Datum)>,
+}
+
+/// The rows of the function that tells an event trigger about its command.
+#[derive(Debug)]
+pub enum EventRows {
+    /// Of `pg_event_trigger_ddl_commands`.
+    Commands(Vec<Vec<Datum>>),
+    /// Of `pg_event_trigger_dropped_objects`.
+    Dropped(Vec<Vec<Datum>>),
 }
 
 /// What the catalog knows of a body of the form `BEGIN ATOMIC` or `RETURN`.
@@ -205,6 +214,8 @@ impl FunctionDesc {
         match self.composition {
             Some(Composition::Operator(_)) => "operator",
             Some(Composition::Cast(_)) => "cast",
+            Some(Composition::EventTrigger(_)) => "event trigger",
+            Some(Composition::Statistics(_)) => "statistics object",
             _ if let Some(kind) = SearchObject::of(self) => kind.kind_name(),
             _ if self.is_procedure => "procedure",
             _ => "function",
@@ -309,7 +320,8 @@ impl FunctionDesc {
                 format!("cast from {source} to {target}")
             }
             (Some(Composition::Operator(_)), _) => format!("operator {}", self.signature(scope)),
-            _ if SearchObject::of(self).is_some() => {
+            (Some(Composition::EventTrigger(_)), _) => format!("event trigger {}", self.name),
+            _ if SearchObject::of(self).is_some() || self.as_statistics().is_some() => {
                 format!("{} {}", self.kind_name(), self.visible_name(scope))
             }
             _ => format!("function {}", self.signature(scope)),
