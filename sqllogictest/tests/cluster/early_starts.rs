@@ -250,6 +250,25 @@ fn everyday_statements_send_few_requests() {
     }
 }
 
+#[test]
+fn a_node_that_only_starts_early_reads_a_changed_catalog_once() {
+    let mut cluster = Cluster::start(1);
+    cluster.client(0).query_all(SCHEMA).unwrap();
+    cluster.join_with_flags(2, &["--role", "query"]);
+    let (mut owner, mut client) = (cluster.client(0), cluster.client(1));
+    with_spares(&mut client);
+    owner.query("ALTER TABLE log ADD m int").unwrap();
+    for n in 0..40 {
+        answer(
+            &mut client,
+            &format!("SELECT email FROM users WHERE id = {n}"),
+        );
+    }
+    let mean = "SELECT round_trips::float8 / calls FROM pontoon_internal.round_trips WHERE query LIKE 'SELECT email%'";
+    let mean: f64 = answer(&mut client, mean).parse().unwrap();
+    assert!(mean < 1.5, "{mean}");
+}
+
 /// A client of the second node that has just received spare timestamps.
 fn with_spares(client: &mut Client) -> &mut Client {
     client.query_all("BEGIN; SELECT 1; COMMIT").unwrap();

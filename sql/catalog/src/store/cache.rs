@@ -120,6 +120,8 @@ impl CatalogCache {
         if let Some(snapshot) = self.valid_snapshot.get(txn) {
             return Ok(snapshot);
         }
+        // An early start cannot fill the cache, so each further one would read the version row again.
+        txn.require_fresh_start()?;
         let snapshot = self.read(txn).await?;
         self.valid_snapshot.note(txn, Arc::clone(&snapshot));
         Ok(snapshot)
