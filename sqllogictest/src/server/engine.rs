@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
-use std::net::TcpListener;
+use std::net::{TcpListener, UdpSocket};
 use std::process::{Child, Command};
 use std::str::FromStr;
 use std::sync::{Mutex, PoisonError};
@@ -173,8 +173,9 @@ const PORT_ATTEMPTS_MAX: usize = 1_000;
 /// A free loopback port below the ephemeral range, so that no outgoing connection takes it while the
 /// server is down.
 pub(super) fn free_port() -> Result<u16, ServerControlError> {
-    /// Ports that were drawn last: their servers may not listen yet.
-    static RECENT: Mutex<VecDeque<u16>> = Mutex::new(VecDeque::new());
+    /// The ports that were drawn last, whose servers may not listen yet. The UDP port of the same number reserves
+    /// each, also against other test processes.
+    static RECENT: Mutex<VecDeque<UdpSocket>> = Mutex::new(VecDeque::new());
     const RECENT_MAX: usize = 64;
     let mut recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
     let ephemeral = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").ok();
@@ -186,12 +187,10 @@ pub(super) fn free_port() -> Result<u16, ServerControlError> {
         // A new hasher has a random key, so concurrent test processes draw different ports.
         let random = RandomState::new().hash_one(draw);
         let port = PORTS_FROM + u16::try_from(random % u64::from(count)).unwrap_or_default();
-        if recent.contains(&port) {
-            continue;
-        }
-        match TcpListener::bind(("127.0.0.1", port)) {
-            Ok(_) => {
-                recent.push_front(port);
+        let address = ("127.0.0.1", port);
+        match UdpSocket::bind(address).and_then(|own| TcpListener::bind(address).map(|_| own)) {
+            Ok(reservation) => {
+                recent.push_front(reservation);
                 recent.truncate(RECENT_MAX);
                 return Ok(port);
             }
