@@ -10,10 +10,11 @@ use super::side::{NAME, Result, Side, USER_RELATIONS, in_quotes, qualified, refu
 /// The oldest version whose publications a subscription reads.
 const VERSION_MIN: u32 = 15;
 /// The settings that the target keeps, also if they are those of the source's whole server.
-const KEPT_SETTINGS: &str = "'default_transaction_isolation', 'TimeZone'";
+const KEPT_SETTINGS: &str =
+    "'default_transaction_isolation', 'TimeZone', 'default_text_search_config'";
 /// Those that it keeps if the source's server has changed them, since they change what statements mean.
 const MEANINGFUL_SETTINGS: &str = "'DateStyle', 'IntervalStyle', 'search_path', 'standard_conforming_strings', \
-    'bytea_output', 'extra_float_digits', 'transform_null_equals', 'array_nulls', 'default_text_search_config'";
+    'bytea_output', 'extra_float_digits', 'transform_null_equals', 'array_nulls'";
 /// The settings whose values are lists of names.
 const LIST_SETTINGS: [&str; 4] = [
     "search_path",

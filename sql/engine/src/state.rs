@@ -105,6 +105,8 @@ pub(super) struct RetryFlags {
     has_rewound: AtomicBool,
     /// The KV transaction has started early, and may have to be repeated without any conflict.
     is_early: AtomicBool,
+    /// The last effect that the transaction has had on another server.
+    remote_effect: parking_lot::Mutex<Option<String>>,
 }
 
 /// The session before a statement: its state, and the lengths of the lists that statements append to.
@@ -288,8 +290,22 @@ impl SharedSession {
         self.check_not_replaying()
     }
 
+    /// Has an effect on another server, unless an earlier attempt of the statement has had it.
+    pub async fn once_per_statement(
+        &self,
+        name: String,
+        effect: impl Future<Output = Result<(), SqlError>>,
+    ) -> Result<(), SqlError> {
+        if self.retry.remote_effect.lock().as_ref() != Some(&name) {
+            effect.await?;
+            *self.retry.remote_effect.lock() = Some(name);
+        }
+        Ok(())
+    }
+
     /// Called at the end of the transaction.
     pub(super) fn clear_retry_state(&self) {
+        *self.retry.remote_effect.lock() = None;
         self.retry
             .is_replay_prevented
             .store(false, Ordering::Relaxed);

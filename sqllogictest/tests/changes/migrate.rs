@@ -13,6 +13,7 @@ const SCHEMA: &str = "
     CREATE ROLE readers; CREATE USER ann PASSWORD 'secret' IN ROLE readers;
     ALTER ROLE ann SET search_path = \"$user\", public; ALTER DATABASE shop SET work_mem = '7MB';
     ALTER ROLE ALL SET DateStyle = 'ISO, DMY'; ALTER ROLE ALL SET work_mem = '5MB';
+    ALTER ROLE ALL SET lock_timeout = '9min';
     CREATE TYPE state AS ENUM ('new', 'paid');
     CREATE TABLE orders (id serial PRIMARY KEY, state state DEFAULT 'new', twice int GENERATED ALWAYS AS (id * 2) STORED);
     CREATE TABLE \"Odd 'Log\" (note text, at timestamptz DEFAULT now());
@@ -41,7 +42,14 @@ impl Sides {
             &mut connect(&source.address(), "postgres"),
             "CREATE DATABASE shop",
         );
-        text(&mut connect(&source.address(), "shop"), SCHEMA);
+        let mut client = connect(&source.address(), "shop");
+        text(&mut client, SCHEMA);
+        // It is PostgreSQL's built-in default, and not Pontoon's.
+        text(
+            &mut client,
+            "ALTER SYSTEM SET default_text_search_config = 'pg_catalog.simple'",
+        );
+        text(&mut client, "SELECT pg_reload_conf()");
         Self { source, target }
     }
 
@@ -135,6 +143,7 @@ fn a_database_moves_in_and_back_under_writes_and_interruptions() {
     );
     assert_eq!(text(&mut target, counts), text(&mut source, counts));
     let kept = "SELECT current_setting('transaction_isolation'), current_setting('work_mem'), date '01/02/2024', \
+        current_setting('lock_timeout'), to_tsvector('the running dogs'), \
         has_table_privilege('ann', 'orders', 'SELECT'), rolconfig FROM pg_roles WHERE rolname = 'ann'";
     assert_eq!(text(&mut target, kept), text(&mut source, kept));
     output(&mut sides.migrate(&["--finish"])).unwrap();

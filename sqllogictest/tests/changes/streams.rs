@@ -441,3 +441,87 @@ fn wal2json_sends_the_bounds_of_a_transaction_that_it_filters() {
         r#"{"action":"B"}{"action":"C"}"#
     );
 }
+
+#[test]
+fn local_checks_defaults_and_generated_keys_see_the_changes_in_their_order() {
+    let node = PontoonNode::start_fresh().unwrap();
+    let tables = "CREATE TABLE child (id int PRIMARY KEY, a int); CREATE TABLE parent (id int PRIMARY KEY, a int)";
+    let inserts = "INSERT INTO parent VALUES (2, 1); INSERT INTO child VALUES (2, 1)";
+    let cases = [
+        (
+            "CREATE FUNCTION has(i int) RETURNS bool LANGUAGE sql AS 'SELECT EXISTS (SELECT FROM public.parent WHERE id = i)';
+             ALTER TABLE child ADD CHECK (has(id))",
+            inserts,
+            "2|1",
+        ),
+        (
+            "CREATE SEQUENCE q; ALTER TABLE child ADD n int DEFAULT nextval('q'); ALTER TABLE parent ADD n int DEFAULT nextval('q')",
+            inserts,
+            "2|1|2",
+        ),
+        (
+            "DROP TABLE child; CREATE TABLE child (id int GENERATED ALWAYS AS (a * 2) STORED PRIMARY KEY, a int)",
+            "INSERT INTO child VALUES (2, 1), (6, 3); UPDATE child SET id = 4, a = 2 WHERE id = 2;
+             UPDATE child SET id = 2, a = 1 WHERE id = 6; UPDATE child SET id = 10, a = 5 WHERE id = 2",
+            "4|2\n10|5",
+        ),
+    ];
+    let (mut admin, port) = (connect(&node.address(), "postgres"), node.address().port);
+    for (n, (local, writes, expected)) in cases.into_iter().enumerate() {
+        let [mut source, mut copy] = ["source", "copy"].map(|name| {
+            text(&mut admin, &format!("CREATE DATABASE {name}{n}"));
+            let mut client = connect(&node.address(), &format!("{name}{n}"));
+            text(&mut client, tables);
+            client
+        });
+        text(&mut source, "CREATE PUBLICATION p FOR ALL TABLES");
+        text(&mut copy, local);
+        text(
+            &mut copy,
+            &format!(
+                "CREATE SUBSCRIPTION s{n} CONNECTION 'port={port} dbname=source{n}' PUBLICATION p WITH (copy_data = false)"
+            ),
+        );
+        text(&mut source, writes);
+        wait_for(&mut copy, "TABLE child ORDER BY id", expected);
+    }
+}
+
+#[test]
+fn concurrent_subscriptions_create_and_drop_each_slot_once() {
+    let [publisher, node] = [(); 2].map(|()| PontoonNode::start_fresh().unwrap());
+    let (mut source, port) = (
+        connect(&publisher.address(), "postgres"),
+        publisher.address().port,
+    );
+    text(
+        &mut source,
+        "CREATE TABLE t (id int PRIMARY KEY); CREATE PUBLICATION p FOR TABLE t",
+    );
+    let mut clients = [0, 1, 2, 3].map(|n| {
+        text(
+            &mut connect(&node.address(), "postgres"),
+            &format!("CREATE DATABASE d{n}"),
+        );
+        let mut client = connect(&node.address(), &format!("d{n}"));
+        text(&mut client, "CREATE TABLE t (id int PRIMARY KEY)");
+        client
+    });
+    let clauses =
+        format!("CONNECTION 'port={port} dbname=postgres' PUBLICATION p WITH (enabled = false)");
+    for (verb, clauses, slots) in [("CREATE", &*clauses, "8"), ("DROP", "", "0")] {
+        std::thread::scope(|scope| {
+            for (n, client) in clients.iter_mut().enumerate() {
+                scope.spawn(move || {
+                    for name in ["a", "b"] {
+                        text(client, &format!("{verb} SUBSCRIPTION {name}{n} {clauses}"));
+                    }
+                });
+            }
+        });
+        assert_eq!(
+            text(&mut source, "SELECT count(*) FROM pg_replication_slots"),
+            slots
+        );
+    }
+}

@@ -212,13 +212,26 @@ fn a_watch_follows_renamed_labels_and_a_table_that_returns() {
     for sql in [
         "INSERT INTO t VALUES ('a', '{a,b}', (1, 'b'))",
         "ALTER TYPE level RENAME VALUE 'a' TO 'z'; ALTER TYPE level RENAME VALUE 'b' TO 'a'",
+        "TRUNCATE t",
     ] {
         text(&mut client, sql);
     }
     assert_eq!(
         changes(&mut client, &mut position, "max_rows => 9"),
-        ["insert||{l:z,m:[z,a],p:{l:a,x:1}}"]
+        ["insert||{l:z,m:[z,a],p:{l:a,x:1}}", "truncate||"]
     );
+    text(&mut client, "INSERT INTO t (p) VALUES ((1, 'a'))");
+    text(
+        &mut client,
+        "ALTER TYPE pair DROP ATTRIBUTE l, ADD ATTRIBUTE other level",
+    );
+    let resumed = format!("SELECT pontoon_watch('t', '{position}')");
+    assert_has(
+        &answer(&mut client, &resumed),
+        "does not fit its present type",
+    );
+    position.clear();
+    changes(&mut client, &mut position, "max_rows => 9");
     text(&mut client, "DROP TABLE t");
     text(&mut client, "UNDROP TABLE t");
     // The watch has ended instead if the upkeep has seen the table gone.

@@ -75,6 +75,22 @@ fn type_name(oid: Oid, catalog: &CatalogSnapshot, cx: &dyn EvalContext) -> (Stri
     )
 }
 
+/// The enums, and the fields by attnum, that a value of a type holds. Its stored form keeps its meaning while they
+/// stay the same.
+pub fn stored_parts(ty: Oid, catalog: &CatalogSnapshot) -> Vec<(Oid, i16)> {
+    let Some(ty) = ty.underlying_user_type() else {
+        return Vec::new();
+    };
+    let relation = ty.relation_of_row_type();
+    let Some(relation) = relation.and_then(|oid| catalog.tables.get(&oid)) else {
+        return Vec::from_iter(catalog.types.contains_key(&ty).then_some((ty, 0)));
+    };
+    let of_field = |(_, field): (usize, &ColumnDesc)| {
+        std::iter::once((ty, field.attnum)).chain(stored_parts(field.ty.oid, catalog))
+    };
+    relation.live_columns().flat_map(of_field).collect()
+}
+
 fn describe(table: &TableDesc, catalog: &CatalogSnapshot, cx: &dyn EvalContext) -> DescribedTable {
     let key = table.identity_columns().unwrap_or_default();
     let primary_key = table.primary_key().map(|own| own.positions());
@@ -84,6 +100,7 @@ fn describe(table: &TableDesc, catalog: &CatalogSnapshot, cx: &dyn EvalContext) 
             declared: declared.oid,
             shown: format_type(declared, &WithoutPath(catalog)),
             base: type_name(column.ty.oid, catalog, cx),
+            parts: stored_parts(column.ty.oid, catalog),
         });
         DescribedColumn {
             attnum: column.attnum,

@@ -31,6 +31,8 @@ pub struct TypeNames {
     pub shown: String,
     /// The schema and the name of the type below any domain.
     pub base: (String, String),
+    /// The [`stored_parts`](super::capture::stored_parts) of the type.
+    pub parts: Vec<(Oid, i16)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -5,7 +5,8 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use pontoon_catalog::desc::{CatalogSnapshot, TableDesc};
+use pontoon_catalog::desc::{CatalogSnapshot, ColumnDesc};
+use pontoon_catalog::types::type_scope::types_in;
 use pontoon_plan::result::WireValue;
 
 use super::target::{Shape, Target};
@@ -26,16 +27,34 @@ pub(super) struct Queued {
 /// The statements for changes that commit together.
 pub(super) fn statements_of(mut queue: Vec<Queued>, catalog: &CatalogSnapshot) -> Vec<Queued> {
     // A trigger or a consumer of this database sees each change, and their order.
-    if !catalog.recording().is_on() && queue.iter().all(|own| stands_alone(&own.target.table)) {
+    let mut seen = HashSet::new();
+    let mut targets = queue
+        .iter()
+        .map(|own| &own.target)
+        .filter(|own| seen.insert(own.relation.id));
+    if !catalog.recording().is_on() && targets.all(|own| stands_alone(own, catalog)) {
         queue.sort_by_key(|own| own.target.table.oid);
         drop_overwritten(&mut queue);
     }
     joined(queue)
 }
 
-/// Whether a subscription's write of this table reaches no other.
-fn stands_alone(table: &TableDesc) -> bool {
-    !table.is_partitioned() && !table.triggers.iter().any(|own| own.is_enabled(true))
+/// Whether a subscription's write of this table stores what the publisher sends, and reads and writes no other.
+fn stands_alone(Target { relation, table }: &Target, catalog: &CatalogSnapshot) -> bool {
+    let is_computed = |(_, column): (usize, &ColumnDesc)| match relation
+        .columns
+        .iter()
+        .any(|(name, _)| *name == column.name)
+    {
+        true => column.generated.is_some(),
+        false => column.default.is_some() || column.sequence.or(column.domain).is_some(),
+    };
+    let of_checks = table.checks.iter().flat_map(|own| types_in(&own.expr));
+    let used = catalog.with_used_types(of_checks.chain(table.column_types()).collect());
+    !table.is_partitioned()
+        && !table.triggers.iter().any(|own| own.is_enabled(true))
+        && !table.live_columns().any(is_computed)
+        && !used.iter().any(|oid| catalog.functions.contains_key(oid))
 }
 
 /// Drops each update that a later one of the same row and columns overwrites.

@@ -399,6 +399,20 @@ pub(crate) async fn change_subscription(
     Ok(Some(alteration.own))
 }
 
+async fn create_slot(
+    node: &Replication,
+    (name, slot): (&str, &str),
+    own: &Subscription,
+) -> Result<(), SqlError> {
+    let mut source = publisher::connect(node, name, own).await?;
+    let command = format!(
+        "CREATE_REPLICATION_SLOT {} LOGICAL pgoutput (SNAPSHOT 'nothing')",
+        in_quotes(slot)
+    );
+    let created = source.query(&command).await.map(drop);
+    created.map_err(|error| failed(&format!("create replication slot \"{slot}\""), &error))
+}
+
 async fn drop_slot(
     node: &Replication,
     subscription: (Oid, Oid),
@@ -457,31 +471,25 @@ pub(crate) async fn change_slot(
             Ok(())
         };
     };
+    let shared = &statement.runner.shared;
     let verb = match statement.action {
         Some(SubscriptionAction::Create { parameters, .. })
             if Parameters::new(parameters, &[STORED, OF_CREATE].concat())?
                 .if_connected("create_slot")? =>
         {
-            let mut source = publisher::connect(node, &desc.name, own).await?;
-            let command = format!(
-                "CREATE_REPLICATION_SLOT {} LOGICAL pgoutput (SNAPSHOT 'nothing')",
-                in_quotes(slot)
-            );
-            source
-                .query(&command)
-                .await
-                .map_err(|error| failed(&format!("create replication slot \"{slot}\""), &error))?;
+            let creating = Box::pin(create_slot(node, (&desc.name, slot), own));
+            shared
+                .once_per_statement(format!("create {}", desc.name), creating)
+                .await?;
             "created"
         }
         Some(_) => return Ok(()),
         None => {
-            drop_slot(
-                node,
-                (statement.catalog.database, desc.oid),
-                (&desc.name, slot),
-                own,
-            )
-            .await?;
+            let subscription = (statement.catalog.database, desc.oid);
+            let dropping = Box::pin(drop_slot(node, subscription, (&desc.name, slot), own));
+            shared
+                .once_per_statement(format!("drop {}", desc.name), dropping)
+                .await?;
             drop_rows().await.map(|()| "dropped")?
         }
     };

@@ -7,7 +7,10 @@ use std::time::{Duration, Instant};
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_catalog::desc::{CatalogSnapshot, ColumnDesc, TableDesc};
-use pontoon_catalog::replication::record::{OldRow, RecordedValue, RowEvent, TableDescription};
+use pontoon_catalog::replication::capture::stored_parts;
+use pontoon_catalog::replication::record::{
+    DescribedColumn, OldRow, RecordedValue, RowEvent, TableDescription,
+};
 use pontoon_catalog::table::{Layout, key};
 use pontoon_engine::context::StatementContext;
 use pontoon_engine::run::Runner;
@@ -95,8 +98,8 @@ fn rewritten(column: &ColumnDesc) -> SqlError {
         .with_hint("Begin the watch again.")
 }
 
-/// A value of a column as it was, and its attnum, name and type then.
-type EarlierValue<'a> = (i16, &'a str, PgType, RecordedValue);
+/// A value of a column as it was, and its attnum, name and type then. `None` if its type has lost or gained a part.
+type EarlierValue<'a> = (i16, &'a str, PgType, Option<Datum>);
 
 /// The watched table and the caller, as of one catalog.
 struct Watcher<'a> {
@@ -126,28 +129,14 @@ impl<'a> Watcher<'a> {
         &self,
         (.., ty, value): EarlierValue<'_>,
         column: &ColumnDesc,
-        is_rewritten: bool,
     ) -> Result<Datum, SqlError> {
         let cx = &FixedSettings(self.cx);
-        // A change of a composite type's fields rewrites the table.
-        let is_enum = ty.oid.underlying_user_type().is_some_and(Oid::is_enum);
-        let is_same = ty.oid == column.ty.oid && (is_enum || !is_rewritten);
-        let converted = match value {
-            RecordedValue::Plain(value) if value.is_null() || ty.oid == column.ty.oid => {
-                return Ok(value);
-            }
-            RecordedValue::Plain(value) => {
-                io::input(&io::to_text(&value, ty.oid, cx), column.ty, cx)
-            }
-            RecordedValue::Printed { stored, .. } if is_same => {
-                return Representation::of(ty.oid).read(&stored);
-            }
-            RecordedValue::Printed { text, .. } => {
-                io::input(&String::from_utf8_lossy(&text), column.ty, cx)
-            }
-        };
+        let converted = value.and_then(|value| match value.is_null() || ty.oid == column.ty.oid {
+            true => Some(value),
+            false => io::input(&io::to_text(&value, ty.oid, cx), column.ty, cx).ok(),
+        });
         // The value may be one that the caller must not see.
-        converted.map_err(|_| {
+        converted.ok_or_else(|| {
             let message = format!(
                 "an earlier value of column \"{}\" does not fit its present type",
                 column.name
@@ -178,7 +167,7 @@ impl<'a> Watcher<'a> {
             if let Some((place, column)) =
                 at.and_then(|at| row.get_mut(at).zip(watched.columns.get(at)))
             {
-                *place = Some(self.as_now(value, column, own.is_none())?);
+                *place = Some(self.as_now(value, column)?);
             }
         }
         // Only the storage of that time knows what a later column holds in its rows.
@@ -203,6 +192,24 @@ impl<'a> Watcher<'a> {
         description.table.oid == watched || description.ancestors.contains(&watched)
     }
 
+    /// The recorded text is of no use here: a policy would test the labels of that time.
+    fn datum_of(&self, column: &DescribedColumn, value: RecordedValue) -> Option<Datum> {
+        match value {
+            RecordedValue::Plain(value) => Some(value),
+            RecordedValue::Printed { stored, .. } => {
+                let parts = stored_parts(column.ty.oid, &self.catalog);
+                let is_same = column
+                    .type_names
+                    .as_ref()
+                    .is_none_or(|own| own.parts == parts);
+                Representation::of(column.ty.oid)
+                    .read(&stored)
+                    .ok()
+                    .filter(|_| is_same)
+            }
+        }
+    }
+
     fn add_event(
         &self,
         description: &TableDescription,
@@ -216,11 +223,10 @@ impl<'a> Watcher<'a> {
             ));
         }
         let [old, new] = event.rows(table)?.map(|row| {
-            let earlier = table
-                .columns
-                .iter()
-                .zip(row?)
-                .map(|(own, value)| (own.attnum, &*own.name, own.ty, value));
+            let earlier =
+                table.columns.iter().zip(row?).map(|(own, value)| {
+                    (own.attnum, &*own.name, own.ty, self.datum_of(own, value))
+                });
             Some(self.row_now((table.oid, table.storage), earlier))
         });
         Ok([old.transpose()?, new.transpose()?].map(|row| Some(to.add_row(table.oid, row?))))
@@ -338,9 +344,8 @@ impl<'a> Watcher<'a> {
                     .iter()
                     .zip(layout.datums(stored)?)
                     .filter(|(own, _)| own.is_live());
-                let earlier = values.map(|(own, value)| {
-                    (own.attnum, &*own.name, own.ty, RecordedValue::Plain(value))
-                });
+                let earlier =
+                    values.map(|(own, value)| (own.attnum, &*own.name, own.ty, Some(value)));
                 let row = to.add_row(
                     table.oid,
                     self.row_now((table.oid, table.storage), earlier)?,
