@@ -296,11 +296,7 @@ impl Ddl {
 
     /// Fails while a node of an earlier release could ignore a trigger or a setting, or take a procedure for a function.
     pub(crate) fn require_server_code(&self) -> Result<(), SqlError> {
-        self.runner
-            .txn
-            .supports(Feature::ServerCode)
-            .then_some(())
-            .ok_or_else(upgrade_unfinished)
+        self.require_feature(Feature::ServerCode)
     }
 
     fn convert(&mut self, objects: BTreeSet<Oid>, form: DefinitionForm) -> Result<(), SqlError> {

@@ -28,6 +28,8 @@ pub struct DdlResult {
     pub tag: CommandTag,
     /// The catalog as the transaction sees it from now on, if a permanent object changed.
     pub catalog: Option<Arc<CatalogSnapshot>>,
+    /// The catalog on which the statement has run, with its changes, also those of temporary objects.
+    pub outcome: Arc<CatalogSnapshot>,
     pub notices: Vec<SqlError>,
     /// The job to run after the commit.
     pub index_build: Option<NewIndexBuild>,
@@ -168,6 +170,7 @@ impl Ddl {
             tag,
             truncated: Vec::new(),
             unfilled: self.unfilled,
+            outcome: self.change.snapshot_so_far(),
             catalog: self.change.finish(&self.runner, queueing).boxed().await?,
             notices: self.notices,
             index_build: self.index_build,

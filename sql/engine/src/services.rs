@@ -33,8 +33,7 @@ use pontoon_types::context::statistics::{
     StatementConflicts, StatementFilter, StatementStatistics, StatementTraffic,
 };
 use pontoon_types::context::stored::{DroppedTable, StoredObject};
-use pontoon_types::defined::user_function::EventRows;
-use pontoon_types::defined::user_function::{TriggerCall, UserCallee};
+use pontoon_types::defined::user_function::{EventRows, TriggerCall, UserCallee};
 use pontoon_types::{Datum, Oid, PgType};
 use rand::Rng;
 

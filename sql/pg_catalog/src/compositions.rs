@@ -3,9 +3,11 @@
 use pontoon_base::error::SqlError;
 use pontoon_base::keywords::quoted;
 use pontoon_catalog::desc::CatalogSnapshot;
-use pontoon_types::defined::composition::{Composition, Conversion, Fold, OperatorDesc};
+use pontoon_types::defined::composition::{
+    Composition, Conversion, Fold, OperatorDesc, StatisticsDesc,
+};
 use pontoon_types::registry::{EvalContext, registry};
-use pontoon_types::{Datum, FunctionDesc, Oid, PgType, io};
+use pontoon_types::{Datum, FunctionDesc, Oid, io};
 
 use crate::extension::PG_OPERATOR;
 use crate::functions::PG_PROC;
@@ -183,19 +185,13 @@ pub(crate) fn statistics_definition(
     oid: Oid,
 ) -> Option<String> {
     let (desc, columns) = (s.non_routines.get(&oid)?, statistics_columns(s, oid)?);
-    let (own, mut table) = (desc.as_statistics()?, String::new());
-    io::output(
-        &Datum::Oid(own.table),
-        PgType::new(Oid::REGCLASS),
-        cx,
-        &mut table,
-    );
-    let kinds = Vec::from_iter(own.kinds.chars().map(|kind| match kind {
-        'd' => "ndistinct",
-        'f' => "dependencies",
-        _ => "mcv",
-    }));
-    let kinds = if kinds.len() < 3 {
+    let own = desc.as_statistics()?;
+    let table = io::to_text(&Datum::Oid(own.table), Oid::REGCLASS, cx);
+    let kinds = StatisticsDesc::KINDS
+        .iter()
+        .filter(|(_, letter)| own.kinds.contains(*letter));
+    let kinds = Vec::from_iter(kinds.map(|(name, _)| *name));
+    let kinds = if kinds.len() < StatisticsDesc::KINDS.len() {
         format!(" ({})", kinds.join(", "))
     } else {
         String::new()

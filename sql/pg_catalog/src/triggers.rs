@@ -10,7 +10,7 @@ use pontoon_catalog::relations::trigger::{TriggerDesc, with_row_names};
 use pontoon_catalog::stored_sql::named_relations::visible_name;
 use pontoon_catalog::stored_sql::pretty::pretty;
 use pontoon_catalog::types::type_scope::shown_sql;
-use pontoon_parse::ddl::trigger::{TriggerClauses, TriggerEvent, TriggerMode, TriggerTiming};
+use pontoon_parse::ddl::trigger::{TriggerClauses, TriggerEvent, TriggerTiming};
 use pontoon_parse::statement::Deferral;
 use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, Oid, PgType};
@@ -60,12 +60,7 @@ pub(crate) fn pg_trigger(s: &CatalogSnapshot, listing: &Listing, _: &dyn EvalCon
                 Datum::text(&*own.name),
                 Datum::Oid(own.function),
                 Datum::Int2(type_bits(clauses)),
-                Datum::text(match own.mode {
-                    TriggerMode::Origin => "O",
-                    TriggerMode::Replica => "R",
-                    TriggerMode::Always => "A",
-                    TriggerMode::Disabled => "D",
-                }),
+                Datum::text(own.mode.letter().to_string()),
                 Datum::Bool(false),
                 oid(own.referenced),
                 INVALID_OID,

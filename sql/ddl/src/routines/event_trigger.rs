@@ -98,7 +98,7 @@ impl Ddl {
             event,
             tags: create.tags.clone(),
             function: function.oid,
-            mode: 'O',
+            mode: TriggerMode::Origin.letter(),
         };
         let trigger = FunctionDesc {
             oid: self.new_oid().await?,
@@ -122,12 +122,7 @@ impl Ddl {
     ) -> Result<(), SqlError> {
         let mut trigger = self.owned_function(signature)?;
         if let Some(Composition::EventTrigger(own)) = &mut trigger.composition {
-            own.mode = match mode {
-                TriggerMode::Origin => 'O',
-                TriggerMode::Replica => 'R',
-                TriggerMode::Always => 'A',
-                TriggerMode::Disabled => 'D',
-            };
+            own.mode = mode.letter();
         }
         self.change.put(trigger).map(drop)
     }

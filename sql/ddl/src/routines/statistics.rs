@@ -26,10 +26,9 @@ use crate::tables::tuning::statistics_target;
 const COLUMNS_MAX: usize = 8;
 /// No function has these, so statistics objects have their own names.
 const PARAMETERS: [Oid; 2] = [Oid::VOID, Oid::REGCLASS];
-const KINDS: [(&str, char); 3] = [("ndistinct", 'd'), ("dependencies", 'f'), ("mcv", 'm')];
 
 fn kind_letters(create: &CreateStatistics) -> Result<String, SqlError> {
-    let is_known = |name: &&String| KINDS.iter().any(|(own, _)| own == name);
+    let is_known = |name: &&String| StatisticsDesc::KINDS.iter().any(|(own, _)| own == name);
     if let Some(name) = create
         .kinds
         .iter()
@@ -43,7 +42,7 @@ fn kind_letters(create: &CreateStatistics) -> Result<String, SqlError> {
     }
     let is_wanted =
         |name| create.kinds.is_empty() || create.kinds.iter().any(|own| own.value == name);
-    Ok(KINDS
+    Ok(StatisticsDesc::KINDS
         .into_iter()
         .filter_map(|(name, letter)| is_wanted(name).then_some(letter))
         .collect())

@@ -237,13 +237,8 @@ impl Ddl {
 
     /// Fails for NOT ENFORCED while a node of an earlier release would enforce the constraint.
     pub(crate) fn check_enforceability(&self, is_unenforced: bool) -> Result<(), SqlError> {
-        match is_unenforced
-            && !self
-                .runner
-                .txn
-                .supports(pontoon_kv::Feature::UnenforcedConstraints)
-        {
-            true => Err(crate::definitions::upgrade_unfinished()),
+        match is_unenforced {
+            true => self.require_feature(pontoon_kv::Feature::UnenforcedConstraints),
             false => Ok(()),
         }
     }

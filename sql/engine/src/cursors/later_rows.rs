@@ -13,8 +13,7 @@ use pontoon_exec::on_demand::{OnDemandRows, rows_on_demand};
 use pontoon_exec::unlocked::UnlockedRows;
 use pontoon_kv::Txn;
 use pontoon_types::Datum;
-use pontoon_types::defined::user_function::EventRows;
-use pontoon_types::defined::user_function::{TriggerCall, UserCallee};
+use pontoon_types::defined::user_function::{EventRows, TriggerCall, UserCallee};
 
 use crate::context::{FunctionRunner, StatementContext};
 use crate::run::Runner;

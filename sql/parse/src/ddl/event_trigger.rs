@@ -1,7 +1,6 @@
 //! CREATE and ALTER EVENT TRIGGER, and the commands that fire one.
 
 use pontoon_base::error::{SqlError, SqlState};
-use pontoon_base::keywords::quoted;
 
 use super::function::{
     FunctionChange, FunctionSignature, RoutineKeyword, function_name, signature,
@@ -82,11 +81,7 @@ fn filters(p: &mut Parser<'_>) -> Parse<Vec<String>> {
         p.expect_words(&["in"])?;
         let values = p.parens(|p| p.commas(Parser::string))?;
         if variable != "tag" {
-            return Err(syntax(format!(
-                "unrecognized filter variable \"{}\"",
-                quoted(&variable)
-            ))
-            .into());
+            return Err(syntax(format!("unrecognized filter variable \"{variable}\"")).into());
         } else if !tags.is_empty() {
             return Err(
                 syntax("filter variable \"tag\" specified more than once".to_owned()).into(),

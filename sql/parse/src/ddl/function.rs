@@ -582,10 +582,8 @@ pub(crate) fn alter(p: &mut Parser<'_>, keyword: RoutineKeyword) -> Parse<Statem
     let if_exists = keyword == RoutineKeyword::Statistics && p.eat(&["if", "exists"]);
     let signature = signature(p, keyword)?;
     let may_change = match keyword {
-        RoutineKeyword::EventTrigger | RoutineKeyword::Statistics if !p.at(&["set", "schema"]) => {
-            !if_exists && !p.at(&["set"])
-        }
-        RoutineKeyword::EventTrigger => false,
+        RoutineKeyword::Statistics => !if_exists && !p.at(&["set", "statistics"]),
+        RoutineKeyword::EventTrigger => !p.at(&["set"]),
         RoutineKeyword::Operator => !p.at(&["rename"]),
         _ => keyword != RoutineKeyword::Cast,
     };

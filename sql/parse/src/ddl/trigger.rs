@@ -55,6 +55,18 @@ pub enum TriggerMode {
     Disabled,
 }
 
+impl TriggerMode {
+    /// `tgenabled` and `evtenabled`.
+    pub fn letter(self) -> char {
+        match self {
+            Self::Origin => 'O',
+            Self::Replica => 'R',
+            Self::Always => 'A',
+            Self::Disabled => 'D',
+        }
+    }
+}
+
 /// The clauses of CREATE TRIGGER that are stored as they are written.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TriggerClauses {

@@ -24,8 +24,9 @@ use pontoon_exec::{self as exec, ExecContext, Executable};
 use pontoon_kv::Txn;
 use pontoon_plan::result::Outcome;
 use pontoon_plpgsql::{CallSite, Routine, Routines};
-use pontoon_types::defined::user_function::EventRows;
-use pontoon_types::defined::user_function::{CalleeKind, Language, TriggerCall, UserCallee};
+use pontoon_types::defined::user_function::{
+    CalleeKind, EventRows, Language, TriggerCall, UserCallee,
+};
 use pontoon_types::{Datum, FunctionDesc, Oid};
 use tokio::sync::{Semaphore, TryAcquireError};
 

@@ -119,3 +119,22 @@ async fn a_table_lock_excludes_others_and_protects_the_holders_reads() {
             .await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_event_trigger_sees_no_command_of_another_session() {
+    let engine = engine().await;
+    let (mut slow, mut other) = (connect(&engine), connect(&engine));
+    let schema = "CREATE TABLE seen (names text);
+        CREATE FUNCTION note() RETURNS event_trigger LANGUAGE plpgsql AS $$BEGIN
+            INSERT INTO seen SELECT string_agg(object_identity, ',') FROM pg_event_trigger_ddl_commands(); END$$;
+        CREATE EVENT TRIGGER note ON ddl_command_end EXECUTE FUNCTION note()";
+    slow.try_sql(schema, "").await.unwrap();
+    let meanwhile = async {
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        other.check("CREATE TABLE b ()", "CREATE TABLE").await;
+    };
+    let creating = slow.check("CREATE TABLE a AS SELECT 1 FROM pg_sleep(1)", "SELECT 1");
+    tokio::join!(creating, meanwhile);
+    slow.check("TABLE seen ORDER BY 1", "public.a\npublic.b\nSELECT 2")
+        .await;
+}

@@ -7,8 +7,7 @@ use pontoon_base::privileges::AclClass;
 use pontoon_bind::routines::user_function::FunctionCalls;
 use pontoon_catalog::desc::CatalogSnapshot;
 use pontoon_catalog::names;
-use pontoon_parse::ddl::access::AccessChange;
-use pontoon_parse::ddl::access::GrantTarget;
+use pontoon_parse::ddl::access::{AccessChange, GrantTarget};
 use pontoon_parse::ddl::event_trigger::{fires_events, kind_in_tag};
 use pontoon_parse::ddl::function::FunctionChange;
 use pontoon_parse::statement::{AlterAction, Name, ObjectKind, SchemaChange};
@@ -165,29 +164,29 @@ impl Session {
         Ok(!triggers.is_empty())
     }
 
-    /// `before` is the catalog on which the statement has run.
+    /// The two catalogs differ in the changes of the statement alone.
     pub(super) async fn fire_end_events(
         &mut self,
         statement: &SchemaChange,
-        before: &Arc<CatalogSnapshot>,
+        [before, after]: &[Arc<CatalogSnapshot>; 2],
     ) -> Result<(), SqlError> {
         let Some((tag, kind)) = tag_and_kind(statement) else {
             return Ok(());
         };
-        let (runner, after) = self.catalog_for_lookup().await?;
+        let (runner, _) = self.catalog_for_lookup().await?;
         let (on_drop, on_end) = (
-            self.event_triggers(&after, [DROP, tag]),
-            self.event_triggers(&after, [END, tag]),
+            self.event_triggers(after, [DROP, tag]),
+            self.event_triggers(after, [END, tag]),
         );
         let (dropped, commands) = {
-            let [old, new] = [before, &after].map(|catalog| runner.eval(catalog));
+            let [old, new] = [before, after].map(|catalog| runner.eval(catalog));
             let command = Command {
                 tag,
                 kind,
                 names: dropped_names(statement),
                 relation: altered_relation(statement, before, &runner.values.search_path),
                 before: (before, &*old),
-                after: (&after, &*new),
+                after: (after, &*new),
             };
             (
                 (!on_drop.is_empty()).then(|| command.dropped_rows()),

@@ -12,7 +12,7 @@ pub(crate) mod copy;
 pub(crate) mod databases;
 pub(crate) mod event_triggers;
 pub(crate) mod explain;
-mod fill_table;
+pub(crate) mod fill_table;
 pub(crate) mod jobs;
 pub(crate) mod lock_table;
 pub(crate) mod maintenance;

@@ -171,7 +171,9 @@ impl Session {
             done.notices
                 .drain(..)
                 .for_each(|notice| self.shared.notice(notice));
-            self.fire_end_events(statement, &earlier).boxed().await?;
+            self.fire_end_events(statement, &[earlier, done.outcome])
+                .boxed()
+                .await?;
         }
         self.transaction().statements += 1;
         if is_whole_txn {

@@ -19,8 +19,7 @@ use crate::context::statistics::{
 };
 use crate::context::stored::{DroppedTable, StoredObject};
 use crate::datum::Datum;
-use crate::defined::user_function::EventRows;
-use crate::defined::user_function::{TriggerCall, UserCallee};
+use crate::defined::user_function::{EventRows, TriggerCall, UserCallee};
 use crate::oid::Oid;
 
 /// The optional concerns of a context.

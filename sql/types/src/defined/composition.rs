@@ -51,6 +51,11 @@ pub struct StatisticsDesc {
     pub target: Option<i32>,
 }
 
+impl StatisticsDesc {
+    /// The name and the letter of each kind.
+    pub const KINDS: [(&str, char); 3] = [("ndistinct", 'd'), ("dependencies", 'f'), ("mcv", 'm')];
+}
+
 /// One way to compute an aggregate.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Fold {

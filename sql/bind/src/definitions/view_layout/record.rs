@@ -314,9 +314,7 @@ pub(crate) fn outline(rel: &Rel) -> Vec<(PgType, String)> {
 
 /// From version 16 PostgreSQL prints the columns of such a query without their table.
 fn reads_one_table(sql: &str) -> bool {
-    let parsed = pontoon_parse::split(sql).unwrap_or_default();
-    let Some(pontoon_parse::Statement::Query(query)) = parsed.first().map(|own| &own.statement)
-    else {
+    let Ok(query) = parse_query(sql) else {
         return false;
     };
     let SetExpr::Select(select) = &*query.body else {
