@@ -3,8 +3,10 @@
 // Prints one line per check, then the totals; exits with 1 if a check failed.
 // Run: java -cp /usr/share/java/postgresql.jar JdbcTest.java
 
+import java.io.ByteArrayInputStream;
 import java.math.BigDecimal;
 import java.sql.BatchUpdateException;
+import java.sql.Blob;
 import java.sql.Connection;
 import java.sql.Date;
 import java.sql.DriverManager;
@@ -20,6 +22,7 @@ import java.time.OffsetDateTime;
 import java.time.ZoneOffset;
 import java.util.Arrays;
 import java.util.Properties;
+import java.util.Random;
 import java.util.UUID;
 
 public class JdbcTest {
@@ -250,6 +253,36 @@ public class JdbcTest {
         connection.commit();
     }
 
+    static void largeObjects(Connection connection) throws Exception {
+        connection.setAutoCommit(false);
+        run(connection, "CREATE TEMP TABLE attachment (content oid)");
+        byte[] content = new byte[1_000_000];
+        new Random(1).nextBytes(content);
+        try (PreparedStatement insert = connection.prepareStatement("INSERT INTO attachment VALUES (?)")) {
+            insert.setBlob(1, new ByteArrayInputStream(content));
+            insert.executeUpdate();
+        }
+        connection.commit();
+        try (Statement select = connection.createStatement();
+                ResultSet rows = select.executeQuery("SELECT content FROM attachment")) {
+            rows.next();
+            Blob blob = rows.getBlob(1);
+            same(true, Arrays.equals(content, blob.getBinaryStream().readAllBytes()));
+            blob.setBytes(2047, new byte[] {1, 2, 3, 4});
+            blob.truncate(2049);
+            same(2049L, blob.length());
+            same(true, Arrays.equals(new byte[] {content[2045], 1, 2, 3}, blob.getBytes(2046, 4)));
+            connection.rollback();
+        }
+        try (Statement select = connection.createStatement();
+                ResultSet rows = select.executeQuery("SELECT lo_get(content) FROM attachment")) {
+            rows.next();
+            same(true, Arrays.equals(content, rows.getBytes(1)));
+        }
+        run(connection, "SELECT lo_unlink(content) FROM attachment");
+        connection.commit();
+    }
+
     public static void main(String[] arguments) {
         check("parameters of many types, text and binary", JdbcTest::types);
         check("batches, and an error in one", JdbcTest::batch);
@@ -261,6 +294,7 @@ public class JdbcTest {
         check("simple query mode", JdbcTest::prepared, "preferQueryMode", "simple");
         check("generated keys", JdbcTest::generatedKeys);
         check("a large result by fetch size", JdbcTest::fetchSize);
+        check("large objects as Blob", JdbcTest::largeObjects);
         System.out.println("pgJDBC: " + passed + " passed, " + failed + " failed");
         System.exit(failed == 0 ? 0 : 1);
     }

@@ -188,6 +188,34 @@ fn a_database_can_report_postgresql_18() {
     ] {
         assert_eq!(later.scalar(sql).unwrap().as_deref(), Some(expected), "{sql}");
     }
+    let changes = "CREATE TABLE named (a int CONSTRAINT needed NOT NULL, b int NOT NULL, c int NOT NULL, d daterange NOT NULL);
+        CREATE EXTENSION btree_gist; ALTER TABLE named ADD UNIQUE (a, d WITHOUT OVERLAPS);
+        ALTER TABLE named RENAME TO renamed; ALTER TABLE renamed DROP CONSTRAINT named_b_not_null;
+        ALTER TABLE renamed RENAME CONSTRAINT named_c_not_null TO wanted; GRANT ALL ON renamed TO PUBLIC";
+    later.query_all(changes).unwrap();
+    // Under 15, the name is no constraint's.
+    let skipped = "ALTER TABLE renamed DROP CONSTRAINT IF EXISTS needed";
+    earlier.query(skipped).unwrap();
+    for (sql, expected) in [
+        (
+            "SELECT string_agg(concat(conname, ' ', conperiod), ', ' ORDER BY conname) FROM pg_constraint WHERE conrelid = 'renamed'::regclass",
+            "named_a_d_key t, named_d_not_null f, needed f, wanted f",
+        ),
+        (
+            "SELECT concat(relacl, acldefault('r', relowner)) FROM pg_class WHERE relname = 'renamed'",
+            "{postgres=arwdDxtm/postgres,=arwdDxtm/postgres}{postgres=arwdDxtm/postgres}",
+        ),
+        (
+            "SELECT concat(num_timed, (SELECT count(*) >= 0 FROM pg_stat_io), current_setting('scram_iterations')) FROM pg_stat_checkpointer",
+            "0t4096",
+        ),
+    ] {
+        assert_eq!(
+            later.scalar(sql).unwrap().as_deref(),
+            Some(expected),
+            "{sql}"
+        );
+    }
     let refusal = later
         .query("SET pontoon.postgres_version = 15")
         .unwrap_err();

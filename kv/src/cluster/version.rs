@@ -57,6 +57,11 @@ impl ClusterVersion {
             Feature::TenantGroups => Self(4),
             Feature::ChangeStream => Self(4),
             Feature::UnenforcedConstraints => Self(4),
+            Feature::Rules => Self(4),
+            Feature::LargeObjects => Self(4),
+            Feature::RangeTypes => Self(4),
+            Feature::NondeterministicCollations => Self(4),
+            Feature::TemporalKeys => Self(4),
             Feature::EventTriggers => Self(4),
             Feature::ExtendedStatistics => Self(4),
         }
@@ -170,6 +175,16 @@ pub enum Feature {
     ChangeStream,
     /// Checks and foreign keys can be NOT ENFORCED.
     UnenforcedConstraints,
+    /// Tables and views hold rules.
+    Rules,
+    /// A database has the tables of its large objects.
+    LargeObjects,
+    /// The catalog holds users' range types.
+    RangeTypes,
+    /// A collation can take different texts for equal.
+    NondeterministicCollations,
+    /// A key can be WITHOUT OVERLAPS.
+    TemporalKeys,
     /// The catalog holds event triggers and their functions.
     EventTriggers,
     /// The catalog holds the objects of CREATE STATISTICS.

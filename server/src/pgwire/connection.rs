@@ -290,10 +290,15 @@ impl<S: Stream> Connection<S> {
         if self.skipping && !matches!(frame.kind, b'S' | b'X') {
             return Next::Continue;
         }
+        if frame.kind == b'F' {
+            Box::pin(self.function_call(frame)).await;
+            self.sync().await;
+            return Next::Continue;
+        }
         let encoding = (!frame.body.is_ascii()).then(|| self.session.client_encoding());
         let message = match frame.decode(encoding.flatten()) {
             Ok(message) => message,
-            Err(e) if matches!(frame.kind, b'Q' | b'F') => {
+            Err(e) if frame.kind == b'Q' => {
                 self.report(e);
                 self.ready().await;
                 return Next::Continue;

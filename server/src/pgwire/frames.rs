@@ -15,6 +15,7 @@ use pgwire::messages::terminate::Terminate;
 use pgwire::messages::{DecodeContext, Message, PgWireFrontendMessage as Frontend};
 use pontoon_sql::memory_limit;
 use pontoon_sql::result::{Format, WireValue};
+use pontoon_sql::types::Oid;
 use pontoon_sql::types::encoding::Encoding;
 use pontoon_sql::{SqlError, SqlState};
 use smallvec::SmallVec;
@@ -197,7 +198,7 @@ impl Frame {
             b'd' => Frontend::CopyData(decode_whole(body)?),
             b'c' => Frontend::CopyDone(decode_whole(body)?),
             b'f' => Frontend::CopyFail(decode_whole(body)?),
-            _ => return Err(SqlError::unsupported("the function call protocol")),
+            _ => return Err(violation("invalid frontend message type")),
         };
         match &message {
             Frontend::Describe(describe) => check_target("DESCRIBE", describe.target_type)?,
@@ -205,6 +206,17 @@ impl Frame {
             _ => {}
         }
         Ok(message)
+    }
+
+    /// Consumes the body of a FunctionCall, which pgwire lacks. After the function's OID it has the layout of a Bind,
+    /// but for the names and the count of the result's formats.
+    pub(super) fn decode_function_call(&mut self) -> Result<(Oid, Bind), SqlError> {
+        self.refusal.take().map_or(Ok(()), Err)?;
+        let function = self.body.try_get_u32().map_err(|_| truncated())?;
+        let (arguments, format) = self.body.split_last_chunk::<2>().ok_or_else(truncated)?;
+        let parts: [&[u8]; 4] = [&[0, 0], arguments, &[0, 1], format];
+        self.body = parts.concat().as_slice().into();
+        Ok((Oid(function), self.decode_bind()?))
     }
 
     /// Leaves the strings of the body terminated and in valid UTF-8, or fails.

@@ -110,6 +110,7 @@ impl AclClass {
             Self::Relation => Self::Column.privileges() | P::DELETE | P::TRUNCATE | P::TRIGGER,
             Self::Column => P::INSERT | P::SELECT | P::UPDATE | P::REFERENCES,
             Self::Sequence => P::SELECT | P::UPDATE | P::USAGE,
+            Self::LargeObject => P::SELECT | P::UPDATE,
             Self::Function => P::EXECUTE,
             Self::Type => P::USAGE,
             Self::Schema => P::USAGE | P::CREATE,
@@ -125,21 +126,21 @@ impl AclClass {
         }
     }
 
-    /// The privileges of the class that a GRANT or a REVOKE of `listed` changes.
-    pub fn changed_by(self, listed: Privileges, is_grant: bool) -> Privileges {
-        listed
-            & if is_grant && listed == Privileges::ALL {
-                self.privileges()
-            } else {
-                self.nameable()
-            }
+    /// The privileges of the class that a GRANT or a REVOKE of `listed` changes. ALL may exclude MAINTAIN.
+    pub fn changed_by(self, listed: Privileges, all_has_maintain: bool) -> Privileges {
+        match listed == Privileges::ALL && !all_has_maintain {
+            true => self.privileges(),
+            false => listed & self.nameable(),
+        }
     }
 
     /// What PUBLIC and the owner may do with an object on which nothing was granted or revoked.
     pub fn initial_privileges(self) -> [Privileges; 2] {
         let all = self.privileges();
         match self {
-            Self::Relation | Self::Sequence | Self::Schema => [Privileges::NONE, all],
+            Self::Relation | Self::Sequence | Self::Schema | Self::LargeObject => {
+                [Privileges::NONE, all]
+            }
             Self::Function | Self::Type => [all, all],
             Self::Database => [all - Privileges::CREATE, all],
             Self::Column => [Privileges::NONE; 2],
@@ -156,6 +157,7 @@ impl AclClass {
             Self::Schema => "schema",
             Self::Database => "database",
             Self::Column => "column",
+            Self::LargeObject => "large object",
         }
     }
 }
@@ -177,4 +179,6 @@ pub enum AclClass {
     Database,
     /// The columns of tables and views.
     Column,
+    /// Large objects.
+    LargeObject,
 }

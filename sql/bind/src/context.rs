@@ -83,6 +83,7 @@ pub struct Binder<'a> {
     pub(crate) locks: LockState,
     pub(crate) requirements: OpenRequirements,
     pub(crate) policies: PolicyState,
+    pub(crate) rules: crate::writes::rules::RuleState,
     pub(crate) inlining: InliningState,
     pub(crate) uses: StatementUses,
     /// The bound constraints of each domain that the statement casts to.
@@ -136,6 +137,7 @@ impl<'a> Binder<'a> {
             locks: LockState::default(),
             requirements: OpenRequirements::default(),
             policies: PolicyState::default(),
+            rules: Default::default(),
             inlining: InliningState::default(),
             uses: StatementUses::default(),
             domains: BTreeMap::default(),
@@ -155,7 +157,7 @@ impl<'a> Binder<'a> {
         &self.uses
     }
 
-    /// Set if the statement uses a table with row-level security.
+    /// Set if the statement uses a table with row-level security or rules.
     pub fn policy_scope(&self) -> Option<PolicyScope> {
         self.policies.scope()
     }
@@ -203,7 +205,7 @@ impl<'a> Binder<'a> {
         self
     }
 
-    /// Disables row-level security and the expansion of user-defined functions, for SQL that is only analyzed, or
+    /// Disables row-level security, rules and the expansion of user-defined functions, for SQL that is only analyzed, or
     /// that runs on behalf of a schema change.
     pub fn waive_policies(&mut self) {
         self.policies.waive();

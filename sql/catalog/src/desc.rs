@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
-use pontoon_parse::statement::Deferral;
+use pontoon_parse::statement::{Deferral, TemporalKey};
 use pontoon_parse::{OnCommit, is_temporary};
 use pontoon_types::acl::Grants;
 use pontoon_types::collation::CollationDesc;
@@ -33,7 +33,7 @@ pub use crate::relations::index::IndexColumn;
 
 /// OID of the schema pg_catalog.
 pub const PG_CATALOG: Oid = Oid(11);
-/// OID of the schema pg_toast, which is empty and not stored in the catalog. Queries of tools name it.
+/// OID of the schema pg_toast, which is not stored in the catalog. It has only the tables of large objects.
 pub const PG_TOAST: Oid = Oid(99);
 /// OID of the schema public.
 pub const PUBLIC: Oid = Oid(2200);
@@ -189,6 +189,9 @@ pub struct IndexDesc {
     /// For an exclusion constraint, the operator of each key.
     #[serde(default, with = "crate::store::stored_only")]
     pub exclusion: Vec<Oid>,
+    /// The key WITHOUT OVERLAPS that the exclusion constraint stands for.
+    #[serde(default, with = "crate::store::stored_only")]
+    pub temporal: Option<TemporalKey>,
     /// Storage parameters as pg_class shows them, `fillfactor=70`.
     #[serde(default, with = "crate::store::stored_only")]
     pub options: Vec<String>,
@@ -215,6 +218,15 @@ impl IndexDesc {
     /// Positions of its key columns. It must have no expression as a key.
     pub fn positions(&self) -> Vec<usize> {
         self.columns.iter().map(|c| c.column).collect()
+    }
+
+    /// Its kind as the catalogs show it, where a key WITHOUT OVERLAPS is a primary or unique one.
+    pub fn declared_kind(&self) -> IndexKind {
+        match self.temporal {
+            Some(TemporalKey::Primary) => IndexKind::Primary,
+            Some(TemporalKey::Unique) => IndexKind::UniqueConstraint,
+            None => self.kind,
+        }
     }
 
     /// Whether no two rows may have the same key.
@@ -319,6 +331,9 @@ pub struct TableDesc {
     /// Its entries in the publications that list it by name.
     #[serde(default, with = "crate::store::stored_only")]
     pub publications: Vec<PublicationEntry>,
+    /// Its rules, sorted by name.
+    #[serde(default, with = "crate::store::stored_only")]
+    pub rules: Vec<Arc<crate::relations::rule::RuleDesc>>,
     /// Its row type, once that is derived.
     #[serde(skip)]
     pub derived_type: BoundCache,
@@ -420,6 +435,11 @@ impl TableDesc {
     /// The primary key.
     pub fn primary_key(&self) -> Option<&Arc<IndexDesc>> {
         self.indexes.iter().find(|i| i.kind == IndexKind::Primary)
+    }
+
+    /// [`Self::primary_key`], or that which is WITHOUT OVERLAPS. The values of either identify a row.
+    pub fn declared_primary_key(&self) -> Option<&Arc<IndexDesc>> {
+        (self.indexes.iter()).find(|index| index.declared_kind() == IndexKind::Primary)
     }
 }
 
@@ -528,7 +548,7 @@ pub struct CatalogSnapshot {
     pub replication: SharedMap<Oid, Arc<ReplicationDesc>>,
     /// OID of a relation (table, view, sequence, index) by schema and name.
     pub names: SharedMap<(Oid, String), Oid>,
-    /// OID of the table of each index, constraint and trigger.
+    /// OID of the table of each index, constraint, trigger and rule.
     pub owning_tables: SharedMap<Oid, Oid>,
     /// The schema and name of each constraint, with its table: several tables may use one name.
     pub constraint_names: SharedMap<(Oid, String, Oid), ()>,
@@ -648,6 +668,9 @@ impl CatalogSnapshot {
         for trigger in &table.triggers {
             self.owning_tables.insert(trigger.oid, table.oid);
         }
+        for rule in &table.rules {
+            self.owning_tables.insert(rule.oid, table.oid);
+        }
         for used in table.used_objects() {
             self.users.insert((used, table.oid), ());
         }
@@ -680,6 +703,9 @@ impl CatalogSnapshot {
             }
             for trigger in &table.triggers {
                 self.owning_tables.remove(&trigger.oid);
+            }
+            for rule in &table.rules {
+                self.owning_tables.remove(&rule.oid);
             }
             for used in table.used_objects() {
                 self.users.remove(&(used, oid));
@@ -747,7 +773,7 @@ impl CatalogSnapshot {
             || self.extensions.contains_key(&oid)
     }
 
-    /// The table of an index, a constraint or a trigger.
+    /// The table of an index, a constraint, a trigger or a rule.
     pub fn owning_table(&self, oid: Oid) -> Option<&Arc<TableDesc>> {
         self.tables.get(self.owning_tables.get(&oid)?)
     }

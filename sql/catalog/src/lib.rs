@@ -28,6 +28,7 @@ pub mod access;
 pub mod advisory;
 pub mod database;
 pub mod desc;
+pub mod large_objects;
 pub mod listing;
 pub mod locks;
 pub mod names;

@@ -113,10 +113,16 @@ impl Listing {
 
     /// The listed tables, views and composite types, in OID order.
     pub fn tables<'a>(&self, s: &'a CatalogSnapshot) -> Vec<&'a Arc<TableDesc>> {
+        let listed = |oid| s.tables.get(oid).filter(|own| own.is_listed());
         match &self.oids {
-            Some(oids) => oids.iter().filter_map(|oid| s.tables.get(oid)).collect(),
-            None => s.tables.values().collect(),
+            Some(oids) => oids.iter().filter_map(listed).collect(),
+            None => s.listed_tables().collect(),
         }
+    }
+
+    /// The OIDs of the listed objects; `None` for all.
+    pub fn oids(&self) -> Option<Vec<Oid>> {
+        Some(self.oids.as_ref()?.iter().copied().collect())
     }
 
     /// The listed sequences, in OID order.

@@ -62,6 +62,7 @@ fn name_keys(object: &Securable, database: Oid) -> Vec<Key> {
             RowKind::Database
         }
         Securable::Schema(_) => RowKind::Schema,
+        Securable::LargeObject(_) => return Vec::new(),
         Securable::Collation(_) => RowKind::Collation,
         Securable::Extension(_) => RowKind::Extension,
         Securable::Replication(own) => {
@@ -114,6 +115,9 @@ fn as_writers_see(table: &TableDesc) -> TableDesc {
         .policies
         .iter_mut()
         .for_each(|policy| policy.comment = None);
+    for rule in &mut table.rules {
+        Arc::make_mut(rule).comment = None;
+    }
     for trigger in &mut table.triggers {
         Arc::make_mut(trigger).comment = None;
     }
@@ -206,6 +210,7 @@ fn used_by(object: &Securable, catalog: &CatalogSnapshot) -> BTreeSet<Oid> {
         Securable::Schema(_)
         | Securable::Database(_)
         | Securable::Collation(_)
+        | Securable::LargeObject(_)
         | Securable::Replication(_) => BTreeSet::new(),
     };
     let described_in = |oid: Oid| {

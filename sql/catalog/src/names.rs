@@ -6,11 +6,11 @@ use pontoon_parse::statement::Name;
 use pontoon_types::Oid;
 use sqlparser::ast::{Ident, ObjectName};
 
-use crate::desc::{CatalogSnapshot, Relation, TableDesc};
+use crate::desc::{CatalogSnapshot, ColumnDesc, Relation, TableDesc};
 use crate::relations::temporary::TEMPORARY;
 
 /// Longest identifier in bytes.
-const NAME_BYTES_MAX: usize = 63;
+pub const NAME_BYTES_MAX: usize = 63;
 
 /// The parts of a name.
 pub fn parts(name: &ObjectName) -> Vec<String> {
@@ -197,6 +197,29 @@ pub fn index_columns(columns: &[&str]) -> String {
 /// All names of constraints of a table.
 pub fn constraint_names(table: &TableDesc) -> Vec<&str> {
     table.constraints().map(|(_, name, _)| name).collect()
+}
+
+/// The name of the constraint NOT NULL of a column, which a session sees as PostgreSQL 18. A child has its parent's.
+pub fn not_null_name(catalog: &CatalogSnapshot, table: &TableDesc, column: &ColumnDesc) -> String {
+    let (mut table, mut column) = (table, column);
+    while column.tuning.not_null_name.is_none()
+        && let Some(source) = catalog.parents_of(table).find_map(|parent| {
+            let mut columns = parent.live_columns().map(|(_, own)| own);
+            Some((
+                parent,
+                columns.find(|own| own.name == column.name && own.not_null)?,
+            ))
+        })
+    {
+        (table, column) = (source.0, source.1);
+    }
+    let taken = constraint_names(table);
+    let chosen = || {
+        choose(&table.name, Some(&column.name), "not_null", |name| {
+            taken.contains(&name)
+        })
+    };
+    column.tuning.not_null_name.clone().unwrap_or_else(chosen)
 }
 
 /// A schema-qualified name, always quoted, for internal statements.

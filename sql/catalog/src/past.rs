@@ -107,6 +107,7 @@ impl CatalogSnapshot {
             Securable::Collation(_) => self.collations.get(oid).cloned().map(Securable::Collation),
             Securable::Function(_) => self.functions.get(oid).cloned().map(Securable::Function),
             Securable::Extension(_) => self.extensions.get(oid).cloned().map(Securable::Extension),
+            Securable::LargeObject(_) => None,
             Securable::Replication(_) => self
                 .replication
                 .get(oid)

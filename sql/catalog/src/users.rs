@@ -26,7 +26,7 @@ impl TableDesc {
         let mut used = self.depends.clone();
         used.extend(self.used_types());
         used.extend(self.triggers.iter().filter_map(|own| own.referenced));
-        used.extend(self.row_security.conditions().flat_map(|own| &own.depends));
+        used.extend(self.held_queries().flat_map(|own| &own.depends));
         used.extend(self.queries().flat_map(StoredQuery::relations));
         used.extend(self.columns.iter().filter_map(|column| column.sequence));
         let constants = self.stored_sql().flat_map(|sql| aliases_in(sql));

@@ -57,6 +57,8 @@ pub struct CatalogChange {
     written: BTreeSet<Oid>,
     /// The tables that it has truncated.
     pub(crate) truncated: BTreeSet<Oid>,
+    /// The large objects whose owners or grants it has changed.
+    pub(crate) large_objects: Vec<Arc<pontoon_catalog::large_objects::LargeObjectDesc>>,
 }
 
 impl CatalogChange {
@@ -71,6 +73,7 @@ impl CatalogChange {
             changed_row_types: BTreeMap::new(),
             written: BTreeSet::new(),
             truncated: BTreeSet::new(),
+            large_objects: Vec::new(),
         }
     }
 
@@ -189,6 +192,10 @@ impl CatalogChange {
             Securable::Function(function) => self.put(Arc::unwrap_or_clone(function)).map(drop),
             Securable::Collation(collation) => self.put(Arc::unwrap_or_clone(collation)).map(drop),
             Securable::Extension(extension) => self.put(Arc::unwrap_or_clone(extension)).map(drop),
+            Securable::LargeObject(own) => {
+                self.large_objects.push(own);
+                Ok(())
+            }
             Securable::Replication(own) => self.put(Arc::unwrap_or_clone(own)).map(drop),
         }
     }
@@ -266,7 +273,7 @@ impl CatalogChange {
     }
 
     /// The catalog before the statement.
-    pub(super) fn before(&self) -> &CatalogSnapshot {
+    pub(super) fn before(&self) -> &Arc<CatalogSnapshot> {
         &self.before
     }
 

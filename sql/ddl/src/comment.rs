@@ -60,8 +60,18 @@ impl Ddl {
             CommentTarget::Constraint(name, table) => {
                 self.comment_constraint(name, table, text)?;
             }
+            CommentTarget::DomainCheck(name, domain) => {
+                self.comment_domain_check((&name.value, domain), text)?
+            }
             CommentTarget::Trigger(name, table) => {
                 self.comment_trigger(&name.value, table, text)?
+            }
+            CommentTarget::Rule(name, table) => {
+                let found = self.find(table)?;
+                let found = found.ok_or_else(|| self.missing("relation", table))?;
+                let mut new = Arc::unwrap_or_clone(self.table_now(found.oid())?);
+                super::objects::rule::rule_named(&mut new, &name.value)?.comment = text;
+                self.change.put_table(new)?;
             }
             CommentTarget::Policy(name, table) => {
                 let mut new = Arc::unwrap_or_clone(self.table(table)?);

@@ -222,9 +222,9 @@ impl Ddl {
                     }
                 }
             }
-            for (table, policy) in self.catalog().policies_using(relation.oid()) {
+            for (table, holder) in self.catalog().holders_using(relation.oid()) {
                 if !dropped_oids.contains(&table.oid) {
-                    lines.push((self.policy_text(table, policy), on.clone()));
+                    lines.push((self.holder_text(table, &holder), on.clone()));
                 }
             }
             for view in self.views_and_children(&relation) {
@@ -462,9 +462,9 @@ impl Ddl {
     }
 
     /// Removes a table or view with the sequences that it owns and the foreign keys that refer to it, or a
-    /// sequence with the defaults that use it. Also removes the policies that use it.
+    /// sequence with the defaults that use it. Also removes the policies and rules that use it.
     fn remove_relation(&mut self, oid: Oid) -> Result<(), SqlError> {
-        self.remove_policies_using(oid)?;
+        self.remove_holders_using(oid)?;
         self.remove_triggers_from(oid)?;
         match self.catalog().relation(oid) {
             Some(Relation::Table(table) | Relation::View(table) | Relation::Composite(table)) => {

@@ -6,8 +6,9 @@ use futures::FutureExt;
 use pontoon_base::error::{Severity, SqlError, SqlState};
 use pontoon_catalog::access::rights::Rights;
 use pontoon_catalog::access::securable::Securable;
-use pontoon_catalog::desc::{CatalogSnapshot, Relation, TableDesc};
+use pontoon_catalog::desc::{CatalogSnapshot, PG_TOAST, Relation, TableDesc};
 use pontoon_catalog::names;
+use pontoon_catalog::settings::variables::reports_later_version;
 use pontoon_catalog::types::type_scope::TypeScope;
 use pontoon_engine::node::Engine;
 use pontoon_engine::run::Runner;
@@ -95,6 +96,11 @@ impl Ddl {
         }
     }
 
+    /// Whether the session reports PostgreSQL 18.
+    pub(crate) fn reports_later_version(&self) -> bool {
+        reports_later_version(&*self.runner.eval(self.change.before()))
+    }
+
     /// See [`execute`].
     pub(super) async fn run(mut self, statement: &SchemaChange) -> Result<DdlResult, SqlError> {
         self.authorize(statement)?;
@@ -114,6 +120,9 @@ impl Ddl {
             SchemaChange::CreateEnum(name, labels) => self.create_enum(name, labels).await?.into(),
             SchemaChange::CreateComposite(name, defs) => {
                 self.create_composite(name, defs).await.map(own_name)?
+            }
+            SchemaChange::CreateRange(name, def) => {
+                self.create_range(name, def).await.map(own_name)?
             }
             SchemaChange::CreateDomain(name, def) => self.create_domain(name, def).await?.into(),
             SchemaChange::AlterDomain(name, action) => {
@@ -139,6 +148,7 @@ impl Ddl {
             SchemaChange::Cluster(table, index) => {
                 self.cluster(table.as_ref(), index.as_ref()).map(own_name)?
             }
+            SchemaChange::UpdateCatalog(s) => Box::pin(self.update_catalog(s)).await?,
             SchemaChange::Refresh(s) => self.refresh(s).await?.into(),
             SchemaChange::Truncate(s) => {
                 truncated = self.truncate(s).await?;
@@ -149,6 +159,7 @@ impl Ddl {
             SchemaChange::Access(s) => Box::pin(self.change_access(s)).await.map(own_name)?,
             SchemaChange::Function(s) => Box::pin(self.change_function(s)).await.map(own_name)?,
             SchemaChange::Trigger(s) => Box::pin(self.change_trigger(s)).await.map(own_name)?,
+            SchemaChange::Rule(s) => Box::pin(self.change_rule(s)).await.map(own_name)?,
             SchemaChange::Policy(s) => Box::pin(self.change_policy(s)).await.map(own_name)?,
             SchemaChange::Replication(s) => return Box::pin(self.run_replication(s)).await,
         };
@@ -163,6 +174,7 @@ impl Ddl {
         tag: CommandTag,
         queueing: Queueing,
     ) -> Result<DdlResult, SqlError> {
+        self.store_large_objects().await?;
         self.drop_orphaned_statistics()?;
         self.follow_row_types().await?;
         self.store_definitions().await?;
@@ -234,7 +246,9 @@ impl Ddl {
     pub(crate) fn find(&self, name: &Name) -> Result<Option<Relation>, SqlError> {
         let (schema, relation) = names::split(self.catalog(), name)?;
         if let Some(schema) = &schema
-            && pontoon_engine::node::virtual_table(schema, &relation).is_some()
+            && (pontoon_engine::node::virtual_table(schema, &relation).is_some()
+                || self.catalog().schema_named(schema) == Some(PG_TOAST)
+                    && self.catalog().relation_in(PG_TOAST, &relation).is_some())
         {
             return Err(SqlError::new(
                 SqlState::INSUFFICIENT_PRIVILEGE,

@@ -43,6 +43,7 @@ pub use execute::execute;
 pub use indexes::index_build::{IndexBuilder, NewIndexBuild, adopt_earlier_builds};
 pub use migration::start_migrating_definitions;
 pub use objects::database::template_name;
+pub use objects::large_object::with_large_object_tables;
 pub use objects::restored::{
     RestoredDatabase, RoleValues, check_restorable, match_roles, restore_databases,
 };

@@ -50,7 +50,7 @@ fn action_lock(kind: ObjectKind, action: &AlterAction) -> (LockMode, bool) {
         | AlterAction::DropColumn { .. }
         | AlterAction::RenameColumn(..)
         | AlterAction::SetType { .. }
-        | AlterAction::SetNotNull(_) => (AccessExclusive, true),
+        | AlterAction::SetNotNull(..) => (AccessExclusive, true),
         _ => (AccessExclusive, false),
     }
 }
@@ -115,6 +115,7 @@ fn named_locks(statement: &SchemaChange) -> Vec<NamedLock<'_>> {
             TriggerAction::Create(_) => vec![(&change.table, ShareRowExclusive, false)],
             _ => vec![(&change.table, AccessExclusive, false)],
         },
+        SchemaChange::Rule(change) => vec![(&change.table, AccessExclusive, false)],
         SchemaChange::Policy(change) => vec![(&change.table, AccessExclusive, false)],
         _ => Vec::new(),
     }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pontoon_base::error::{Severity, SqlError};
 use pontoon_base::interrupt::{CancelHandle, Interrupts};
@@ -307,6 +308,15 @@ pub trait FunctionRunner: Send + Sync {
     fn trigger_depth(&self) -> i32;
 
     fn event_rows(&self) -> Option<Arc<EventRows>>;
+
+    /// Fails unless the statement can keep or undo what the built-in `function` writes.
+    fn check_may_write(&self, function: &str) -> Result<(), SqlError>;
+
+    /// A catalog that has the tables of large objects.
+    fn add_large_object_tables<'a>(
+        &self,
+        cx: &'a StatementContext,
+    ) -> BoxFuture<'a, Result<Arc<CatalogSnapshot>, SqlError>>;
 }
 
 /// The evaluation context of one statement.

@@ -37,6 +37,7 @@ pub mod dependencies;
 mod fragments;
 pub mod identity;
 pub mod jobs;
+pub mod large_objects;
 mod listener;
 pub mod node;
 pub mod notifications;

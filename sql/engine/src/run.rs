@@ -225,10 +225,25 @@ impl Runner {
         catalog: &Arc<CatalogSnapshot>,
         sql: &str,
     ) -> Result<Vec<Vec<Datum>>, SqlError> {
-        let mut rows = Vec::new();
-        let (mut source, columns) = self.stream(catalog, sql).await?;
+        self.query_with(catalog, sql, Vec::new()).await
+    }
+
+    /// [`Self::query`] with the types and values of its parameters.
+    pub async fn query_with(
+        &self,
+        catalog: &Arc<CatalogSnapshot>,
+        sql: &str,
+        parameters: Vec<(Oid, Datum)>,
+    ) -> Result<Vec<Vec<Datum>>, SqlError> {
+        let (types, values): (Vec<_>, Vec<_>) = parameters.into_iter().unzip();
+        let (bound, mut rows) = (self.bind_internal(catalog, sql, &types)?, Vec::new());
+        let (mut source, columns) = self
+            .stream_bound(catalog, &bound.statement, values.into())
+            .await?;
         while let Some(batch) = source.next().await? {
-            rows.extend(rows_of(batch, &columns));
+            for row in rows_of(batch, &columns) {
+                pontoon_base::memory_limit::push_row(&mut rows, row)?;
+            }
         }
         Ok(rows)
     }
@@ -240,17 +255,27 @@ impl Runner {
         catalog: &Arc<CatalogSnapshot>,
         sql: &str,
     ) -> Result<(Box<dyn RowSource>, Arc<[OutputColumn]>), SqlError> {
+        let bound = self.bind_internal(catalog, sql, &[])?;
+        self.stream_bound(catalog, &bound.statement, Arc::default())
+            .await
+    }
+
+    fn bind_internal(
+        &self,
+        catalog: &Arc<CatalogSnapshot>,
+        sql: &str,
+        params: &[Oid],
+    ) -> Result<BoundExecutable, SqlError> {
         let parsed = parse::split(sql)?;
         let Some(first) = parsed.first() else {
             return Err(SqlError::internal("empty internal statement"));
         };
-        let bound = self.bind_with(catalog, &[], |binder| {
+        self.bind_with(catalog, params, |binder| {
             binder.waive_policies();
             let bound = binder.in_stored_sql(|binder| binder.statement(&first.statement))?;
             binder.waive_relation_privileges();
             Ok(bound)
-        })?;
-        self.stream_bound(catalog, &bound.statement).await
+        })
     }
 
     /// Runs a query of the client within another statement, and streams its rows.
@@ -306,15 +331,17 @@ impl Runner {
         bound
             .dependencies
             .require_unchanged(&self.txn, valid_at(&self.txn, catalog));
-        self.stream_bound(&readable, &bound.statement).await
+        self.stream_bound(&readable, &bound.statement, Arc::default())
+            .await
     }
 
     async fn stream_bound(
         &self,
         catalog: &Arc<CatalogSnapshot>,
         bound: &Executable,
+        params: Arc<[Datum]>,
     ) -> Result<(Box<dyn RowSource>, Arc<[OutputColumn]>), SqlError> {
-        let context = self.context(catalog, Arc::from([]));
+        let context = self.context(catalog, params);
         match exec::execute(bound, context).await? {
             Outcome::Rows {
                 columns, source, ..

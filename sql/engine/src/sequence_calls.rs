@@ -44,16 +44,25 @@ impl SequenceValues {
         self.calls_made.clear();
     }
 
-    fn note(&mut self, sequence: &SequenceDesc, (call, result): RecordedCall, calls_made: usize) {
-        self.calls_made.insert(sequence.storage, calls_made);
+    fn note(
+        &mut self,
+        (storage, sequence): Counter,
+        (call, result): RecordedCall,
+        calls_made: usize,
+    ) {
+        self.calls_made.insert(storage, calls_made);
+        let Some(sequence) = sequence else { return };
         if call != SequenceCall::Read && result.called {
-            self.current.insert(sequence.oid, result.last);
+            self.current.insert(sequence, result.last);
         }
         if call == SequenceCall::Next {
-            self.last = Some(sequence.oid);
+            self.last = Some(sequence);
         }
     }
 }
+
+/// The storage id of a counter, and its sequence. The OIDs of large objects have none.
+type Counter = (u32, Option<Oid>);
 
 /// A call and the position after it.
 type RecordedCall = (SequenceCall, Position);
@@ -102,16 +111,41 @@ impl SharedSession {
             self.state()
                 .note_effect((&sequence.name, to.last, to.called));
         }
-        if let Some(result) = self.repeat_call(sequence, call)? {
+        self.recorded((sequence.storage, Some(sequence.oid)), call, || {
+            // A replay creates the transaction's temporary sequences again.
+            if matches!(call, SequenceCall::Set(_)) && sequence.schema != TEMPORARY {
+                self.check_not_replaying()?;
+            }
+            execute()
+        })
+    }
+
+    /// An OID from `draw`, or the one that an earlier attempt has drawn at this point.
+    pub(crate) fn drawn_once(&self, draw: impl FnOnce() -> u32) -> Result<Oid, SqlError> {
+        let execute = || {
+            Ok(Position {
+                last: draw().into(),
+                called: true,
+            })
+        };
+        let drawn = self.recorded((0, None), SequenceCall::Next, execute)?;
+        u32::try_from(drawn.last)
+            .map(Oid)
+            .map_err(SqlError::internal)
+    }
+
+    fn recorded(
+        &self,
+        counter: Counter,
+        call: SequenceCall,
+        execute: impl FnOnce() -> Result<Position, SqlError>,
+    ) -> Result<Position, SqlError> {
+        if let Some(result) = self.repeat_call(counter, call)? {
             return Ok(result);
-        }
-        // A replay creates the transaction's temporary sequences again.
-        if matches!(call, SequenceCall::Set(_)) && sequence.schema != TEMPORARY {
-            self.check_not_replaying()?;
         }
         let result = execute()?;
         let all = &mut *self.sequence_calls.lock();
-        let calls = all.by_counter.entry(sequence.storage).or_default();
+        let calls = all.by_counter.entry(counter.0).or_default();
         if all.count < CALLS_MAX {
             all.count += 1;
             calls.push((call, result));
@@ -120,25 +154,25 @@ impl SharedSession {
         }
         self.state()
             .sequences()
-            .note(sequence, (call, result), calls.len());
+            .note(counter, (call, result), calls.len());
         Ok(result)
     }
 
     fn repeat_call(
         &self,
-        sequence: &SequenceDesc,
+        counter: Counter,
         call: SequenceCall,
     ) -> Result<Option<Position>, SqlError> {
         let mut all = self.sequence_calls.lock();
-        let Some(calls) = all.by_counter.get_mut(&sequence.storage) else {
+        let Some(calls) = all.by_counter.get_mut(&counter.0) else {
             return Ok(None);
         };
         let mut state = self.state();
         let values = state.sequences();
-        let made = values.calls_on(sequence.storage);
+        let made = values.calls_on(counter.0);
         match calls.get(made) {
             Some(&(recorded, result)) if recorded == call => {
-                values.note(sequence, (call, result), made + 1);
+                values.note(counter, (call, result), made + 1);
                 return Ok(Some(result));
             }
             Some(_) => self.check_not_replaying()?,

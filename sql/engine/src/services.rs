@@ -24,6 +24,7 @@ use pontoon_types::context::backend::{
 };
 use pontoon_types::context::eval::EvalContext;
 use pontoon_types::context::job::{JobProgress, JobRecord};
+use pontoon_types::context::large_object::LargeObjectCall;
 use pontoon_types::context::replication::ReplicationCall;
 use pontoon_types::context::services::{
     ClusterAccess, NotificationAccess, SequenceAccess, SessionAccess, TransactionAccess, UserCode,
@@ -34,6 +35,7 @@ use pontoon_types::context::statistics::{
 };
 use pontoon_types::context::stored::{DroppedTable, StoredObject};
 use pontoon_types::defined::user_function::{EventRows, TriggerCall, UserCallee};
+use pontoon_types::kinds::snapshot::Snapshot;
 use pontoon_types::{Datum, Oid, PgType};
 use rand::Rng;
 
@@ -49,6 +51,10 @@ use crate::cursors::cursor_rows::CursorRows;
 /// The privileges of which one is needed for `nextval`, and for reading the state of a sequence.
 const DRAWING: Privileges = Privileges::USAGE.with(Privileges::UPDATE);
 const READING: Privileges = Privileges::USAGE.with(Privileges::SELECT);
+
+pub(crate) fn no_functions() -> SqlError {
+    SqlError::unsupported("a user-defined function here")
+}
 
 /// The id of the transaction that started at a timestamp. Ids ascend with timestamps.
 ///
@@ -204,6 +210,14 @@ impl TransactionAccess for StatementContext {
             Some(key) => key.value((table, at), name),
             None => self.shared.cursor_keys.value(cursor, (table, at), name),
         }
+    }
+
+    fn large_objects(&self, call: LargeObjectCall<'_>) -> Result<Vec<Vec<Datum>>, SqlError> {
+        self.call_large_object(call)
+    }
+
+    fn snapshot(&self) -> Result<Snapshot, SqlError> {
+        Err(SqlError::unsupported("function pg_current_snapshot"))
     }
 
     fn export_snapshot(&self) -> Result<String, SqlError> {
@@ -473,8 +487,7 @@ impl StatementContext {
         call: impl FnOnce(&dyn FunctionRunner) -> Result<T, SqlError>,
     ) -> Result<T, SqlError> {
         let functions = self.functions.as_deref();
-        let functions =
-            functions.ok_or_else(|| SqlError::unsupported("a user-defined function here"))?;
+        let functions = functions.ok_or_else(no_functions)?;
         let before = self.shared.values();
         let result = call(functions)?;
         if !Arc::ptr_eq(&before, self.shared.settings().current()) {

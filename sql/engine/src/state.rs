@@ -19,6 +19,7 @@ use rand_xoshiro::Xoroshiro128StarStar;
 use super::context::SharedSession;
 use super::sequence_calls::SequenceValues;
 use crate::cursors::function_cursors::FunctionCursors;
+use crate::large_objects::OpenObjects;
 
 /// The state that a retry rewinds. Cheap to clone.
 #[derive(Clone)]
@@ -32,6 +33,7 @@ pub struct SessionState {
     effects_digest: u64,
     sequences: Arc<SequenceValues>,
     pub cursors: FunctionCursors,
+    pub(crate) large_objects: OpenObjects,
 }
 
 impl SessionState {
@@ -43,6 +45,7 @@ impl SessionState {
             effects_digest: 0,
             sequences: Arc::default(),
             cursors: FunctionCursors::default(),
+            large_objects: OpenObjects::default(),
         }
     }
 
@@ -74,10 +77,12 @@ impl SessionState {
             sequences: _,
             // No replay starts while one is open, or after the client has used one.
             cursors: _,
+            large_objects,
         } = self;
         settings.is_same_as(&logged.settings)
             && *is_made_read_only == logged.is_made_read_only
             && *seeded_random == logged.seeded_random
+            && *large_objects == logged.large_objects
             && *effects_digest == logged.effects_digest
     }
 
@@ -85,10 +90,14 @@ impl SessionState {
     /// Returns false if they would have found another state.
     pub fn repeat_utilities(&mut self, before: &Self, after: &Self) -> bool {
         let use_sequences = !Arc::ptr_eq(&before.sequences, &after.sequences);
-        if !self.agrees_with(before) || (use_sequences && self.sequences != before.sequences) {
+        if !self.agrees_with(before)
+            || before.large_objects != after.large_objects
+            || (use_sequences && self.sequences != before.sequences)
+        {
             return false;
         }
         let replayed = std::mem::replace(self, after.clone());
+        self.large_objects = replayed.large_objects;
         if !use_sequences {
             self.sequences = replayed.sequences;
         }
@@ -133,6 +142,7 @@ impl RunningReplay {
         let is_same = state.agrees_with(&self.latest) && !self.shared.is_replay_prevented();
         if is_same {
             self.latest.sequences = state.sequences;
+            self.latest.large_objects = state.large_objects;
         }
         is_same
     }
@@ -314,6 +324,7 @@ impl SharedSession {
         let mut state = self.state();
         state.is_made_read_only = false;
         state.cursors.close_after(0);
+        state.large_objects = OpenObjects::default();
         if !calls.is_empty() {
             state.sequences().end_transaction();
         }

@@ -88,14 +88,10 @@ impl TableSample<'_> {
             .filter(|_| bound.keys.len() > 1 || !index.is_simple())
         {
             let (values, ty) = (self.values_of(key)?, key.ty().oid);
-            if !matches!(key, Expr::Column(..)) {
-                let own = index
-                    .columns
-                    .get(at)
-                    .and_then(|key| key.expression.as_ref()?.statistics_target);
-                let target = own
-                    .and_then(|own| usize::try_from(own).ok())
-                    .map_or(target, |own| own.max(1));
+            let own = index.columns.get(at);
+            let own = own.and_then(|key| key.expression.as_ref()?.statistics_target);
+            let target = own.and_then(|own| own.try_into().ok()).unwrap_or(target);
+            if !matches!(key, Expr::Column(..)) && target > 0 {
                 statistics.expressions.insert(
                     at,
                     Arc::new(ColumnStatistics::of(ty, &values, self.rows, target)),

@@ -122,7 +122,7 @@ fn run_to_end<'a>(
 ) -> BoxFuture<'a, Result<write::Returned, SqlError>> {
     match &executable.statement {
         BoundStatement::Query(_) => query::run_to_end(executable, cx).boxed(),
-        BoundStatement::Steps(all) => steps::run(all, cx).boxed(),
+        BoundStatement::Steps(all) => steps::run(all, executable.position, cx).boxed(),
         _ if cx.triggers.is_some() => write::row_by_row(executable, cx).boxed(),
         BoundStatement::Insert(insert) => write::insert(insert, executable, cx).boxed(),
         BoundStatement::Update(update) => write::update(update, executable, cx).boxed(),

@@ -39,7 +39,7 @@ pub struct Executable {
     /// It may fire triggers.
     pub has_triggers: bool,
     /// Its position among the steps of a statement.
-    position: usize,
+    pub(crate) position: usize,
     point: OnceLock<Option<PointPlan>>,
     without_locks: OnceLock<Option<Arc<UnlockedQuery>>>,
     /// The last used one first.
@@ -60,8 +60,8 @@ fn is_repeatable(statement: &BoundStatement) -> bool {
         }
         BoundStatement::Update(update) => !is_volatile_rel(&update.source),
         BoundStatement::Delete(delete) => !is_volatile_rel(&delete.source),
-        BoundStatement::Steps(all) => {
-            let steps = || all.steps.iter().map(|step| &step.statement);
+        BoundStatement::Steps(_) => {
+            let steps = || statement.plain_steps().into_iter();
             let may_wait_for_row = |step: &BoundStatement| match step {
                 BoundStatement::Insert(insert) => insert.on_conflict.is_some(),
                 other => other.target_table().is_some(),

@@ -4,17 +4,20 @@
 //! collation key = ICU's sort key ‖ 0 ‖ the text
 //! ```
 //! A sort key has no zero byte, so keys compare as ICU does, and by the texts' bytes where ICU finds no
-//! difference. The text can be read back from its key. Keys are never stored.
+//! difference. The text can be read back from its key. These keys are never stored.
 //! A `jsonb` or a row has the sort key that it would have with such keys in the place of its texts.
+//!
+//! Under a nondeterministic collation, a text becomes a `citext` that compares by the sort key alone. Indexes store that.
 
 use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::interrupt::InterruptCounter;
 use pontoon_base::memory_limit;
 use pontoon_base::stack::with_stack;
 use pontoon_types::body::{Args, DatumResult, Scalar};
 use pontoon_types::collation::locale::{collator, is_turkic};
-use pontoon_types::extension::citext::{CITEXT, citext};
+use pontoon_types::extension::citext::{CITEXT, citext, comparing_as};
 use pontoon_types::order::sort_key;
 use pontoon_types::registry::EvalContext;
 use pontoon_types::unicode::{lowercase_text, uppercase_text};
@@ -110,9 +113,76 @@ fn key(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     })
 }
 
-/// The inverse of [`key`]. The second argument is the type of the texts.
+/// A text, or those of an array, as values that are equal where the locale finds no difference.
+fn equated(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let collator = collator(a.text(1)?)?;
+    let is_padded = matches!(a.datum(0), Datum::Array(array) if array.element == Oid::BPCHAR);
+    each_element(a.datum(0), CITEXT.oid, &|value| {
+        let text = std::slice::from_ref(value).text(0)?;
+        let compared = if is_padded {
+            text.trim_end_matches(' ')
+        } else {
+            text
+        };
+        let _reservation = memory_limit::reserve(text.len().saturating_mul(KEY_BYTES_PER_BYTE))?;
+        let mut key = Vec::with_capacity(2 * text.len() + 8);
+        let Ok(()) = collator.write_sort_key_to(compared, &mut key);
+        memory_limit::track_allocation(key.len() + text.len())?;
+        Ok(comparing_as(&key, text))
+    })
+}
+
+/// LIKE under a nondeterministic collation: the characters between two wildcards match any text that equals them.
+fn equated_like(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let (text, collator) = (a.text(0)?, collator(a.text(2)?)?);
+    let mut pattern = a.text(1)?.chars().peekable();
+    let offsets = Vec::from_iter(text.char_indices().map(|(at, _)| at).chain([text.len()]));
+    // For each offset, whether the pattern so far matches the text before it.
+    let mut is_end = Vec::from_iter(offsets.iter().map(|at| *at == 0));
+    let mut steps = InterruptCounter::default();
+    while let Some(first) = is_end.iter().position(|own| *own)
+        && let Some(next) = pattern.peek().copied()
+    {
+        steps.steps(offsets.len())?;
+        if pattern.next_if_eq(&'%').is_some() {
+            is_end.iter_mut().skip(first).for_each(|own| *own = true);
+            continue;
+        }
+        if next == '_' {
+            pattern.next();
+            is_end.pop();
+            is_end.insert(0, false);
+            continue;
+        }
+        let mut literal = String::new();
+        while let Some(own) = pattern.next_if(|own| !matches!(own, '%' | '_')) {
+            literal.push(match own {
+                '\\' => pattern
+                    .next()
+                    .ok_or_else(crate::text::pattern::trailing_escape_error)?,
+                own => own,
+            });
+        }
+        let starts = offsets.iter().zip(&is_end).filter(|(_, own)| **own);
+        let starts = Vec::from_iter(starts.map(|(at, _)| *at));
+        for (end, is_end) in offsets.iter().zip(&mut is_end) {
+            steps.steps(starts.len())?;
+            let mut parts = starts.iter().map_while(|start| text.get(*start..*end));
+            *is_end = (pattern.peek().is_some() || *end == text.len())
+                && parts.any(|part| collator.compare(part, &literal).is_eq());
+        }
+    }
+    Ok(Datum::Bool(is_end.last() == Some(&true)))
+}
+
+/// The inverse of [`key`] and of [`equated`]. The second argument is the type of the texts.
 fn text_of_key(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     each_element(a.datum(0), a.oid(1)?, &|value| {
+        if let Datum::Other(equated) = value {
+            return Ok(Datum::text(
+                (CITEXT.output)(equated.bytes()).unwrap_or_default(),
+            ));
+        }
         let mut parts = std::slice::from_ref(value)
             .bytes(0)?
             .splitn(2, |byte| *byte == 0);
@@ -154,6 +224,50 @@ fn upper(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 pub(crate) const SCALARS: &[Scalar] = &[
     ("pontoon_collation_key", key),
     ("pontoon_text_of_key", text_of_key),
+    ("pontoon_equated", equated),
+    ("pontoon_equated_like", equated_like),
     ("pontoon_icu_lower", lower),
     ("pontoon_icu_upper", upper),
 ];
+
+#[cfg(test)]
+mod tests {
+    use pontoon_types::collation::{BUILT_IN, CollationDesc};
+
+    use super::*;
+
+    fn checksum(locale: &str, texts: impl Iterator<Item = String>) -> u32 {
+        let (collator, mut keys) = (collator(locale).unwrap(), Vec::new());
+        for text in texts {
+            let Ok(()) = collator.write_sort_key_to(&text, &mut keys);
+        }
+        crc32c::crc32c(&keys)
+    }
+
+    /// Indexes under a nondeterministic collation store these keys. A version of the library that changes one needs a
+    /// migration that rebuilds those indexes.
+    #[test]
+    fn stored_sort_keys_stay_the_same() {
+        let of_root = checksum("und", ('\u{1}'..='\u{323af}').map(String::from));
+        let letters =
+            String::from_iter(('A'..='\u{1fff}').chain('\u{4e00}'..='\u{4fff}').step_by(3))
+                + "ch ll aa 10";
+        let languages = BUILT_IN.iter().filter_map(CollationDesc::icu_locale);
+        let languages = languages.filter(|own| !own.contains(['-', '_']) && collator(own).is_ok());
+        let settings = [
+            "ks-level1",
+            "ks-level2",
+            "ks-level1-kc",
+            "ka-shifted",
+            "kn",
+            "kf-upper",
+        ];
+        let locales = languages
+            .map(str::to_owned)
+            .chain(settings.map(|own| format!("und-u-{own}")));
+        let of_locales = locales.fold(0, |sum: u32, own| {
+            sum.rotate_left(1) ^ checksum(&own, std::iter::once(letters.clone()))
+        });
+        assert_eq!((of_root, of_locales), (0, 0));
+    }
+}

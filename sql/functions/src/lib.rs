@@ -34,6 +34,7 @@ mod library;
 mod locale;
 mod numbers;
 mod range;
+mod record_image;
 mod search;
 mod series;
 mod server;

@@ -8,7 +8,7 @@ use pontoon_types::extension::Extension;
 use pontoon_types::load::{BodyLibrary, FunctionRow};
 use pontoon_types::registry::{FunctionBody, ScalarFn, SetBody, VectorFn};
 
-use crate::kinds::{bit, enumeration, inet, lsn, macaddr, money, tid};
+use crate::kinds::{bit, enumeration, inet, lsn, macaddr, money, snapshot, tid};
 use crate::{
     aggregate, arrays, binary, cast, collation_key, comparison, datetime, extension, formatting,
     geometry, hash, json, jsonpath, numbers, range, search, series, server, text, vector,
@@ -46,6 +46,7 @@ impl Bodies {
             money::FUNCTIONS,
             lsn::FUNCTIONS,
             tid::FUNCTIONS,
+            snapshot::FUNCTIONS,
             geometry::FUNCTIONS,
         ];
         let scalars = scalars()
@@ -55,6 +56,8 @@ impl Bodies {
             .chain(enumeration::SCALARS.iter().copied())
             .chain(search::scalars())
             .chain(hash::SCALARS.iter().copied())
+            .chain(crate::record_image::SCALARS.iter().copied())
+            .chain(aggregate::hypothetical::SCALARS.iter().copied())
             .chain(binary::SCALARS.iter().copied())
             .chain(json::OPERATOR_FUNCTIONS.iter().copied())
             .chain(json::STANDARD_FUNCTIONS.iter().copied())
@@ -99,6 +102,7 @@ impl Bodies {
         }
         let eval = comparison
             .or_else(|| tid::returning_xid8(source, result))
+            .or_else(|| snapshot::current(source, result))
             .or_else(|| self.scalars.get(source).copied())
             .or_else(|| range::scalar(source, result));
         Some(FunctionBody::Scalar {
@@ -128,6 +132,7 @@ fn scalars() -> Vec<Scalar> {
         formatting::SCALARS,
         numbers::float::SCALARS,
         numbers::integer::SCALARS,
+        server::large_object::SCALARS,
         server::notify::SCALARS,
         numbers::numeric::SCALARS,
         server::sequence::SCALARS,
@@ -145,6 +150,7 @@ fn sets() -> Vec<SetReturning> {
         server::replication::SET_FUNCTIONS,
         server::sequence::SET_FUNCTIONS,
         series::SET_FUNCTIONS,
+        snapshot::SET_FUNCTIONS,
         crate::later_versions::SET_FUNCTIONS,
         arrays::array_sets::SET_FUNCTIONS,
     ]

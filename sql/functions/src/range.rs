@@ -8,7 +8,7 @@ use pontoon_types::array::{read_datum, write_datum};
 use pontoon_types::body::{Args, DatumResult, SetReturning};
 use pontoon_types::errors::wrong_argument;
 use pontoon_types::io::type_of;
-use pontoon_types::range::set::{Cut, RangeSet, RangeType, Segment, segment};
+use pontoon_types::range::set::{Cut, RangeSet, RangeType, Segment};
 use pontoon_types::registry::{AggregateImpl, AggregateState, EvalContext, ScalarFn};
 use pontoon_types::{Datum, Oid, compare};
 
@@ -30,10 +30,14 @@ fn union_of(values: &[Datum]) -> Result<RangeSet, SqlError> {
     Ok(sets.into_iter().flat_map(|set| set.0).collect())
 }
 
-/// The constructor of the range or multirange type with the OID `TYPE`.
-fn construct<const TYPE: u32>(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    let ty = Oid(TYPE);
-    if RangeType::of(ty).is_some_and(|types| types.multirange == ty) {
+/// The constructor of the range or multirange type `ty`.
+fn construct(ty: Oid, a: &[Datum]) -> DatumResult {
+    let types = RangeType::of(ty).ok_or_else(|| wrong_argument("range constructor"))?;
+    if types.multirange == ty {
+        if a.iter().any(Datum::is_null) {
+            let message = "multirange values cannot contain null members";
+            return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
+        }
         return Ok(union_of(a)?.datum(ty));
     }
     let bounds = match a.get(2).map_or(Some("[)"), Datum::as_str) {
@@ -51,7 +55,7 @@ fn construct<const TYPE: u32>(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     };
     let lower = Cut::lower(a.datum(0).clone(), bounds.starts_with('['));
     let upper = Cut::upper(a.datum(1).clone(), bounds.ends_with(']'));
-    Ok(RangeSet::from_iter([segment(lower, upper)?]).datum(ty))
+    Ok(RangeSet::from_iter([types.segment(lower, upper)?]).datum(ty))
 }
 
 /// The constructor whose result type is `result`. Any type that is not listed selects the polymorphic
@@ -60,7 +64,7 @@ fn constructor(result: Oid) -> ScalarFn {
     macro_rules! for_types {
         ($($oid:literal)*) => {
             match result.0 {
-                $($oid => construct::<$oid>,)*
+                $($oid => |_, a| construct(Oid($oid), a),)*
                 _ => |_, a| Ok(set(a, 0)?.datum(range_type(a.datum(0))?.multirange)),
             }
         };
@@ -105,6 +109,16 @@ fn merge(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 
 /// The body of a function by its `prosrc`, such as `range_overlaps_multirange`, and its result type.
 pub(crate) fn scalar(source: &str, result: Oid) -> Option<ScalarFn> {
+    // The first argument is a value of the user-defined type.
+    match source {
+        "pontoon_range" => {
+            return Some(|_, a| construct(type_of(a.datum(0)), a.get(1..).unwrap_or_default()));
+        }
+        "pontoon_multirange" => {
+            return Some(|_, a| construct(type_of(a.datum(0)), &a.array(1)?.items));
+        }
+        _ => {}
+    }
     let is_operand = |word: &&str| matches!(*word, "range" | "multirange" | "elem");
     source.split('_').next().filter(is_operand)?;
     Some(

@@ -37,7 +37,10 @@ pub(crate) fn statement(p: &mut Parser<'_>) -> Parse<Statement> {
     match word.as_str() {
         "select" | "values" | "with" | "table" | "merge" => top_statement(p),
         "insert" => dml::insert(p, None),
-        "update" => dml::update(p, None),
+        "update" => match p.attempt(crate::ddl::catalog_update::catalog_update) {
+            Some(statement) => Ok(statement),
+            None => dml::update(p, None),
+        },
         "delete" => dml::delete(p, None),
         "create" => create(p),
         "drop" => drop_statement(p),
@@ -243,6 +246,9 @@ pub(crate) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
     if let Some(keyword) = RoutineKeyword::eat_any(p) {
         return crate::ddl::function::create(p, keyword, replace);
     }
+    if p.eat(&["rule"]) {
+        return crate::ddl::rule::create(p, replace);
+    }
     if p.at(&["trigger"]) || p.at(&["constraint"]) {
         return trigger::create(p, replace);
     }
@@ -257,8 +263,6 @@ pub(crate) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
     let unsupported = match word.as_str() {
         "user" => Some("USER MAPPING"),
         "operator" => Some("CREATE OPERATOR CLASS or FAMILY"),
-        "rule" => Some("CREATE RULE"),
-
         "conversion" | "default" => Some("CREATE CONVERSION"),
         "foreign" => Some("CREATE FOREIGN TABLE"),
         "server" => Some("CREATE SERVER"),
@@ -313,6 +317,9 @@ fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
     if let Some(keyword) = RoutineKeyword::eat_any(p) {
         return crate::ddl::function::drop(p, keyword);
     }
+    if p.eat(&["rule"]) {
+        return crate::ddl::rule::drop(p);
+    }
     if p.eat(&["trigger"]) {
         return trigger::drop(p);
     }
@@ -324,9 +331,6 @@ fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
     }
     let what = match p.word().unwrap_or("") {
         "user" => "USER MAPPING",
-
-        "rule" => "DROP RULE",
-
         "foreign" => "DROP FOREIGN TABLE",
         "server" => "DROP SERVER",
         "tablespace" => "DROP TABLESPACE",
@@ -370,8 +374,14 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
     if let Some(keyword) = RoutineKeyword::eat_any(p) {
         return crate::ddl::function::alter(p, keyword);
     }
+    if p.eat(&["rule"]) {
+        return crate::ddl::rule::alter(p);
+    }
     if p.eat(&["trigger"]) {
         return trigger::alter(p);
+    }
+    if p.eat(&["large", "object"]) {
+        return grant::alter_large_object(p);
     }
     if p.eat(&["system"]) {
         return role::alter_system(p);
@@ -411,8 +421,9 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
             p.expect_words(&["language"])?;
             return extension::alter_language(p);
         }
-        "operator" | "conversion" | "foreign" | "large" | "rule" | "server" | "tablespace"
-        | "text" => "ALTER of this kind of object",
+        "operator" | "conversion" | "foreign" | "server" | "tablespace" | "text" => {
+            "ALTER of this kind of object"
+        }
         _ => return p.unexpected(),
     };
     Ok(skip_unsupported(p, what))

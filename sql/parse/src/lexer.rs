@@ -326,16 +326,21 @@ impl<'a> Lexer<'a> {
             'u' | 'U' if next == Some('&') && self.peek(2) == Some('\'') => {
                 self.at += 2;
                 match self.quoted(start, false)? {
-                    Token::SingleQuotedString(s) => {
-                        Token::SingleQuotedString(unicode_escapes(&s, start)?)
-                    }
+                    Token::SingleQuotedString(s) => Token::SingleQuotedString(unicode_escapes(
+                        &s,
+                        self.escape_character()?,
+                        start,
+                    )?),
                     other => other,
                 }
             }
             'u' | 'U' if next == Some('&') && self.peek(2) == Some('"') => {
                 self.at += 2;
                 let name = self.delimited(start)?;
-                word_token(truncate(unicode_escapes(&name, start)?), Some('"'))
+                word_token(
+                    truncate(unicode_escapes(&name, self.escape_character()?, start)?),
+                    Some('"'),
+                )
             }
             '"' => {
                 let name = self.delimited(start)?;
@@ -414,6 +419,33 @@ impl<'a> Lexer<'a> {
             }
         }
         Ok(Token::SingleQuotedString(out))
+    }
+
+    /// Scans the clause UESCAPE, if it follows. Without it, Unicode escapes begin with a backslash.
+    fn escape_character(&mut self) -> Result<char, SqlError> {
+        let rest = self.text.get(self.byte(self.at)..).unwrap_or_default();
+        let clause = rest.trim_ascii_start().split_at_checked("uescape".len());
+        let Some((_, literal)) = clause.filter(|(word, after)| {
+            word.eq_ignore_ascii_case("uescape") && !after.starts_with(is_word_part)
+        }) else {
+            return Ok('\\');
+        };
+        let literal = literal.trim_ascii_start();
+        self.at += rest.len() - literal.len();
+        match literal.as_bytes() {
+            [b'\'', escape, b'\'', ..]
+                if escape.is_ascii_graphic()
+                    && !escape.is_ascii_hexdigit()
+                    && !b"+'\"".contains(escape) =>
+            {
+                self.at += 3;
+                Ok(char::from(*escape))
+            }
+            _ => Err(syntax(
+                "invalid Unicode escape character".to_owned(),
+                self.at,
+            )),
+        }
     }
 
     /// The next character within quotes, with doubled quotes unescaped; `None` after the closing quote.
@@ -711,7 +743,7 @@ impl<'a> Lexer<'a> {
     }
 }
 
-fn unicode_escapes(text: &str, start: usize) -> Result<String, SqlError> {
+fn unicode_escapes(text: &str, escape: char, start: usize) -> Result<String, SqlError> {
     let mut out = Vec::new();
     let mut chars = text.chars().peekable();
     let bad = || {
@@ -720,13 +752,8 @@ fn unicode_escapes(text: &str, start: usize) -> Result<String, SqlError> {
             .at(start + 1)
     };
     while let Some(c) = chars.next() {
-        if c != '\\' {
+        if c != escape || chars.next_if_eq(&escape).is_some() {
             out.extend_from_slice(c.encode_utf16(&mut [0; 2]));
-            continue;
-        }
-        if chars.peek() == Some(&'\\') {
-            chars.next();
-            out.push(u16::from(b'\\'));
             continue;
         }
         let digits = if chars.peek() == Some(&'+') {

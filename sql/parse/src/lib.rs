@@ -44,6 +44,7 @@ pub use ddl::storage::{OnCommit, TEMPORARY_ALIAS, TEMPORARY_SCHEMA_NAME, is_temp
 pub use expressions::xml::identifier_of_xml_name;
 pub use split::{
     cte_names, expression, list_items, natural_joins, parse_query, split, stored_policy,
+    stored_rule,
 };
 pub use statement::{Parsed, Statement};
 pub use stored::{CastLiteral, cast_literals, stored_expression};

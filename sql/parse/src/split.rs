@@ -24,13 +24,16 @@ use crate::{depth, normal};
 /// Maximum number of statements in one query string.
 const STATEMENTS_MAX: usize = 1_000_000;
 
-/// Tells the semicolons that end a statement from those within `BEGIN ATOMIC ... END`.
+/// Tells the semicolons that end a statement from those within `BEGIN ATOMIC ... END`, or between the commands of a
+/// rule.
 #[derive(Default)]
 struct StatementEnds<'t> {
     /// The first word of the statement.
     command: Option<&'t str>,
     previous: Option<&'t Lexed>,
     is_in_body: bool,
+    /// The open parentheses of a CREATE statement.
+    depth: usize,
 }
 
 impl<'t> StatementEnds<'t> {
@@ -38,8 +41,13 @@ impl<'t> StatementEnds<'t> {
         let word = |lexed: &'t Lexed| crate::cursor::text_of(&lexed.token);
         let is_semicolon = |lexed: &Lexed| lexed.token.token == Token::SemiColon;
         let previous = self.previous.replace(next);
+        match next.token.token {
+            Token::LParen if self.command == Some("create") => self.depth += 1,
+            Token::RParen => self.depth = self.depth.saturating_sub(1),
+            _ => {}
+        }
         match (self.is_in_body, word(next)) {
-            (false, _) if is_semicolon(next) => {
+            (false, _) if is_semicolon(next) && self.depth == 0 => {
                 self.command = None;
                 return true;
             }
@@ -169,6 +177,13 @@ pub fn stored_policy(sql: &str) -> Result<PolicyCondition, SqlError> {
         p.expect_words(&["where"])?;
         crate::ddl::policy::condition(p)
     })
+}
+
+/// Parses the stored body of a rule.
+pub fn stored_rule(sql: &str) -> Result<crate::ddl::rule::RuleBody, SqlError> {
+    let tokens = lex(sql)?;
+    depth::check(&tokens)?;
+    run(sql, &tokens, crate::ddl::rule::body)
 }
 
 /// The character positions of each NATURAL JOIN of a query, from that keyword to the end of the right

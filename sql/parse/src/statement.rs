@@ -157,7 +157,7 @@ pub enum Statement {
     Backup(Box<BackupStatement>),
     /// PAUSE, RESUME or CANCEL JOB, with the id of the job.
     ControlJob(JobAction, i64),
-    /// An unsupported PostgreSQL statement, by name ("CREATE RULE").
+    /// An unsupported PostgreSQL statement, by name ("CREATE SERVER").
     Unsupported(&'static str),
 }
 
@@ -247,10 +247,14 @@ pub enum SchemaChange {
     CreateView(Box<CreateView>),
     /// CLUSTER, with its table and index.
     Cluster(Option<Name>, Option<Ident>),
+    /// UPDATE of a system catalog.
+    UpdateCatalog(Box<crate::ddl::catalog_update::CatalogUpdate>),
     /// CREATE TYPE name AS ENUM (labels).
     CreateEnum(Name, Vec<String>),
     /// CREATE TYPE name AS (attributes).
     CreateComposite(Name, Vec<crate::ddl::user_type::AttributeDef>),
+    /// CREATE TYPE name AS RANGE (attributes).
+    CreateRange(Name, Box<crate::ddl::user_type::RangeDef>),
     /// ALTER TYPE.
     AlterType(Name, AlterType),
     /// CREATE DOMAIN.
@@ -290,6 +294,8 @@ pub enum SchemaChange {
     Access(Box<AccessChange>),
     /// CREATE, ALTER or DROP POLICY.
     Policy(Box<PolicyChange>),
+    /// CREATE, ALTER or DROP RULE.
+    Rule(Box<crate::ddl::rule::RuleChange>),
     /// CREATE, ALTER and DROP TRIGGER.
     Trigger(Box<TriggerChange>),
     /// CREATE, ALTER or DROP FUNCTION.
@@ -354,7 +360,10 @@ impl SchemaChange {
             Self::AlterSequence(_) => "ALTER SEQUENCE",
             Self::CreateView(_) => "CREATE VIEW",
             Self::Cluster(..) => "CLUSTER",
-            Self::CreateEnum(..) | Self::CreateComposite(..) => "CREATE TYPE",
+            Self::UpdateCatalog(_) => "UPDATE",
+            Self::CreateEnum(..) | Self::CreateComposite(..) | Self::CreateRange(..) => {
+                "CREATE TYPE"
+            }
             Self::AlterType(..) => "ALTER TYPE",
             Self::CreateDomain(..) => "CREATE DOMAIN",
             Self::AlterDomain(..) => "ALTER DOMAIN",
@@ -373,6 +382,7 @@ impl SchemaChange {
             Self::Comment(_) => "COMMENT",
             Self::Access(change) => change.tag(),
             Self::Policy(change) => change.tag(),
+            Self::Rule(change) => change.tag(),
             Self::Trigger(change) => change.tag(),
             Self::Function(change) => change.tag(),
             Self::Replication(change) => change.tag(),

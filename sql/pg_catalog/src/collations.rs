@@ -55,7 +55,7 @@ pub(crate) fn pg_collation(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             Datum::Oid(collation.schema),
             Datum::Oid(collation.owner),
             Datum::text(provider),
-            Datum::Bool(true),
+            Datum::Bool(!collation.is_nondeterministic),
             Datum::Int4(-1),
             text_or_null(libc_locale),
             text_or_null(libc_locale),

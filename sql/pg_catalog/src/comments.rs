@@ -28,7 +28,11 @@ pub(crate) fn of_object(s: &CatalogSnapshot, oid: Oid, catalog: Option<&str>) ->
     };
     let schema = || s.schemas.get(&oid).and_then(|x| x.comment.clone());
     let constraint = || {
-        let mut comments = s.owning_table(oid)?.constraint_comments.iter();
+        let of_table = s
+            .owning_table(oid)
+            .into_iter()
+            .flat_map(|own| &own.constraint_comments);
+        let mut comments = of_table.chain(s.domains().flat_map(|(_, own)| &own.check_comments));
         comments.find_map(|(of, text)| (*of == oid).then(|| text.clone()))
     };
     let built_in = || {
@@ -74,6 +78,13 @@ pub(crate) fn of_object(s: &CatalogSnapshot, oid: Oid, catalog: Option<&str>) ->
         .or_else(|| {
             crate::triggers::trigger(s, oid)
                 .filter(|_| of(PG_TRIGGER))?
+                .1
+                .comment
+                .clone()
+        })
+        .or_else(|| {
+            s.rule(oid)
+                .filter(|_| of(crate::relations::PG_REWRITE))?
                 .1
                 .comment
                 .clone()

@@ -9,6 +9,7 @@ use pontoon_catalog::desc::{
 };
 use pontoon_catalog::listing::Listing;
 use pontoon_catalog::relations::foreign_key::{ForeignKeyDesc, compared_types};
+use pontoon_catalog::stored_sql::defined_names::StoredQuery;
 use pontoon_catalog::stored_sql::named_relations::named_in;
 use pontoon_catalog::types::domain::TypeDependencies;
 use pontoon_catalog::types::type_scope::types_in;
@@ -181,7 +182,7 @@ fn index_constraints(table: &TableDesc) -> impl Iterator<Item = (&IndexDesc, Oid
 
 /// The indexes that back PRIMARY KEY and UNIQUE constraints, each with the constraint's OID.
 pub(crate) fn key_constraints(table: &TableDesc) -> impl Iterator<Item = (&IndexDesc, Oid)> {
-    index_constraints(table).filter(|(index, _)| index.is_unique())
+    index_constraints(table).filter(|(index, _)| index.declared_kind() != IndexKind::Plain)
 }
 
 impl<'a> Constraint<'a> {
@@ -192,7 +193,7 @@ impl<'a> Constraint<'a> {
         Self {
             oid,
             name: &index.name,
-            kind: match index.kind {
+            kind: match index.declared_kind() {
                 IndexKind::Primary => "p",
                 IndexKind::Plain => "x",
                 _ => "u",
@@ -302,7 +303,7 @@ fn edge_row(e: Edge) -> Row {
 pub(crate) fn pg_depend(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let member = |(class, oid, extension)| (class, oid, 0, PG_EXTENSION, extension, 0, "e");
     let mut edges: Vec<Edge> = extension::members(s).map(member).collect();
-    for table in s.tables.values() {
+    for table in s.listed_tables() {
         table_edges(s, table, &mut edges);
         view_edges(s, cx, table, &mut edges);
         for (key, parent) in foreign_keys(s, table) {
@@ -346,6 +347,10 @@ pub(crate) fn pg_depend(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
         }
     }
     type_edges(s, &mut edges);
+    for (ty, required) in s.types_required_by_ranges() {
+        let kind = s.range_requiring(ty).map_or("n", |_| "i");
+        edges.push((PG_TYPE, ty, 0, class_of(s, required), required, 0, kind));
+    }
     domain_edges(s, &mut edges);
     collation_edges(s, &mut edges);
     function_edges(s, &mut edges);
@@ -414,7 +419,12 @@ fn function_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
             edges.extend(own.columns.iter().map(edge));
         }
         for ty in BTreeSet::from_iter(function.required_types()) {
-            edges.push((class, function.oid, 0, class_of(s, ty), ty, 0, "n"));
+            let kind = if function.is_constructor && ty == function.result {
+                "i"
+            } else {
+                "n"
+            };
+            edges.push((class, function.oid, 0, class_of(s, ty), ty, 0, kind));
         }
     }
 }
@@ -481,7 +491,7 @@ fn type_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
         edges.push((PG_TYPE, ty.oid, 0, PG_NAMESPACE, ty.schema, 0, "n"));
         edges.push((PG_TYPE, ty.oid.user_array(), 0, PG_TYPE, ty.oid, 0, "i"));
     }
-    for table in s.tables.values() {
+    for table in s.listed_tables() {
         if let Some(ty) = table.oid.row_type() {
             edges.push((PG_TYPE, ty.user_array(), 0, PG_TYPE, ty, 0, "i"));
             edges.push(match table.is_composite() {
@@ -496,6 +506,12 @@ fn type_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
         );
         trigger_edges(s, table, edges);
         let mut texts = vec![(PG_REWRITE, derived_oid(table.oid, 0), table.view.as_deref())];
+        texts.extend(
+            table
+                .rules
+                .iter()
+                .map(|own| (PG_REWRITE, own.oid, Some(&*own.body.sql))),
+        );
         texts.extend(
             table
                 .checks
@@ -535,18 +551,36 @@ fn type_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
     }
 }
 
-/// Adds the dependencies of a view's rule: on the columns that it uses, or else on the whole relation. Its `depends`
-/// lists relations, and the primary key indexes that its GROUP BY relies on.
+/// Adds the dependencies of the rules of a relation, also of the one that stands for the query of a view.
 fn view_edges(s: &CatalogSnapshot, cx: &dyn EvalContext, view: &TableDesc, edges: &mut Vec<Edge>) {
-    let Some(query) = view.query() else { return };
+    if let Some(query) = view.query() {
+        let rule = derived_oid(view.oid, 0);
+        edges.push((PG_REWRITE, rule, 0, PG_CLASS, view.oid, 0, "i"));
+        rule_edges(s, cx, (rule, query, &view.depends), edges);
+    }
+    for rule in &view.rules {
+        edges.push((PG_REWRITE, rule.oid, 0, PG_CLASS, view.oid, 0, "a"));
+        rule_edges(
+            s,
+            cx,
+            (rule.oid, rule.body.query(), &rule.body.depends),
+            edges,
+        );
+    }
+}
+
+/// Adds the dependencies of a rule: on the columns that it uses, or else on the whole relation. `depends` lists
+/// relations, and the primary key indexes that a GROUP BY relies on.
+fn rule_edges(
+    s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+    (rule, query, depends): (Oid, StoredQuery<'_>, &[Oid]),
+    edges: &mut Vec<Edge>,
+) {
     let text = with_bind_context(s, cx, |cx| stored_view_text(cx, query));
-    let (rule, columns) = (
-        derived_oid(view.oid, 0),
-        text.map(|text| text.used_columns).unwrap_or_default(),
-    );
-    edges.push((PG_REWRITE, rule, 0, PG_CLASS, view.oid, 0, "i"));
-    for read in &view.depends {
-        let tables = view.depends.iter().filter_map(|oid| s.tables.get(oid));
+    let columns = text.map(|text| text.used_columns).unwrap_or_default();
+    for read in depends {
+        let tables = depends.iter().filter_map(|oid| s.tables.get(oid));
         let key = tables
             .filter_map(|t| t.primary_key())
             .find(|key| key.oid == *read);

@@ -17,7 +17,9 @@ use pontoon_catalog::stored_sql::pretty::pretty;
 use pontoon_catalog::types::type_scope::shown_sql;
 use pontoon_parse::statement::{Deferral, ReferentialAction};
 use pontoon_types::Oid;
+use pontoon_types::defined::catalog_text;
 use pontoon_types::defined::domain::CheckDesc;
+use pontoon_types::order::opclass::OperatorClass;
 use pontoon_types::registry::EvalContext;
 
 /// An identifier as PostgreSQL prints it.
@@ -36,7 +38,16 @@ pub(crate) fn default_text(column: &ColumnDesc) -> Option<&str> {
     if column.identity.is_some() {
         return None;
     }
-    column.generated.as_deref().or(column.default.as_deref())
+    // PostgreSQL stores no bare NULL, unless that overrides a domain's default or has to get a typmod.
+    let is_bare_null = |sql: &str| {
+        sql.strip_prefix("NULL::").is_some_and(|ty| {
+            column.domain.is_none()
+                && column.ty.typmod < 0
+                && ty == catalog_text::type_name(column.ty)
+        })
+    };
+    let default = column.default.as_deref().filter(|sql| !is_bare_null(sql));
+    column.generated.as_deref().or(default)
 }
 
 pub(crate) fn with_bind_context<T>(
@@ -77,6 +88,7 @@ pub(crate) fn is_writable(
     eval: &dyn EvalContext,
 ) -> bool {
     relation.view.is_none()
+        || crate::rules::replaced_events(relation) == 28
         || writable_columns(relation.oid, catalog, eval)
             .is_some_and(|columns| columns.contains(&true))
 }
@@ -181,7 +193,12 @@ pub(crate) fn index_key(
     if let Some(name) = key.collation.and_then(|oid| cx.types().collation_name(oid)) {
         text.extend([" COLLATE ", &name]);
     }
-    if let Some(class) = key.explicit_class(table) {
+    let with_parameter = || {
+        key.signature_bytes
+            .and(key.class)
+            .and_then(OperatorClass::by_oid)
+    };
+    if let Some(class) = key.explicit_class(table).or_else(with_parameter) {
         text.push(' ');
         text.extend(
             cx.types()
@@ -189,6 +206,10 @@ pub(crate) fn index_key(
                 .map(|schema| quoted(schema) + "."),
         );
         text.push_str(class.name);
+        text.extend(
+            key.signature_bytes
+                .map(|bytes| format!(" (siglen='{bytes}')")),
+        );
     }
     if key.descending {
         text.push_str(" DESC");
@@ -279,7 +300,11 @@ pub(crate) fn index_definition(
     });
     format!(
         "CREATE {}INDEX {} ON {}{} USING {} ({}){}{}{}{predicate}",
-        if index.is_unique() { "UNIQUE " } else { "" },
+        if index.declared_kind() != IndexKind::Plain {
+            "UNIQUE "
+        } else {
+            ""
+        },
         quoted(&index.name),
         if table.is_partitioned() && !is_pretty {
             "ONLY "
@@ -306,7 +331,7 @@ pub(crate) fn key_constraint(
     is_pretty: bool,
     cx: &dyn EvalContext,
 ) -> String {
-    if index.is_exclusion() {
+    if index.declared_kind() == IndexKind::Plain {
         return exclusion_constraint(table, index, is_pretty, cx);
     }
     let keys: Vec<String> = index
@@ -314,13 +339,14 @@ pub(crate) fn key_constraint(
         .iter()
         .map(|c| column_name(table, c.column))
         .collect();
-    let what = match (index.kind, index.nulls_not_distinct) {
+    let what = match (index.declared_kind(), index.nulls_not_distinct) {
         (IndexKind::Primary, _) => "PRIMARY KEY",
         (_, true) => "UNIQUE NULLS NOT DISTINCT",
         (_, false) => "UNIQUE",
     };
     let (included, deferral) = (include_clause(table, index), deferral_text(index.deferral));
-    format!("{what} ({}){included}{deferral}", keys.join(", "))
+    let period = index.temporal.map_or("", |_| " WITHOUT OVERLAPS");
+    format!("{what} ({}{period}){included}{deferral}", keys.join(", "))
 }
 
 fn deferral_text(deferral: Deferral) -> &'static str {

@@ -63,10 +63,14 @@ fn of_partitions(
 
 /// The writes that a relation takes, as bits: 4 for UPDATE, 8 for INSERT, 16 for DELETE.
 fn write_events(s: &CatalogSnapshot, cx: &dyn EvalContext, relation: Oid) -> i32 {
+    let by_rules = s
+        .tables
+        .get(&relation)
+        .map_or(0, |own| crate::rules::replaced_events(own));
     match writable_columns(relation, s, cx) {
         Some(columns) if columns.contains(&true) => 28,
-        Some(_) => 16,
-        None => 0,
+        Some(_) => 16 | by_rules,
+        None => by_rules,
     }
 }
 
@@ -76,6 +80,12 @@ fn is_column_updatable(
     relation: Oid,
     attnum: i64,
 ) -> bool {
+    if s.tables
+        .get(&relation)
+        .is_some_and(|own| crate::rules::replaced_events(own) & 20 == 20)
+    {
+        return attnum > 0;
+    }
     let found = writable_columns(relation, s, cx).zip(usize::try_from(attnum - 1).ok());
     found
         .is_some_and(|(columns, at)| table(s, relation).is_some() || columns.get(at) == Some(&true))
@@ -263,7 +273,7 @@ fn of_relation(
         RelationProperty::FilePath | RelationProperty::FileNode => NULL,
         RelationProperty::ReplicaIdentityIndex => table(s, oid)
             .and_then(|table| match table.tuning.replica_identity {
-                None | Some('d') => table.primary_key().map(|key| key.oid),
+                None | Some('d') => table.declared_primary_key().map(|key| key.oid),
                 Some(_) => table.tuning.replica_identity_index,
             })
             .map_or(NULL, Datum::Oid),
@@ -410,6 +420,15 @@ fn ruledef(
     oid: Oid,
     is_pretty: bool,
 ) -> Option<String> {
+    if let Some((table, rule)) = s.rule(oid) {
+        let name = is_pretty.then(|| visible_name(s, search_path, table.schema, &table.name));
+        return Some(crate::rules::definition(
+            s,
+            cx,
+            (table, rule),
+            name.as_deref(),
+        ));
+    }
     let mut views = s.tables.values().filter(|x| x.view.is_some());
     let view = views.find(|x| crate::relations::derived_oid(x.oid, 0) == oid)?;
     let name = match is_pretty {

@@ -140,6 +140,8 @@ fn objects_of_table(table: &TableDesc) -> Vec<Object> {
             .iter()
             .map(|own| whole.part((PG_TRIGGER, own.oid), "TRIGGER", &own.name, own)),
     );
+    let rules = table.rules.iter();
+    all.extend(rules.map(|own| whole.part((PG_REWRITE, own.oid), "RULE", &own.name, own)));
     let policies = table.row_security.policies.iter();
     all.extend(policies.map(|own| whole.part((PG_POLICY, own.oid), "POLICY", &own.name, own)));
     all

@@ -36,7 +36,9 @@ type Rows = Result<Vec<Row>, SqlError>;
 /// The OID and the name of a function's language.
 fn language(f: &FunctionDesc) -> (u32, &'static str) {
     match f.language {
-        _ if f.composition.is_some() || cataloged_function(f.oid).is_some() => (12, "internal"),
+        _ if f.composition.is_some() || f.is_constructor || cataloged_function(f.oid).is_some() => {
+            (12, "internal")
+        }
         Language::Sql => SQL,
         Language::Plpgsql => PLPGSQL,
     }
@@ -56,6 +58,7 @@ fn mode_names(mode: ParameterMode) -> (&'static str, &'static str, &'static str)
 /// prosrc.
 fn source(f: &FunctionDesc) -> &str {
     match (&f.composition, &f.bound_body) {
+        _ if f.is_constructor => "range_constructor",
         (Some(_), _) => "aggregate_dummy",
         (_, Some(_)) => "",
         _ => &f.body,

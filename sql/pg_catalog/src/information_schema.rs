@@ -307,8 +307,8 @@ fn column_row(s: &CatalogSnapshot, cx: &dyn EvalContext, d: &RelationColumn<'_>)
     let generated = generated.map(|text| shown_sql(text, cx));
     let default = d
         .column
-        .filter(|c| c.identity.is_none())
-        .and_then(|c| c.default.as_deref());
+        .filter(|c| c.generated.is_none())
+        .and_then(crate::definitions::default_text);
     let not_null = d.column.is_some_and(|c| c.not_null) || domain.is_some_and(|d| d.not_null);
     let mut row = vec![
         catalog(s),
@@ -487,7 +487,7 @@ fn table_constraints(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
             rows.push(row);
         };
         for (index, _) in key_constraints(table) {
-            match index.kind {
+            match index.declared_kind() {
                 IndexKind::Primary => add(&index.name, "PRIMARY KEY", index.deferral, NULL),
                 _ => add(
                     &index.name,

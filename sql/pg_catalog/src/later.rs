@@ -4,13 +4,16 @@
 //! Only `pg_subscription.substream` changes its type.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
 
 use pontoon_base::error::SqlError;
 use pontoon_base::keywords::quoted;
+use pontoon_base::privileges::AclClass;
 use pontoon_catalog::desc::{CatalogSnapshot, ColumnDesc, RelationKind, TableDesc};
 use pontoon_catalog::listing::{KeyKind, Listing};
 use pontoon_catalog::names;
 use pontoon_catalog::virtual_tables::{VirtualRowSource, VirtualTable};
+use pontoon_types::acl::{AclItem, HeldPrivileges};
 use pontoon_types::registry::EvalContext;
 use pontoon_types::{Datum, Oid, PgType, io};
 
@@ -109,6 +112,28 @@ impl NamedRow<'_> {
             .map(|place| *place = NULL)
     }
 
+    /// An owner may maintain its relations, so its entry has MAINTAIN with all other privileges.
+    fn let_owner_maintain(&mut self, column: &str, owner: Oid, s: &CatalogSnapshot) -> Option<()> {
+        let entry = |privileges| {
+            let held = HeldPrivileges::new(privileges, false);
+            let (grantee, grantor) = (owner, owner);
+            AclItem {
+                grantee,
+                grantor,
+                held,
+            }
+            .text(|role| s.roles.name_of(role))
+        };
+        let class = AclClass::Relation;
+        let Datum::Array(acl) = self.place(column)? else {
+            return None;
+        };
+        let usual = entry(class.privileges());
+        let mut items = Arc::make_mut(acl).items.iter_mut();
+        *items.find(|item| item.as_str() == Some(&usual))? = Datum::text(entry(class.nameable()));
+        Some(())
+    }
+
     /// Sets the values that depend on its object.
     fn complete(&mut self, s: &CatalogSnapshot) -> Option<()> {
         match self.0.name {
@@ -136,6 +161,15 @@ impl NamedRow<'_> {
                 );
                 self.set("inherit_option", Datum::Bool(s.roles.get(member)?.inherits))
             }
+            "pg_class" => {
+                let owner = self.oid("relowner")?;
+                self.place("relkind")?.as_str().filter(|own| *own != "S")?;
+                self.let_owner_maintain("relacl", owner, s)
+            }
+            "pg_default_acl" => {
+                let owner = self.oid("defaclrole")?;
+                self.let_owner_maintain("defaclacl", owner, s)
+            }
             "pg_collation" => self.copy("colliculocale", "colllocale"),
             "pg_constraint" => {
                 let (oid, table) = (self.oid("oid")?, s.tables.get(&self.oid("conrelid")?)?);
@@ -147,6 +181,11 @@ impl NamedRow<'_> {
                         .foreign_keys
                         .iter()
                         .any(|own| own.oid == oid && own.is_unenforced);
+                let mut temporal = table.indexes.iter().filter(|own| own.temporal.is_some());
+                self.set(
+                    "conperiod",
+                    Datum::Bool(temporal.any(|own| own.constraint == Some(oid))),
+                );
                 self.set("conenforced", Datum::Bool(!is_unenforced))
             }
             "pg_database" => self.copy("daticulocale", "datlocale"),
@@ -206,14 +245,6 @@ fn sources<'a>(
         .filter(move |own| not_null_columns(own).any(|own| own.name == column))
 }
 
-/// The name that PostgreSQL would choose for a NOT NULL constraint. None is stored.
-fn not_null_name(table: &TableDesc, column: &str) -> String {
-    let taken = names::constraint_names(table);
-    names::choose(&table.name, Some(column), "not_null", |name| {
-        taken.contains(&name)
-    })
-}
-
 fn not_null_row(s: &CatalogSnapshot, table: &TableDesc, column: &ColumnDesc) -> Row {
     let (inherited, [no, yes]) = (
         sources(s, table, &column.name).count(),
@@ -221,7 +252,7 @@ fn not_null_row(s: &CatalogSnapshot, table: &TableDesc, column: &ColumnDesc) -> 
     );
     let head = [
         Datum::Oid(derived_oid(table.oid, column.attnum)),
-        Datum::text(not_null_name(table, &column.name)),
+        Datum::text(names::not_null_name(s, table, column)),
         Datum::Oid(table.schema),
         Datum::text("n"),
         no.clone(),

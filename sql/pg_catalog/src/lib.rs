@@ -48,6 +48,7 @@ mod relations;
 mod replication;
 mod rights;
 mod row;
+mod rules;
 mod statistics;
 mod system;
 mod tables;

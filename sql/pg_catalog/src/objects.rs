@@ -145,6 +145,9 @@ pub(crate) fn pg_description(s: &CatalogSnapshot, listing: &Listing, _: &dyn Eva
     for ty in s.types.values() {
         rows.extend(ty.comment.iter().map(|text| row(ty.oid, PG_TYPE, 0, text)));
     }
+    for (check, text) in s.domains().flat_map(|(_, own)| &own.check_comments) {
+        rows.push(row(*check, PG_CONSTRAINT, 0, text));
+    }
     for seq in listing.sequences(s) {
         if let Some(text) = &seq.comment {
             rows.push(row(seq.oid, PG_CLASS, 0, text));
@@ -174,6 +177,10 @@ pub(crate) fn pg_description(s: &CatalogSnapshot, listing: &Listing, _: &dyn Eva
                     .iter()
                     .map(|text| row(trigger.oid, PG_TRIGGER, 0, text)),
             );
+        }
+        for rule in &table.rules {
+            let comment = rule.comment.iter();
+            rows.extend(comment.map(|text| row(rule.oid, crate::relations::PG_REWRITE, 0, text)));
         }
         for policy in &table.row_security.policies {
             rows.extend(

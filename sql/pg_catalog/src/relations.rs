@@ -184,7 +184,7 @@ impl<'a> Class<'a> {
             kind,
             columns: table.columns.iter().filter(|c| c.attnum > 0).count(),
             checks: table.checks.len(),
-            has_rules: table.view.is_some(),
+            has_rules: table.view.is_some() || !table.rules.is_empty(),
             has_triggers: table.has_checks_after_write()
                 || !table.triggers.is_empty()
                 || s.references_to_rows(table).next().is_some(),
@@ -590,9 +590,9 @@ fn index_row(table: &TableDesc, index: &IndexDesc) -> Row {
         Datum::Oid(table.oid),
         count_int2(index.columns.len() + index.include.len()),
         count_int2(index.columns.len()),
-        Datum::Bool(index.is_unique()),
+        Datum::Bool(index.declared_kind() != IndexKind::Plain),
         Datum::Bool(index.nulls_not_distinct),
-        Datum::Bool(index.kind == IndexKind::Primary),
+        Datum::Bool(index.declared_kind() == IndexKind::Primary),
         Datum::Bool(index.is_exclusion()),
         Datum::Bool(!index.deferral.is_deferrable()),
         Datum::Bool(table.tuning.clustered_index == Some(index.oid)),
@@ -636,8 +636,7 @@ fn views(s: &CatalogSnapshot) -> impl Iterator<Item = &TableDesc> {
 
 /// The relations that store rows: tables and materialized views.
 pub(crate) fn stored(s: &CatalogSnapshot) -> impl Iterator<Item = &TableDesc> {
-    s.tables
-        .values()
+    s.listed_tables()
         .map(AsRef::as_ref)
         .filter(|t| t.kind == RelationKind::Table)
 }
@@ -658,7 +657,11 @@ pub(crate) fn pg_rewrite(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalCo
     let all = views(s).chain(stored(s).filter(|x| x.is_materialized()));
     let is_listed =
         |v: &&TableDesc| listing.has(v.oid, "") || listing.has(derived_oid(v.oid, 0), "");
-    Ok(all.filter(is_listed).map(row).collect())
+    let rules = listing
+        .tables(s)
+        .into_iter()
+        .flat_map(|table| (table.rules.iter()).map(|rule| crate::rules::rewrite_row(table, rule)));
+    Ok(all.filter(is_listed).map(row).chain(rules).collect())
 }
 
 pub(crate) fn pg_matviews(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
@@ -680,14 +683,14 @@ pub(crate) fn pg_tables(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let row = |schema: &str,
                name: &str,
                owner: Oid,
-               [indexed, has_triggers, has_row_security]: [bool; 3]| {
+               [indexed, has_rules, has_triggers, has_row_security]: [bool; 4]| {
         vec![
             Datum::text(schema),
             Datum::text(name),
             Datum::text(s.roles.name_of(owner)),
             NULL,
             Datum::Bool(indexed),
-            Datum::Bool(false),
+            Datum::Bool(has_rules),
             Datum::Bool(has_triggers),
             Datum::Bool(has_row_security),
         ]
@@ -699,7 +702,7 @@ pub(crate) fn pg_tables(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 v.schema,
                 v.name,
                 Oid(10),
-                [system_table(v.oid).is_some(), false, false],
+                [system_table(v.oid).is_some(), false, false, false],
             )
         })
         .collect();
@@ -713,7 +716,12 @@ pub(crate) fn pg_tables(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             &x.schema_name,
             &x.name,
             x.owner,
-            [indexed, has_triggers, x.row_security.is_enabled],
+            [
+                indexed,
+                !x.rules.is_empty(),
+                has_triggers,
+                x.row_security.is_enabled,
+            ],
         )
     }));
     Ok(rows)

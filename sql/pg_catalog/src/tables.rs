@@ -203,6 +203,10 @@ fn listed_rows(schema: &str, name: &str) -> Option<(ListedRowsFn, KeyColumns)> {
             relations::pg_rewrite,
             &[("oid", Object), ("ev_class", Object)],
         ),
+        (_, "pg_largeobject_metadata") => {
+            (crate::live::large_objects::metadata, &[("oid", Object)])
+        }
+        (_, "pg_largeobject") => (crate::live::large_objects::pages, &[("loid", Object)]),
         (_, "pg_policy") => (crate::rights::policies::pg_policy, &[("polrelid", Object)]),
         (_, "pg_trigger") => (crate::triggers::pg_trigger, &[("tgrelid", Object)]),
         (_, "pg_description") => (objects::pg_description, &[("objoid", Object)]),
@@ -221,6 +225,7 @@ fn rows(schema: &str, name: &str) -> CatalogRowsFn {
         "pg_sequence" => relations::pg_sequence,
         "pg_tables" => relations::pg_tables,
         "pg_policies" => crate::rights::policies::pg_policies,
+        "pg_rules" => crate::rules::pg_rules,
         "pg_matviews" => relations::pg_matviews,
         "pg_views" => relations::pg_views,
         "pg_indexes" => relations::pg_indexes,
@@ -239,6 +244,7 @@ fn rows(schema: &str, name: &str) -> CatalogRowsFn {
         "pg_stat_database_conflicts" => counters::of_databases::<7>,
         "pg_stat_archiver" => counters::of_server::<7>,
         "pg_stat_bgwriter" => counters::pg_stat_bgwriter,
+        "pg_stat_checkpointer" => counters::pg_stat_checkpointer,
         "pg_stat_wal" => counters::of_server::<9>,
         "pg_stat_gssapi" => activity::pg_stat_gssapi,
         "pg_stat_ssl" => activity::pg_stat_ssl,

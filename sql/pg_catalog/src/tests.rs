@@ -170,6 +170,8 @@ fn sample() -> CatalogSnapshot {
         expression: None,
         class: None,
         collation: None,
+        equating_locale: None,
+        signature_bytes: None,
     };
     let index = |oid: u32, id, name: &str, columns, kind, constraint: Option<u32>| {
         Arc::new(IndexDesc {

@@ -25,6 +25,8 @@ fn index(id: u32, name: &str, column: usize, kind: IndexKind) -> Arc<IndexDesc> 
         expression: None,
         class: None,
         collation: None,
+        equating_locale: None,
+        signature_bytes: None,
     };
     Arc::new(IndexDesc {
         id,

@@ -32,7 +32,7 @@ impl Printer<'_> {
     /// The constraint of an index. `pg_get_constraintdef` has the storage parameters only for EXCLUDE.
     fn key_clause(&self, index: &IndexDesc, constraint: Oid) -> Result<String, SqlError> {
         let mut clause = self.constraint_clause(&index.name, constraint)?;
-        if !index.is_exclusion() {
+        if !index.is_exclusion() || index.temporal.is_some() {
             let end_of_columns = clause.rfind(')').map_or(clause.len(), |at| at + 1);
             clause.insert_str(end_of_columns, &with_clause(&index.options));
         }

@@ -211,7 +211,7 @@ impl<'a> Printer<'a> {
     pub(super) fn is_self_contained(&self, sql: &str) -> bool {
         self.used_by(sql).into_iter().all(|oid| {
             let ty = self.catalog.types.get(&oid);
-            ty.is_some_and(|ty| ty.as_domain().is_none())
+            ty.is_some_and(|ty| ty.oid.is_enum() && ty.as_domain().is_none())
                 || self.catalog.collations.contains_key(&oid)
                 || self.catalog.extensions.contains_key(&oid)
         })

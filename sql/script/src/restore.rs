@@ -164,7 +164,7 @@ impl<'a> Comparison<'a> {
                 };
                 there.and_then(find).is_some()
             }
-            Securable::Database(_) | Securable::Replication(_) => true,
+            Securable::Database(_) | Securable::Replication(_) | Securable::LargeObject(_) => true,
         };
         if exists {
             return Ok(false);
@@ -177,7 +177,7 @@ impl<'a> Comparison<'a> {
                 format!("{shown} does not exist"),
             )
             .with_detail(
-                "A column, a policy, a trigger or a function of the restored tables needs it.",
+                "A column, a policy, a rule, a trigger or a function of the restored tables needs it.",
             )
             .with_hint("Restore or create it too."));
         }

@@ -159,6 +159,7 @@ impl Printer<'_> {
             // INSTEAD OF makes a view writable.
             let triggers = relation.triggers.iter().filter(|_| relation.view.is_some());
             parts.extend(keys.map(|key| key.oid).chain(triggers.map(|own| own.oid)));
+            parts.extend(relation.rules.iter().map(|own| own.oid));
         }
         parts
     }

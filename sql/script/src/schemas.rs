@@ -83,8 +83,12 @@ impl Printer<'_> {
     pub(super) fn collation(&mut self, collation: &CollationDesc) {
         let name = self.name_in(collation.schema, &collation.name);
         let of = |provider, locale| {
+            let kind = match collation.is_nondeterministic {
+                true => "deterministic = false, ",
+                false => "",
+            };
             format!(
-                "(provider = {provider}, locale = {})",
+                "(provider = {provider}, {kind}locale = {})",
                 string_literal(locale)
             )
         };

@@ -15,7 +15,7 @@ use pontoon_catalog::store::descriptor::Descriptor;
 use pontoon_catalog::types::domain::TypeDependencies;
 use pontoon_engine::Engine;
 use pontoon_parse::lexer::lex_beginning;
-use pontoon_types::{FunctionDesc, Oid};
+use pontoon_types::{FunctionDesc, Oid, RangeType};
 use sqlparser::tokenizer::Token;
 use tokio::task::coop::consume_budget;
 
@@ -75,6 +75,7 @@ impl Printer<'_> {
         let catalog = self.catalog;
         if let Some(table) = catalog.tables.get(&oid) {
             match table.kind {
+                _ if !table.is_listed() => {}
                 RelationKind::Table if table.is_materialized() => self.materialized_view(table)?,
                 RelationKind::Table => self.table(table)?,
                 RelationKind::View => self.view(table)?,
@@ -101,7 +102,13 @@ impl Printer<'_> {
         let mut extensions = self.catalog.extensions.values();
         let extension = extensions.find(|own| own.domain == Some(part));
         let table = self.catalog.owning_table(part).map(|own| own.oid);
-        table.or(extension.map(|own| own.oid)).unwrap_or(part)
+        let range = self
+            .catalog
+            .functions
+            .get(&part)
+            .filter(|own| own.is_constructor);
+        let range = RangeType::of(range.map_or(part, |own| own.result)).map(|own| own.range);
+        (table.or(extension.map(|own| own.oid)).or(range)).unwrap_or(part)
     }
 
     async fn all_objects(&mut self, positions: &SequencePositions) -> Result<(), SqlError> {

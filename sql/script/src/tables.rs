@@ -166,6 +166,12 @@ impl Printer<'_> {
         let inherited = &table.inheritance.inherited_columns;
         let is_listed = sources.is_empty() || !inherited.contains(&column.attnum);
         if is_listed {
+            let name = column
+                .tuning
+                .not_null_name
+                .as_ref()
+                .filter(|_| column.not_null);
+            text.extend(name.map(|name| format!(" CONSTRAINT {}", quoted(name))));
             text.extend(column.not_null.then_some(" NOT NULL"));
             definition.elements.push(text);
         }
@@ -221,6 +227,7 @@ impl Printer<'_> {
         if self.is_chosen(table.oid) || table.view.is_some() {
             self.foreign_keys(table)?;
             self.triggers(table)?;
+            self.rules(table)?;
             self.policies(table)?;
         }
         Ok(())

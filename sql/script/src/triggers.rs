@@ -1,4 +1,4 @@
-//! Prints the triggers of a relation. A partition gets the row triggers of its parent, and keeps only their modes
+//! Prints the triggers and rules of a relation. A partition gets the row triggers of its parent, and keeps only their modes
 //! and comments.
 
 use pontoon_base::error::SqlError;
@@ -31,6 +31,25 @@ impl Printer<'_> {
             .all(|constraint| !table.is_constraint_enabled(constraint))
     }
 
+    pub(super) fn rules(&mut self, table: &TableDesc) -> Result<(), SqlError> {
+        for rule in &table.rules {
+            let (relation, name) = (name_of(table), quoted(&rule.name));
+            let create = self.definition(CatalogFunction::RuleDefinition, rule.oid)?;
+            let mut statements = vec![create.trim_end_matches(';').to_owned()];
+            if rule.mode != TriggerMode::Origin {
+                let mode = rule.mode.keywords();
+                statements.push(format!("ALTER TABLE {relation} {mode} RULE {name}"));
+            }
+            let used = [self.used_by(&rule.body.sql), rule.body.depends.clone()].concat();
+            self.create(Section::Triggers, rule.oid, statements, used);
+            self.comment(
+                &format!("RULE {name} ON {relation}"),
+                rule.comment.as_deref(),
+            );
+        }
+        Ok(())
+    }
+
     pub(super) fn triggers(&mut self, table: &TableDesc) -> Result<(), SqlError> {
         let (relation, is_alone) = (name_of(table), self.parents(table).is_empty());
         let (mut actions, mut initial) = (Vec::new(), TriggerMode::Origin);
@@ -50,12 +69,7 @@ impl Printer<'_> {
                     used.chain([table.oid]),
                 );
             }
-            let mode = match trigger.mode {
-                TriggerMode::Origin => "ENABLE",
-                TriggerMode::Replica => "ENABLE REPLICA",
-                TriggerMode::Always => "ENABLE ALWAYS",
-                TriggerMode::Disabled => "DISABLE",
-            };
+            let mode = trigger.mode.keywords();
             actions.extend((trigger.mode != initial).then(|| format!("{mode} TRIGGER {name}")));
             self.comment(
                 &format!("TRIGGER {name} ON {relation}"),

@@ -1,4 +1,4 @@
-//! Prints enums, domains and composite types.
+//! Prints enums, ranges, domains and composite types.
 
 use pontoon_base::error::SqlError;
 use pontoon_base::keywords::quoted;
@@ -7,9 +7,9 @@ use pontoon_catalog::desc::TableDesc;
 use pontoon_types::context::catalog::CatalogFunction;
 use pontoon_types::defined::catalog_text::string_literal;
 use pontoon_types::defined::domain::DomainDesc;
-use pontoon_types::{TypeDefinition, TypeDesc};
+use pontoon_types::{Oid, PgType, RangeDesc, RangeType, TypeDefinition, TypeDesc};
 
-use super::order::Section;
+use super::order::{Entry, Section};
 use super::printer::{Printer, lines, name_of};
 use super::rights::GrantedObject;
 
@@ -28,12 +28,59 @@ impl Printer<'_> {
                 self.domain(&name, ty, domain)?;
                 format!("DOMAIN {name}")
             }
-            TypeDefinition::Composite(_) => return Err(SqlError::internal("a stored row type")),
+            TypeDefinition::Range(range) => {
+                self.range(&name, ty, range)?;
+                granted.clone()
+            }
+            TypeDefinition::Multirange | TypeDefinition::Composite(_) => {
+                return Err(SqlError::internal("a type without a statement"));
+            }
         };
         self.owner(&subject, ty.owner);
         self.comment(&subject, ty.comment.as_deref());
         let granted = GrantedObject::new(&granted, AclClass::Type, ty.owner);
         self.grants(&granted.in_schema(ty.schema), &ty.grants);
+        Ok(())
+    }
+
+    fn range(&mut self, name: &str, ty: &TypeDesc, range: &RangeDesc) -> Result<(), SqlError> {
+        let types = RangeType::of(ty.oid);
+        let multirange = types.and_then(|own| self.catalog.types.get(&own.multirange));
+        let (types, multirange) = types
+            .zip(multirange)
+            .ok_or_else(|| SqlError::internal("a range lacks its multirange"))?;
+        let collation = range
+            .collation
+            .and_then(|own| self.eval.types().collation_name(own));
+        let difference = range
+            .difference
+            .map(|own| self.alias_text(own, Oid::REGPROC));
+        let attributes = [
+            ("subtype", Some(self.type_name(PgType::new(types.subtype)))),
+            (
+                "multirange_type_name",
+                Some(self.name_in(multirange.schema, &multirange.name)),
+            ),
+            ("collation", collation),
+            ("subtype_diff", difference),
+        ];
+        let attributes = attributes
+            .into_iter()
+            .filter_map(|(key, value)| Some(format!("{key} = {}", value?)));
+        let statement = format!("CREATE TYPE {name} AS RANGE {}", lines(attributes));
+        let mut entry = Entry::new(Section::Types, vec![statement]);
+        entry.creates(ty.oid).creates(multirange.oid);
+        entry
+            .uses([ty.schema, multirange.schema])
+            .uses(range.difference);
+        for own in self.catalog.functions.values() {
+            if own.is_constructor && [ty.oid, multirange.oid].contains(&own.result) {
+                entry.creates(own.oid);
+            }
+        }
+        self.entries.push(entry);
+        let subject = format!("TYPE {}", self.name_in(multirange.schema, &multirange.name));
+        self.comment(&subject, multirange.comment.as_deref());
         Ok(())
     }
 
@@ -65,6 +112,16 @@ impl Printer<'_> {
         for check in &domain.checks {
             let definition = self.definition(CatalogFunction::ConstraintDefinition, check.oid)?;
             let clause = format!("CONSTRAINT {} {definition}", quoted(&check.name));
+            for (_, text) in domain
+                .check_comments
+                .iter()
+                .filter(|(of, _)| *of == check.oid)
+            {
+                self.comment(
+                    &format!("CONSTRAINT {} ON DOMAIN {name}", quoted(&check.name)),
+                    Some(text),
+                );
+            }
             if !check.not_valid && self.is_self_contained(&check.expr) {
                 text.extend(["\n    ", &clause]);
                 used.extend(self.used_by(&check.expr));

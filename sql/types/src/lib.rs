@@ -75,7 +75,7 @@ pub mod xml;
 pub use array::{ArrayValue, check_dimensions};
 pub use call::call;
 pub use datum::{Datum, Interval};
-pub use defined::user::{NoUserTypes, TypeDefinition, TypeDesc, UserTypes};
+pub use defined::user::{NoUserTypes, RangeDesc, TypeDefinition, TypeDesc, UserTypes};
 pub use defined::user_function::FunctionDesc;
 pub use format_type::format_type;
 pub use numeric::Numeric;

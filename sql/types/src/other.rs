@@ -39,6 +39,8 @@ const TYPES: &[&TypeOps] = &[
     &crate::kinds::lsn::PG_LSN,
     &crate::kinds::tid::TID,
     &crate::kinds::xid8::XID8,
+    &crate::kinds::snapshot::OF_TXIDS,
+    &crate::kinds::snapshot::OF_XID8S,
     &geometry::POINT,
     &geometry::LINE,
     &geometry::LSEG,
@@ -172,6 +174,10 @@ impl OtherValue {
             None if let Some((types, set)) = self.range() => types.send(&set, self.ty, out),
             None => out.extend_from_slice(self.label(types).as_bytes()),
         }
+    }
+
+    pub fn is_empty_range(&self) -> bool {
+        self.range().is_some_and(|(_, set)| set.0.is_empty())
     }
 
     fn range(&self) -> Option<(RangeType, RangeSet)> {

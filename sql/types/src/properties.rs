@@ -20,6 +20,8 @@ pub struct Properties {
     pub reads_session: bool,
     /// It runs statements in the session, which only one thread may do.
     pub runs_statements: bool,
+    /// It changes large objects, so its statement must be able to undo that.
+    pub writes_rows: bool,
     /// Its result can tell the roles or sessions that call it apart.
     pub identifies_caller: bool,
     /// It stands for syntax, and PostgreSQL has no function of its name.
@@ -128,6 +130,7 @@ impl Properties {
         failure: Failure::Possible,
         reads_session: false,
         runs_statements: false,
+        writes_rows: false,
         identifies_caller: false,
         is_internal: false,
         printing: Printing::None,
@@ -141,6 +144,16 @@ impl Properties {
             failure: failure_of(row),
             reads_session: reads_session(row),
             runs_statements: row.name.contains("_to_xml"),
+            writes_rows: [
+                "lo_creat",
+                "lo_from_bytea",
+                "lo_put",
+                "lo_truncate",
+                "lo_unlink",
+                "lowrite",
+            ]
+            .iter()
+            .any(|start| row.name.starts_with(start)),
             identifies_caller: identifies_caller(row.name),
             is_internal: row.name.starts_with("pontoon_"),
             printing: printing_of(row.name),
@@ -264,7 +277,8 @@ fn printing_of(name: &str) -> Printing {
 pub(crate) fn is_long(name: &str, args: &[Oid]) -> bool {
     match name {
         "array_fill" | "factorial" | "format" | "lpad" | "repeat" | "replace" | "rpad" => true,
-        _ if name.starts_with("pgp_sym_") => true,
+        _ if name.starts_with("pgp_sym_") || name.starts_with("lo_") => true,
+        "loread" | "lowrite" => true,
         "crypt" | "xmlexists" | "xpath" | "xpath_exists" => true,
         "exp" | "ln" | "log" | "pow" | "power" | "round" | "sqrt" => args.contains(&Oid::NUMERIC),
         _ => name.contains("regex") || name == "substring" && *args == [Oid::TEXT, Oid::TEXT],

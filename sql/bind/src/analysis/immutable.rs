@@ -16,9 +16,20 @@ pub(crate) fn depends_on_session(expr: &Expr) -> bool {
     any
 }
 
+/// The type of the operand that `||` turns into a text. PostgreSQL inlines that operator as a cast.
+pub(crate) fn concatenated_type(expr: &Expr) -> Option<Oid> {
+    match expr {
+        Expr::Call { function, args, .. } if function.name == "anytextcat" => args.first(),
+        Expr::Call { function, args, .. } if function.name == "textanycat" => args.last(),
+        _ => None,
+    }
+    .map(|operand| operand.ty().oid)
+}
+
 /// Whether PostgreSQL counts an expression as immutable, which it requires of a generated column.
 pub(crate) fn is_declared_immutable(expr: &Expr) -> bool {
     let mut all = match expr {
+        _ if let Some(ty) = concatenated_type(expr) => has_immutable_output(ty),
         Expr::Call { function, .. }
         | Expr::ArrayCompare { function, .. }
         | Expr::IsDistinct {

@@ -79,6 +79,26 @@ impl BoundStatement {
         })
     }
 
+    /// The queries and writes that it consists of, in the order of execution.
+    pub fn plain_steps(&self) -> Vec<&Self> {
+        match self {
+            Self::Steps(all) => {
+                Vec::from_iter(all.steps.iter().flat_map(|own| own.statement.plain_steps()))
+            }
+            plain => vec![plain],
+        }
+    }
+
+    /// The RETURNING of a plain write.
+    pub(crate) fn returning_mut(&mut self) -> Option<&mut Option<Returning>> {
+        match self {
+            Self::Insert(insert) => Some(&mut insert.returning),
+            Self::Update(update) => Some(&mut update.returning),
+            Self::Delete(delete) => Some(&mut delete.returning),
+            Self::Query(_) | Self::Steps(_) => None,
+        }
+    }
+
     /// The relation of [`Self::source`].
     pub fn source_mut(&mut self) -> Option<&mut Rel> {
         match self {
@@ -97,6 +117,9 @@ impl BoundStatement {
                 visit(&mut subquery.rel);
             }
             with_stack(|| children_mut(expr, &mut |child| subqueries(child, visit)));
+        }
+        if let Self::Steps(all) = self {
+            (all.steps.iter_mut()).for_each(|own| own.statement.for_each_rel(visit));
         }
         if let Self::Insert(insert) = self
             && let Some(update) = insert.on_conflict.as_mut().and_then(|c| c.update.as_mut())

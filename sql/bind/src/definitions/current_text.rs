@@ -281,6 +281,12 @@ impl NamePrinter<'_> {
         }
         let mut rows = Vec::new();
         for reference in &self.uses.references {
+            let column = (reference.column).filter(|id| self.uses.written_columns.contains(id));
+            if let Some((key, old)) = self.uses.source_of(column).zip(reference.name.as_ref())
+                && let Some(new) = self.cx.catalog.column_name(key)
+            {
+                rename(edits, old, "", new);
+            }
             let Some(item) = items.get(&reference.item) else {
                 continue;
             };
@@ -350,8 +356,27 @@ impl NamePrinter<'_> {
         Ok(())
     }
 
+    /// Prints the relations that a rule writes. One that is renamed keeps its earlier name as an alias.
+    fn print_written_relations(&self, edits: &mut TextEdits) {
+        for (span, is_named) in &self.uses.written_relations {
+            let Some((schema, name)) = self.relation_at(span.start) else {
+                continue;
+            };
+            let mut text = format!("{}.{}", identifier(schema), identifier(name));
+            if let Some(Token::Word(old)) =
+                self.split_at(span.end).0.last().map(|own| &own.token.token)
+                && !is_named
+                && old.value != name
+            {
+                text += &format!(" AS {}", identifier(&old.value));
+            }
+            edits.replace(span.start, span.end, text);
+        }
+    }
+
     fn print(&self) -> Result<String, SqlError> {
         let (items, mut edits) = (self.items(), TextEdits::of(self.query.sql));
+        self.print_written_relations(&mut edits);
         for (position, item) in &items {
             self.print_item(*position, item, &mut edits);
         }

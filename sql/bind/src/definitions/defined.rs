@@ -11,7 +11,8 @@ use pontoon_base::error::SqlError;
 use pontoon_catalog::desc::TableDesc;
 use pontoon_catalog::stored_sql::column_reference::{ColumnKey, parse_column, parse_field};
 use pontoon_catalog::stored_sql::defined_names::{DefinedNames, DefinedRelation, StoredQuery};
-use pontoon_parse::parse_query;
+use pontoon_parse::ddl::rule::is_rule;
+use pontoon_parse::{parse_query, stored_rule};
 use pontoon_types::Oid;
 use sqlparser::ast::{Ident, TableAlias};
 
@@ -19,7 +20,7 @@ use crate::context::Binder;
 use crate::queries::from::aliased_namespace;
 use crate::scope::names::{Level, NamedColumn, Namespace};
 use crate::state::columns::RecordFields;
-use crate::tree::{BoundQuery, Expr};
+use crate::tree::{BoundQuery, BoundStatement, Expr};
 
 impl<'a> Binder<'a> {
     /// Runs `bind` for a part of a stored query that has these names.
@@ -38,7 +39,20 @@ impl<'a> Binder<'a> {
         bound.map_err(super::stored::without_position)
     }
 
-    fn defined(&self, relation: Oid) -> Option<&DefinedRelation> {
+    /// Binds a stored query, or the condition and commands of a stored rule.
+    pub(crate) fn stored_statements(
+        &mut self,
+        stored: StoredQuery<'_>,
+    ) -> Result<Vec<BoundStatement>, SqlError> {
+        if !is_rule(stored.sql) {
+            return Ok(vec![BoundStatement::Query(self.stored_query(stored)?)]);
+        }
+        let body = stored_rule(stored.sql)?;
+        let bound = self.in_stored_query(stored.names, |binder| binder.rule_definition(&body));
+        Ok(bound.map_err(super::stored::without_position)?.1)
+    }
+
+    pub(crate) fn defined(&self, relation: Oid) -> Option<&DefinedRelation> {
         self.text.names()?.relation(relation)
     }
 

@@ -14,6 +14,7 @@ use pontoon_types::registry::{EvalContext, Function, Meaning, registry};
 use pontoon_types::{Datum, Oid, PgType};
 
 use super::spelling::{Spelling, evident_spellings};
+use crate::expressions::equated::{LIKE, unequated};
 use crate::expressions::variadic::as_spreading_call;
 use crate::routines::user_function::stored_name_of;
 use crate::tree::{CastKind, ColId, Derivation, Expr};
@@ -89,13 +90,19 @@ fn operator_of(function: &Function, args: &[Expr]) -> Option<String> {
     registry()
         .operators()
         .find(|o| o.function == function && (o.left == Oid::INVALID) == (args.len() == 1))
-        .map(|o| match o.oid.extension() {
-            Some(extension) => format!(
-                "OPERATOR({}.{})",
-                catalog_text::extension_schema(extension),
-                o.name
-            ),
-            None => o.name.to_owned(),
+        .map(|o| {
+            match o
+                .oid
+                .extension()
+                .filter(|_| args.first().and_then(unequated).is_none())
+            {
+                Some(extension) => format!(
+                    "OPERATOR({}.{})",
+                    catalog_text::extension_schema(extension),
+                    o.name
+                ),
+                None => o.name.to_owned(),
+            }
         })
 }
 
@@ -323,6 +330,13 @@ impl Deparser<'_> {
             Some((Some(name), value)) => return Ok(format!("{name}({})", self.operand(value)?)),
             Some((None, value)) => return self.operand(value),
             None => {}
+        }
+        if let (LIKE, [text, pattern, _]) = (function.name, args) {
+            return Ok(format!(
+                "({} ~~ {})",
+                self.operand(text)?,
+                self.operand(pattern)?
+            ));
         }
         if function.meaning() == Meaning::SqlJson {
             return self.sql_json_call(args);

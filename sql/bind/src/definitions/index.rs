@@ -13,13 +13,14 @@ use pontoon_base::stack::with_stack;
 use pontoon_catalog::desc::{IndexColumn, IndexDesc, TableDesc};
 use pontoon_catalog::relations::index::IndexSql;
 use pontoon_types::context::fixed_settings::FixedSettings;
+use pontoon_types::geometry::is_geometric;
 use pontoon_types::registry::Volatility;
 use pontoon_types::{Oid, RangeType, Representation};
 
 use super::stored::{bind_stored_expression, table_columns};
-use crate::analysis::immutable::depends_on_session;
+use crate::analysis::immutable::{concatenated_type, depends_on_session};
 use crate::analysis::walk::every_node_mut;
-use crate::context::BindContext;
+use crate::context::{BindContext, Binder};
 use crate::tree::{CastKind, ColId, Expr};
 
 /// The expressions of a partial or expression index. Their column ids are positions in `TableDesc::columns`,
@@ -97,6 +98,32 @@ fn bind_sql(cx: &BindContext<'_>, table: &TableDesc, sql: &IndexSql) -> Result<E
     bind_stored_expression(&cx, &sql.text, &table_columns(&table.columns)).map(normalized)
 }
 
+/// The locale of the nondeterministic collation of a key, if it has one.
+pub fn equating_locale(
+    cx: &BindContext<'_>,
+    table: &TableDesc,
+    key: &IndexColumn,
+) -> Result<Option<String>, SqlError> {
+    let locale = match (key.collation, &key.expression) {
+        _ if !cx.catalog.has_nondeterministic_collations() => None,
+        (None, Some(expression)) => {
+            let (ast, mut binder) = (
+                pontoon_parse::expression(&expression.sql.text)?,
+                Binder::new(cx),
+            );
+            let columns = table_columns(&table.columns);
+            let bound = binder
+                .in_stored_sql(|own| own.over_columns(&ast, "", &columns, "index expressions"))?;
+            binder.equating_locale_of([&bound])?
+        }
+        (own, _) => {
+            let of_column = || table.columns.get(key.column)?.collation;
+            cx.catalog.equating_locale(own.or_else(of_column))
+        }
+    };
+    Ok(locale.map(str::to_owned))
+}
+
 /// Binds the keys of an index or a partition key, with positions as column ids.
 pub(crate) fn bind_keys(
     cx: &BindContext<'_>,
@@ -109,7 +136,11 @@ pub(crate) fn bind_keys(
         (None, Ok(position), Some(ty)) => Ok(Expr::Column(ColId(position), ty)),
         _ => Err(SqlError::internal("a key column is missing")),
     };
-    keys.iter().map(bind).collect()
+    let compared = |key: &IndexColumn| match &key.equating_locale {
+        Some(locale) => Binder::new(cx).equated_by(bind(key)?, locale),
+        None => bind(key),
+    };
+    keys.iter().map(compared).collect()
 }
 
 /// Replaces positions, as column ids, by a statement's columns at those positions; false if one is missing.
@@ -146,6 +177,7 @@ pub fn normalized(mut expr: Expr) -> Expr {
 /// Whether an expression may be part of an index: its value depends on the row alone.
 pub(crate) fn is_indexable(expr: &Expr) -> bool {
     let mut all = match expr {
+        _ if let Some(ty) = concatenated_type(expr) => has_fixed_text(ty),
         Expr::Call { function, .. }
         | Expr::ArrayCompare { function, .. }
         | Expr::IsDistinct {
@@ -177,10 +209,12 @@ fn is_immutable_cast(kind: &CastKind, from: Oid, to: Oid) -> bool {
     match kind {
         CastKind::Function(function) => function.volatility == Volatility::Immutable,
         CastKind::Binary | CastKind::Typmod | CastKind::Row | CastKind::Collate(_) => true,
-        // Settings affect the output of floats and `bytea`, but not their input.
+        // Settings affect the output of floats, shapes and `bytea`, but not their input.
         CastKind::InOut => {
             has_fixed_text(from)
-                && (has_fixed_text(to) || matches!(to, Oid::FLOAT4 | Oid::FLOAT8 | Oid::BYTEA))
+                && (has_fixed_text(to)
+                    || is_geometric(to)
+                    || matches!(to, Oid::FLOAT4 | Oid::FLOAT8 | Oid::BYTEA))
         }
         // ALTER DOMAIN changes its constraints.
         CastKind::Domain(_) => false,
@@ -195,7 +229,7 @@ fn has_fixed_text(ty: Oid) -> bool {
         Stored::Bool | Stored::Int2 | Stored::Int4 | Stored::Int8 | Stored::Numeric => true,
         Stored::Uuid | Stored::Json => true,
         Stored::Oid => ty == Oid::OID,
-        _ if RangeType::of(ty).is_some() || pontoon_types::geometry::is_geometric(ty) => false,
+        _ if RangeType::of(ty).is_some() || is_geometric(ty) => false,
         // `Other`: enums, whose labels come from the catalog, and types such as `inet`.
         Stored::Text | Stored::Other(_) => ty.underlying_user_type().is_none(),
         _ => false,

@@ -41,7 +41,9 @@ pub fn meaning_of(cx: &BindContext<'_>, sql: &str, columns: &[ColumnDesc]) -> Me
 pub fn meanings_of(cx: &BindContext<'_>, table: &TableDesc) -> Vec<Meaning> {
     let mut all = Vec::from_iter(table.queries().map(|query| {
         let mut binder = Binder::new(cx).without_policies().without_folding();
-        Some(outline(&binder.stored_query(query).ok()?.rel))
+        let statements = binder.stored_statements(query).ok()?;
+        let sources = statements.iter().filter_map(|own| own.source());
+        Some(sources.flat_map(|(rel, _)| outline(rel)).collect())
     }));
     for (_, column) in table.live_columns() {
         all.extend(

@@ -12,7 +12,7 @@ mod defined;
 pub mod deparse;
 pub mod index;
 pub mod meaning;
-mod name_uses;
+pub(crate) mod name_uses;
 pub(crate) mod spelling;
 mod sql_json;
 pub mod stored;

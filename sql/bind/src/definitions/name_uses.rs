@@ -40,6 +40,10 @@ pub(crate) struct NameUses {
     pub(crate) arguments: BTreeSet<usize>,
     /// The select items without an alias, with their derived names.
     pub(crate) unnamed_items: Vec<(Ast, String)>,
+    /// The positions of the names of the relations that a rule writes, each with whether the text needs no alias for it.
+    pub(crate) written_relations: Vec<(Range<usize>, bool)>,
+    /// The columns of those relations, and of `old` and `new`.
+    pub(crate) written_columns: BTreeSet<ColId>,
     /// The SELECTs that are being bound, outermost first.
     selects: Vec<NodeId>,
 }
@@ -99,7 +103,7 @@ fn id_of(e: &Expr) -> Option<ColId> {
 }
 
 impl NameUses {
-    fn source_of(&self, column: Option<ColId>) -> Option<ColumnKey> {
+    pub(crate) fn source_of(&self, column: Option<ColId>) -> Option<ColumnKey> {
         self.sources.get(&column?).copied()
     }
 
@@ -173,6 +177,19 @@ impl Binder<'_> {
             uses.add_relation(relation);
             let sources = columns.iter().filter_map(|c| id_of(&c.expr).zip(c.origin));
             uses.sources.extend(sources);
+        }
+    }
+
+    /// Records the name of a relation that a write changes.
+    pub(crate) fn note_written_relation(&mut self, name: &ObjectName, is_named: bool) {
+        if let Some((uses, span)) = self.name_uses().zip(span_of(idents(name))) {
+            uses.written_relations.push((span, is_named));
+        }
+    }
+
+    pub(crate) fn note_written_columns(&mut self, columns: &[NamedColumn]) {
+        if let Some(uses) = self.name_uses() {
+            (uses.written_columns).extend(columns.iter().filter_map(|own| id_of(&own.expr)));
         }
     }
 

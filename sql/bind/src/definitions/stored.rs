@@ -15,6 +15,7 @@ use pontoon_types::{Datum, Oid, PgType};
 use sqlparser::ast::{Expr as Ast, Value};
 
 use super::deparse::{deparse, deparse_spelled, identifier};
+use super::index::is_indexable;
 use super::view_text::{TextEdits, ViewEdits};
 use crate::context::{BindContext, Binder};
 use crate::expressions::coerce::Assignee;
@@ -188,7 +189,14 @@ pub fn canonical(
     }
 
     let is_of_index = matches!(kind, StoredKind::IndexKey | StoredKind::IndexPredicate);
-    if is_of_index && !super::index::is_indexable(&bound) {
+    // As in PostgreSQL, the body of a function that can be inlined counts, not its declaration.
+    let is_immutable_inlined = || {
+        let mut binder = Binder::new(cx);
+        binder.inlining.ignores_indexes = true;
+        let inlined = binder.over_columns(e, table, columns, what);
+        inlined.is_ok_and(|inlined| is_indexable(&inlined))
+    };
+    if is_of_index && !is_indexable(&bound) && !is_immutable_inlined() {
         let message = format!("functions in {what} must be marked IMMUTABLE");
         return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
     }

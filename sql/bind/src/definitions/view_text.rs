@@ -14,8 +14,9 @@ use pontoon_catalog::names;
 use pontoon_catalog::relations::temporary::TEMPORARY;
 use pontoon_catalog::stored_sql::column_reference::ColumnKey;
 use pontoon_catalog::stored_sql::defined_names::{DefinedNames, StoredQuery};
+use pontoon_parse::ddl::rule::is_rule;
 use pontoon_parse::lexer::char_position;
-use pontoon_parse::{natural_joins, parse_query};
+use pontoon_parse::{natural_joins, parse_query, stored_rule};
 use pontoon_types::Oid;
 use sqlparser::ast::{Ident, ObjectName, TableFactor};
 use sqlparser::tokenizer::Span;
@@ -29,7 +30,7 @@ use crate::position_of;
 use crate::scope::names::{Level, NamedColumn, NamedTable};
 use crate::state::columns::RecordFields;
 use crate::state::recording::Recording;
-use crate::tree::Expr;
+use crate::tree::{BoundStatement, Expr};
 
 /// The stored form of a view's query.
 pub struct ViewText {
@@ -300,6 +301,16 @@ fn position_within(mut item: &TableFactor) -> usize {
     }
 }
 
+impl Binder<'_> {
+    /// Binds a query, or the body of a rule, as its author has written it.
+    fn written_definition(&mut self, sql: &str) -> Result<Vec<BoundStatement>, SqlError> {
+        Ok(match is_rule(sql) {
+            true => self.rule_definition(&stored_rule(sql)?)?.1,
+            false => vec![BoundStatement::Query(self.query(&parse_query(sql)?)?)],
+        })
+    }
+}
+
 /// Fails if qualifying the operators of extensions has regrouped their operands.
 fn check_same_meaning(
     cx: &BindContext<'_>,
@@ -309,10 +320,13 @@ fn check_same_meaning(
     let tree = |sql| {
         let bound = Binder::new(cx)
             .without_policies()
-            .query(&parse_query(sql).ok()?)
+            .written_definition(sql)
             .ok()?;
         Some(pontoon_base::stack::with_ample_stack(|| {
-            format!("{:?}", bound.rel)
+            format!(
+                "{:?}",
+                Vec::from_iter(bound.iter().map(BoundStatement::source))
+            )
         }))
     };
     if tree(unqualified) == tree(qualified) {
@@ -335,8 +349,8 @@ fn edited<'a>(
     edits.natural_joins = natural_joins(query.sql)?;
     binder.recording = Recording::Edits(edits);
     match is_stored {
-        true => binder.stored_query(query)?,
-        false => binder.query(&parse_query(query.sql)?)?,
+        true => binder.stored_statements(query)?,
+        false => binder.written_definition(query.sql)?,
     };
     let edits = binder.recording.take_edits();
     Ok((

@@ -225,9 +225,7 @@ impl Binder<'_> {
         }
         if is_collected {
             if !parts.within_group.is_empty() {
-                return Err(
-                    SqlError::unsupported("a hypothetical-set aggregate").at(parts.position)
-                );
+                return self.hypothetical_call(&parts, level);
             }
             return Err(SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,
@@ -574,7 +572,7 @@ impl Binder<'_> {
         let value = match &test {
             _ if is_user_defined => self.resolve_unknown(left)?,
             Expr::Call { args, .. } => match args.first() {
-                Some(input) => input.clone(),
+                Some(input) => super::equated::unequated(input).unwrap_or(input).clone(),
                 None => left,
             },
             // The call was constant-folded.

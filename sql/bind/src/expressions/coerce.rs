@@ -112,6 +112,12 @@ fn pathway(from: Oid, to: Oid, context: Context) -> Option<CastKind> {
             CastMethod::InOut => CastKind::InOut,
         });
     }
+    if RangeType::of(from).is_some_and(|own| own.multirange == to) && context == Context::Explicit {
+        return registry()
+            .sole_function("multirange")
+            .ok()
+            .map(CastKind::Function);
+    }
     // The fields of a record are known only at run time.
     if from == Oid::RECORD && to.is_composite() {
         return Some(CastKind::InOut);

@@ -9,6 +9,7 @@ use pontoon_types::{Datum, Oid, PgType, format_type};
 
 use super::coerce::element_of;
 use super::collation::{Derivation, is_collatable, marked};
+use super::equated::{EQUATED, is_collated};
 use crate::context::Binder;
 use crate::queries::query::BoundSubquery;
 use crate::tree::{Callee, CastKind, Column, Expr, Rel, SortKey};
@@ -57,10 +58,11 @@ pub(crate) fn as_written<'e>(
         .iter()
         .find(|(_, variant)| *variant == function.name);
     let name = case_function.map(|(name, _)| *name);
-    (name.is_some() || [KEY, TEXT_OF_KEY].contains(&function.name)).then_some((name, args.first()?))
+    (name.is_some() || [KEY, TEXT_OF_KEY, EQUATED].contains(&function.name))
+        .then_some((name, args.first()?))
 }
 
-fn is_text(ty: Oid) -> bool {
+pub(super) fn is_text(ty: Oid) -> bool {
     matches!(
         ty,
         Oid::TEXT | Oid::VARCHAR | Oid::BPCHAR | Oid::NAME | Oid::UNKNOWN
@@ -71,7 +73,7 @@ fn type_argument(ty: Oid) -> Expr {
     Expr::Const(Datum::Oid(ty), PgType::new(Oid::OID))
 }
 
-fn locale_argument(locale: &str) -> Expr {
+pub(super) fn locale_argument(locale: &str) -> Expr {
     Expr::Const(Datum::text(locale), PgType::new(Oid::TEXT))
 }
 
@@ -113,10 +115,10 @@ impl<'a> Binder<'a> {
         }
     }
 
-    /// The collation key of a value, or the keys of an array.
-    pub(crate) fn collation_key(&self, value: Expr, locale: &str) -> Result<Expr, SqlError> {
-        let (ty, element) = (value.ty(), element_of(value.ty().oid));
-        let value = match registry().cast(ty.oid, Oid::TEXT).map(|own| &own.method) {
+    /// A `char(n)` as the text that it compares as.
+    pub(super) fn without_blanks(value: Expr) -> Expr {
+        let ty = value.ty();
+        match registry().cast(ty.oid, Oid::TEXT).map(|own| &own.method) {
             Some(CastMethod::Function(trim)) if ty.has_blanks() => Expr::Cast {
                 arg: Box::new(value),
                 kind: CastKind::Function(trim),
@@ -124,7 +126,13 @@ impl<'a> Binder<'a> {
                 explicit: false,
             },
             _ => value,
-        };
+        }
+    }
+
+    /// The collation key of a value, or the keys of an array.
+    pub(crate) fn collation_key(&self, value: Expr, locale: &str) -> Result<Expr, SqlError> {
+        let (ty, element) = (value.ty(), element_of(value.ty().oid));
+        let value = Self::without_blanks(value);
         let key_type = element.map_or(Oid::BYTEA, |_| Oid::BYTEA_ARRAY);
         let mut args = vec![value, locale_argument(locale)];
         args.extend(
@@ -161,10 +169,13 @@ impl<'a> Binder<'a> {
     }
 
     /// An expression that sorts as `value` does under its collation.
-    fn sortable(&self, value: Expr) -> Result<Expr, SqlError> {
+    pub(crate) fn sortable(&self, value: Expr) -> Result<Expr, SqlError> {
         if let Expr::Row(fields, names) = value {
             let fields = fields.into_iter().map(|field| self.sortable(field));
             return Ok(Expr::Row(fields.collect::<Result<_, _>>()?, names));
+        }
+        if let Some(locale) = self.equating_locale_of([&value])? {
+            return self.equated_by(value, locale);
         }
         match self.ordering_locale(self.derivation(&value), Some(&value))? {
             Some(locale) => self.collation_key(value, locale),
@@ -189,13 +200,16 @@ impl<'a> Binder<'a> {
         Ok(())
     }
 
-    /// If `op` orders its coerced `operands` by an ICU collation, replaces them by their keys. Returns the
+    /// If `op` compares its coerced `operands` by an ICU collation, replaces them by their keys. Returns the
     /// operator to apply.
     pub(crate) fn collate_operator(
         &self,
         op: &'static Operator,
         operands: &mut Vec<Expr>,
     ) -> Result<&'static Operator, SqlError> {
+        if let Some(equating) = self.equate_operator(op, operands)? {
+            return Ok(equating);
+        }
         if !is_ordering(op) {
             return Ok(op);
         }
@@ -222,7 +236,7 @@ impl<'a> Binder<'a> {
         left: Expr,
         (query, index): (&mut BoundSubquery, usize),
     ) -> Result<(&'static Operator, Expr), SqlError> {
-        let Some(column) = query.columns.get(index).filter(|_| is_ordering(op)) else {
+        let Some(column) = query.columns.get(index).filter(|_| is_collated(op)) else {
             return Ok((op, left));
         };
         let mut operands = vec![left, Expr::Column(column.id, column.ty)];
@@ -325,6 +339,7 @@ impl<'a> Binder<'a> {
         mut args: Vec<Expr>,
         ty: PgType,
     ) -> Result<Expr, SqlError> {
+        self.equate_arguments(function, &mut args)?;
         let variant = CASE_FUNCTIONS
             .iter()
             .find(|(name, _)| *name == function.name);
@@ -343,7 +358,7 @@ impl<'a> Binder<'a> {
             && let Some(locale) =
                 self.ordering_locale(self.derivation_of_all(&args), args.first())?
         {
-            if is_byte_ordered {
+            if is_byte_ordered || self.equating_locale_of(&args)?.is_some() {
                 let name = function.name;
                 return Err(SqlError::unsupported(format!(
                     "{name}() under an ICU collation"

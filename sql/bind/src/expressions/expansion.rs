@@ -4,9 +4,12 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use pontoon_base::error::SqlError;
+use pontoon_catalog::names::position;
+use pontoon_parse::lexer::char_position;
 use sqlparser::ast::{AccessExpr, Expr as Ast, Ident};
 
 use crate::context::Binder;
+use crate::definitions::deparse::identifier;
 use crate::position_of;
 use crate::scope::names::Level;
 use crate::syntax::position::strip_parens;
@@ -34,8 +37,9 @@ impl Binder<'_> {
         };
         let refusal =
             || SqlError::unsupported("a row expansion in this place").at(position_of(first));
-        // A stored query would have to keep the fields of its definition.
-        if self.recording.edits().is_some() {
+        // A stored query keeps the fields of its definition, which only the text of `t.*` can list.
+        let is_of_table = |item| !is_expansion(item) || matches!(item, Ast::QualifiedWildcard(..));
+        if self.recording.has_edits() && !items.iter().all(is_of_table) {
             return Err(refusal());
         }
         let (mut all, ident) = (Vec::new(), |name: &Arc<str>| {
@@ -43,12 +47,21 @@ impl Binder<'_> {
         });
         for item in items {
             match strip_parens(item) {
-                Ast::QualifiedWildcard(name, _) => {
-                    for column in self.star_columns(name, level)? {
-                        let parts = name.0.iter().filter_map(|part| part.as_ident().cloned());
-                        all.push(Ast::CompoundIdentifier(
-                            parts.chain([ident(&column.name)]).collect(),
-                        ));
+                Ast::QualifiedWildcard(name, star) => {
+                    let (columns, mut list) = (self.star_columns(name, level)?, Vec::new());
+                    let parts = || name.0.iter().filter_map(|part| part.as_ident().cloned());
+                    for column in columns {
+                        let parts = Vec::from_iter(parts().chain([ident(&column.name)]));
+                        let words = Vec::from_iter(parts.iter().map(|own| identifier(&own.value)));
+                        list.push(words.join("."));
+                        all.push(Ast::CompoundIdentifier(parts));
+                    }
+                    if let Some(edits) = self.recording.edits() {
+                        let (start, end) = (position(name), char_position(star.0.span.end));
+                        if start == 0 || end <= start || list.is_empty() {
+                            return Err(refusal());
+                        }
+                        edits.text.replace(start, end, list.join(", "));
                     }
                 }
                 Ast::CompoundFieldAccess { root, .. } if is_expansion(item) => {

@@ -2,6 +2,7 @@
 //!
 //! * `resolve`: overload resolution. `named_argument`: puts the named arguments of a call in order.
 //! * `collation`: derives the collation of an expression. `collated`: applies an ICU collation.
+//!   `equated`: applies a nondeterministic one.
 //! * `json_row`: binds call arguments, and turns the whole row in `to_json(t)` into a JSON object.
 //! * `extension`: finds functions and operators by name, including those of extensions.
 
@@ -13,6 +14,7 @@ pub mod collation;
 pub(crate) mod composite;
 pub(crate) mod declared;
 pub mod domain;
+pub mod equated;
 pub(crate) mod expansion;
 pub(crate) mod expr;
 pub(crate) mod extension;

@@ -583,6 +583,9 @@ impl Binder<'_> {
         if op.left == Oid::TID && super::collated::is_ordering(op) {
             crate::scope::system_column::widen_ctid_bound(&mut args)?;
         }
+        if let Some(call) = self.equated_like(op, &mut args)? {
+            return Ok(call);
+        }
         let op = self.collate_operator(op, &mut args)?;
         Ok(self.make_call(op.function, args, ty, op.comparison))
     }
@@ -602,6 +605,10 @@ impl Binder<'_> {
         }
         if function.meaning() == Meaning::SetConfig {
             self.inlining.note_set_config();
+        }
+        if function.properties.writes_rows {
+            self.uses
+                .add_user_call(crate::routines::user_function::FunctionCalls::Volatile);
         }
         if function.is_long {
             self.uses.add_long_call();

@@ -45,7 +45,7 @@ impl Binder<'_> {
     }
 
     /// Like `plain_order`, but leaves unknown-typed literals unresolved.
-    fn unresolved_order(
+    pub(super) fn unresolved_order(
         &mut self,
         keys: &[OrderByExpr],
         level: &Level<'_>,
@@ -124,13 +124,27 @@ impl Binder<'_> {
         parts: &CallParts<'_>,
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
-        let position = parts.position;
-        // In WHERE, HAVING and the like, an error about a call among the arguments names that clause.
-        let within = match level.clause.get() {
+        let within = Self::clause_of_arguments(level);
+        let bound = level.within(within, || self.aggregate_parts(parts, level))?;
+        self.collect_call(parts, bound, level)
+    }
+
+    /// In WHERE, HAVING and the like, an error about a call among the arguments of an aggregate names that clause.
+    pub(super) fn clause_of_arguments(level: &Level<'_>) -> Clause {
+        match level.clause.get() {
             outer @ (Clause::Plain(_) | Clause::Grouped(_)) => outer,
             _ => Clause::Aggregate,
-        };
-        let (mut call, columns) = level.within(within, || self.aggregate_parts(parts, level))?;
+        }
+    }
+
+    /// Adds a call that uses these columns to the aggregation of their level, and returns a reference to its result.
+    pub(super) fn collect_call(
+        &mut self,
+        parts: &CallParts<'_>,
+        (mut call, columns): (AggCall, Vec<crate::tree::ColId>),
+        level: &Level<'_>,
+    ) -> Result<Expr, SqlError> {
+        let position = parts.position;
         let owner = level.owning_level(&columns);
         let clause = owner.clause.get();
         let refuse =
@@ -192,7 +206,7 @@ impl Binder<'_> {
             }
             positions.extend(parts.within_group.iter().map(|k| position_of(&k.expr)));
         }
-        let (function, args, ty) = self.resolve_aggregate(parts, args, &positions, level)?;
+        let (function, mut args, ty) = self.resolve_aggregate(parts, args, &positions, level)?;
         if ordered_set {
             let keys = parts.within_group.iter().map(|key| &key.expr);
             self.record_arguments(parts.args.iter().copied().chain(keys), &args);
@@ -227,7 +241,10 @@ impl Binder<'_> {
             }
         }
         self.resolve_key_types(&mut order)?;
-        if parts.distinct && order.is_empty() {
+        if parts.distinct {
+            self.equate_distinct(&parts.name, &mut args)?;
+        }
+        if parts.distinct && order.is_empty() && parts.name != "count" {
             order = self.order_of_distinct(&args);
         }
         self.collate_sort_keys(&mut order)?;

@@ -15,6 +15,7 @@ use super::query::{BoundSubquery, with_exact_columns};
 use crate::analysis::walk::{every_rel_mut, is_volatile_rel};
 use crate::context::Binder;
 use crate::expressions::coerce::Context;
+use crate::expressions::equated::not_for_nondeterministic;
 use crate::rights::access::Protected;
 use crate::scope::names::{Level, NamedColumn};
 use crate::tree::{Column, Expr, OutputColumn, Rel};
@@ -312,22 +313,23 @@ impl Binder<'_> {
             })
             .collect();
         let second = with_exact_columns(second.rel, &second.columns);
+        let (query, query_columns, recursive) = if is_recursive {
+            if !all && self.equating_locales(&fresh)?.iter().any(Option::is_some) {
+                return Err(not_for_nondeterministic("a recursive UNION")
+                    .with_hint("Add COLLATE \"C\", or use UNION ALL."));
+            }
+            (query, query_columns, Some((second, all)))
+        } else {
+            let union = (crate::tree::SetOp::Union, all);
+            (
+                self.set_operation_of(union, [query, second], &fresh)?,
+                fresh,
+                None,
+            )
+        };
         if let Some(e) = self.ctes.entries.get_mut(slot) {
             (e.uses, e.hidden, e.columns) = (0, 0, Some(columns));
-            if is_recursive {
-                e.recursive = Some((second, all));
-                e.query = Some(query);
-                e.query_columns = query_columns;
-            } else {
-                e.query = Some(Rel::SetOp {
-                    op: crate::tree::SetOp::Union,
-                    all,
-                    left: Box::new(query),
-                    right: Box::new(second),
-                    columns: fresh.clone(),
-                });
-                e.query_columns = fresh;
-            }
+            (e.query, e.query_columns, e.recursive) = (Some(query), query_columns, recursive);
         }
         Ok(())
     }

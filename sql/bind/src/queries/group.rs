@@ -455,11 +455,12 @@ impl Binder<'_> {
 
     /// Builds the aggregation over `input`, taking the aggregate and GROUPING calls out of `collected`.
     pub(crate) fn aggregate(
+        &mut self,
         input: Rel,
         grouping: Grouping,
         collected: &mut CollectedCalls,
     ) -> Result<Rel, SqlError> {
-        let Grouping { keys, sets, .. } = grouping;
+        let Grouping { mut keys, sets, .. } = grouping;
         let mut groupings = Vec::with_capacity(collected.groupings.len());
         for (args, column, position) in std::mem::take(&mut collected.groupings) {
             let key = |arg| keys.iter().position(|(key, _)| same(key, arg));
@@ -469,13 +470,19 @@ impl Binder<'_> {
             };
             groupings.push((positions, column));
         }
-        Ok(Rel::Aggregate {
+        let mut equated = Vec::new();
+        for key in &mut keys {
+            let locale = self.equating_locale_of([&key.0])?;
+            equated.extend(self.equate_key(key, locale)?);
+        }
+        let rel = Rel::Aggregate {
             input: Box::new(input),
             keys,
             sets,
             grouping: groupings,
             calls: std::mem::take(&mut collected.aggregates),
-        })
+        };
+        self.with_texts(rel, &equated)
     }
 }
 

@@ -11,6 +11,7 @@ pub(crate) mod from;
 pub(crate) mod from_function;
 mod from_record;
 mod group;
+mod hypothetical;
 mod json_table;
 pub(crate) mod lock;
 pub(crate) mod match_marker;

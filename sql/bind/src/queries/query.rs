@@ -570,13 +570,8 @@ impl Binder<'_> {
             columns.push(column);
         }
         self.record_set_operands(written, [&left, &right]);
-        let rel = Rel::SetOp {
-            op,
-            all,
-            left: Box::new(with_exact_columns(left.rel, &left.columns)),
-            right: Box::new(with_exact_columns(right.rel, &right.columns)),
-            columns: columns.clone(),
-        };
+        let sides = [left, right].map(|side| with_exact_columns(side.rel, &side.columns));
+        let rel = self.set_operation_of((op, all), sides, &columns)?;
         let origins = vec![None; columns.len()];
         Ok(BoundSubquery {
             rel,

@@ -179,7 +179,7 @@ impl Binder<'_> {
         let before = self.locks.replace_items(LockedItems::of(tail));
         let from = self.bind_from(&s.from, parent);
         self.locks.replace_items(before);
-        let (mut rel, ns) = from?;
+        let (mut rel, ns) = self.with_rule_rows(s, from?)?;
         let mut level = Level::new(ns, parent);
         level.windows = &s.named_window;
         let level = level;
@@ -204,7 +204,7 @@ impl Binder<'_> {
             }
             GroupByExpr::All(_) => return Err(SqlError::unsupported("this form of GROUP BY")),
         };
-        let mut on = match &s.distinct {
+        let on = match &s.distinct {
             Some(Distinct::On(exprs)) => self.distinct_on(exprs, &mut items, &level)?,
             Some(Distinct::Distinct | Distinct::All) | None => Vec::new(),
         };
@@ -217,6 +217,8 @@ impl Binder<'_> {
         check_order(&items, &order, is_distinct, &on)?;
         // Grouping replaces expressions by columns, which have no collations.
         self.collate_sort_keys(order.iter_mut().map(|(key, _)| key))?;
+        let mut on =
+            (on.into_iter().map(|key| self.equated(key))).collect::<Result<Vec<_>, _>>()?;
         let collations: Vec<_> = items
             .iter()
             .map(|item| self.derivation(&item.expr))
@@ -249,7 +251,7 @@ impl Binder<'_> {
                 &mut on,
                 having_bound.as_mut(),
             )?;
-            rel = Self::aggregate(rel, grouping, &mut collected)?;
+            rel = self.aggregate(rel, grouping, &mut collected)?;
             if let Some(predicate) = having_bound {
                 let input = Box::new(rel);
                 rel = Rel::Filter { input, predicate };
@@ -641,6 +643,21 @@ impl Binder<'_> {
             .into_iter()
             .map(|e| project(self, e, &mut exprs))
             .collect();
+        // With a nondeterministic collation, DISTINCT is DISTINCT ON all columns.
+        let locales = match is_distinct {
+            true => self.equating_locales(&columns)?,
+            false => Vec::new(),
+        };
+        let mut distinct_on = Vec::new();
+        if locales.iter().any(Option::is_some) {
+            for (column, locale) in columns.iter().zip(locales) {
+                let value = Expr::Column(column.id, column.ty);
+                distinct_on.push(match locale {
+                    Some(locale) => self.equated_by(value, locale)?,
+                    None => value,
+                });
+            }
+        }
         let (locks, table_keys) = self.row_locks(tail, level, &mut exprs)?;
         let mut rel = Rel::Project {
             input: Box::new(rel),
@@ -649,7 +666,7 @@ impl Binder<'_> {
         if is_distinct {
             rel = Rel::Distinct {
                 input: Box::new(rel),
-                on: Vec::new(),
+                on: distinct_on,
             };
         }
         if !keys.is_empty() {

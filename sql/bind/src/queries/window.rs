@@ -258,7 +258,7 @@ impl Binder<'_> {
             let bound = self.expr(e, level)?;
             let bound = self.resolve_unknown(bound)?;
             self.require_ordering(bound.ty(), position_of(e))?;
-            out.partition.push(bound);
+            out.partition.push(self.equated(bound)?);
         }
         if !order_by.is_empty() {
             out.order = self.plain_order(order_by, level)?;

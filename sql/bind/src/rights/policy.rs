@@ -29,12 +29,13 @@ use crate::writes::write::scope_entry;
 /// The name of a policy's condition in errors.
 const CLAUSE: &str = "policy expressions";
 
-/// What decides about the policies of a statement, apart from its catalog snapshot.
+/// What decides about the policies and rules of a statement, apart from its catalog snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PolicyScope {
     role: Oid,
     /// The variable `row_security`.
     is_on: bool,
+    is_replica: bool,
     /// For a statement that reads the past, the version of the current catalog.
     present: Option<u64>,
 }
@@ -46,6 +47,7 @@ impl PolicyScope {
             is_on: eval
                 .setting("row_security")
                 .is_none_or(|value| value != "off"),
+            is_replica: eval.is_replica(),
             present: catalog.present.as_ref().map(|present| present.version),
         }
     }
@@ -136,7 +138,7 @@ pub fn shown_condition(
 #[derive(Default)]
 pub(crate) struct PolicyState {
     is_waived: bool,
-    /// Set by the first table with row-level security.
+    /// Set by the first table with row-level security or rules.
     scope: Option<PolicyScope>,
     /// The tables whose policies are being bound, innermost last.
     expanded: Vec<Oid>,
@@ -167,6 +169,12 @@ impl PolicyState {
 }
 
 impl Binder<'_> {
+    /// Limits the statement to the present scope.
+    pub(crate) fn depend_on_session(&mut self) -> PolicyScope {
+        let scope = PolicyScope::of(self.cx.catalog, self.cx.eval);
+        *self.policies.scope.insert(scope)
+    }
+
     /// `Some` if the policies of a table apply to `role`; `None` is the one that runs the statement.
     pub(crate) fn guarded(
         &mut self,
@@ -176,8 +184,7 @@ impl Binder<'_> {
         if !table.row_security.is_enabled || !self.policies.are_applied() {
             return Ok(None);
         }
-        let scope = PolicyScope::of(self.cx.catalog, self.cx.eval);
-        self.policies.scope = Some(scope);
+        let scope = self.depend_on_session();
         let rights = self.cx.catalog.rights(role.unwrap_or(scope.role));
         if !rights.is_subject_to_policies(table) {
             return Ok(None);

@@ -43,6 +43,8 @@ pub(crate) struct InliningState {
     excludes_volatile_readers: bool,
     /// Set within [`Binder::without_inlining`].
     is_suspended: bool,
+    /// Functions that indexes call are inlined too.
+    pub(crate) ignores_indexes: bool,
 }
 
 impl InliningState {
@@ -139,7 +141,7 @@ impl Binder<'_> {
         let may_inline = function.returns_set == as_set
             && self.folds()
             && !self.inlining.is_suspended
-            && !self.is_indexed(function)
+            && (self.inlining.ignores_indexes || !self.is_indexed(function))
             && self.policies.are_applied()
             && !self.inlining.is_within(function)
             && self.text.depth() < VIEW_DEPTH_MAX;

@@ -17,7 +17,7 @@ pub struct StatementUses {
     members: RefCell<Vec<MemberUse>>,
     grouped_keys: BTreeSet<Oid>,
     has_long_call: Cell<bool>,
-    function_calls: FunctionCalls,
+    function_calls: Cell<FunctionCalls>,
     has_triggers: bool,
     call_outputs: Vec<Option<usize>>,
 }
@@ -42,7 +42,7 @@ impl StatementUses {
 
     /// The most that the called functions may do.
     pub fn function_calls(&self) -> FunctionCalls {
-        self.function_calls
+        self.function_calls.get()
     }
 
     /// Whether a write may fire a trigger.
@@ -100,8 +100,8 @@ impl StatementUses {
     }
 
     /// Records the call of a user-defined function, which may always run for long.
-    pub(crate) fn add_user_call(&mut self, calls: FunctionCalls) {
-        self.function_calls = self.function_calls.max(calls);
+    pub(crate) fn add_user_call(&self, calls: FunctionCalls) {
+        self.function_calls.update(|own| own.max(calls));
         self.add_long_call();
     }
 }

@@ -246,6 +246,8 @@ impl Fixture {
                     expression: None,
                     class: None,
                     collation: None,
+                    equating_locale: None,
+                    signature_bytes: None,
                 })
                 .collect();
             desc.indexes.push(Arc::new(IndexDesc {

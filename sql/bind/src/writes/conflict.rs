@@ -14,6 +14,7 @@ use crate::analysis::implication::implies;
 use crate::analysis::same::same;
 use crate::context::Binder;
 use crate::definitions::index::{BoundIndex, normalized};
+use crate::expressions::equated::written_key;
 use crate::position_of;
 use crate::rights::policy::{GuardedTable, TestedRow, only_if};
 use crate::routines::user_function::FunctionCalls;
@@ -66,6 +67,7 @@ impl Binder<'_> {
             .with_hint("For example, ON CONFLICT (column_name).")
             .at(*position));
         }
+        let set = &*self.present_assignments(to.named(), set)?;
         self.require_update(to, set);
         self.note_write_of(t, TriggerEvent::Update);
         let existing: Vec<(usize, Column)> = t
@@ -214,8 +216,10 @@ impl Binder<'_> {
 
 /// Whether the index has exactly the `keys`, in any order, and `filter` implies its predicate.
 fn is_inferred(index: &BoundIndex, keys: &[Expr], filter: &[Expr]) -> bool {
-    let are_all_in =
-        |some: &[Expr], all: &[Expr]| some.iter().all(|a| all.iter().any(|b| same(a, b)));
+    let are_all_in = |some: &[Expr], all: &[Expr]| {
+        some.iter()
+            .all(|a| all.iter().any(|b| same(written_key(a), written_key(b))))
+    };
     are_all_in(keys, &index.keys)
         && are_all_in(&index.keys, keys)
         && index.predicate.iter().all(|wanted| implies(filter, wanted))

@@ -1,6 +1,7 @@
 //! INSERT: builds rows with a value for each live (not dropped) column from VALUES or a query, filling in
 //! defaults.
 
+use std::cell::Cell;
 use std::cmp::Ordering;
 use std::sync::Arc;
 
@@ -15,6 +16,7 @@ use pontoon_types::{Datum, Oid, PgType};
 use sqlparser::ast::{Expr as Ast, Query, SetExpr};
 
 use super::returning::{Presence, RowImage};
+use super::rule_body::RuleRows;
 use super::view_write::{Destination, ViewDefault, Write};
 use super::write::{RowTests, column, column_position};
 use crate::context::Binder;
@@ -42,6 +44,8 @@ pub(crate) struct Targets<'a> {
     /// as a computed one. This is the error if a row has a value for that column.
     beyond: Option<SqlError>,
     view_defaults: Vec<ViewDefault>,
+    /// The number of values in a row, once that is checked.
+    width: Cell<usize>,
 }
 
 impl<'a> Targets<'a> {
@@ -65,6 +69,7 @@ impl<'a> Targets<'a> {
             overriding,
             beyond: None,
             view_defaults: Vec::new(),
+            width: Cell::new(0),
         };
         for name in &names {
             let position = to.column(name).and_then(|name| {
@@ -100,6 +105,7 @@ impl<'a> Targets<'a> {
             overriding,
             beyond: None,
             view_defaults: Vec::new(),
+            width: Cell::new(0),
         };
         for InsertTarget { name, .. } in listed {
             let position = column_position(table, name)?;
@@ -135,6 +141,7 @@ impl<'a> Targets<'a> {
     }
 
     fn check_width(&self, values: usize, at: usize) -> Result<(), SqlError> {
+        self.width.set(values);
         if let Some(error) = self
             .beyond
             .as_ref()
@@ -186,7 +193,11 @@ fn check_constant(value: &Expr) -> Result<(), SqlError> {
 
 impl Binder<'_> {
     /// Binds INSERT. The caller has put its WITH queries in scope.
-    pub(crate) fn insert(&mut self, i: &Insert) -> Result<BoundInsert, SqlError> {
+    pub(crate) fn insert(
+        &mut self,
+        i: &Insert,
+        input: Option<&RuleRows>,
+    ) -> Result<BoundInsert, SqlError> {
         let Insert {
             with: _,
             table,
@@ -197,7 +208,8 @@ impl Binder<'_> {
             on_conflict,
             returning,
         } = i;
-        let to = self.destination(table, false, Write::Insert)?;
+        let to = self.destination((table, alias.as_ref()), false, Write::Insert)?;
+        let columns = &*self.present_targets(to.named(), columns)?;
         let (t, targets) = (
             Arc::clone(&to.table),
             Targets {
@@ -218,10 +230,11 @@ impl Binder<'_> {
         let supplied = supplied_attnums(to.named(), columns, width);
         self.require_write(&to, Privileges::INSERT, Some(supplied));
         let rows = match source {
-            None => self.insert_values(&t, &[&[]], &targets)?,
-            Some((_, Some(rows))) => self.insert_values(&t, &rows, &targets)?,
-            Some((query, None)) => self.insert_query(&t, query, &targets)?,
+            None => self.insert_values(&t, &[&[]], &targets, input)?,
+            Some((_, Some(rows))) => self.insert_values(&t, &rows, &targets, input)?,
+            Some((query, None)) => self.insert_query(&t, query, &targets, input)?,
         };
+        self.list_targets(i, to.named(), targets.width.get());
         // A proposed row that conflicts is not tested against the options.
         let tests_written_rows = on_conflict.is_some() && to.has_check_option();
         let mut insert = self.insert_rows(Arc::clone(&t), rows, tests_written_rows)?;
@@ -375,8 +388,10 @@ impl Binder<'_> {
         t: &TableDesc,
         rows: &[&[Ast]],
         targets: &Targets<'_>,
+        input: Option<&RuleRows>,
     ) -> Result<Rel, SqlError> {
-        let (columns, level) = (self.new_row(t), Level::new(Namespace::default(), None));
+        let names = input.map(RuleRows::namespace).unwrap_or_default();
+        let (columns, level) = (self.new_row(t), Level::new(names, None));
         let mut bound = Vec::with_capacity(rows.len());
         for row in rows {
             if rows.first().is_some_and(|first| first.len() != row.len()) {
@@ -389,9 +404,23 @@ impl Binder<'_> {
             values.iter().try_for_each(check_constant)?;
             bound.push(values);
         }
-        Ok(Rel::Values {
-            rows: bound,
-            columns,
+        let Some(input) = input else {
+            return Ok(Rel::Values {
+                rows: bound,
+                columns,
+            });
+        };
+        let (rel, values) = match bound.pop_if(|_| rows.len() == 1) {
+            Some(only) => (input.rel.clone(), only),
+            None => {
+                let (rows, columns) = (bound, self.new_row(t));
+                let values = Vec::from_iter(columns.iter().map(|c| Expr::Column(c.id, c.ty)));
+                (input.beside(Rel::Values { rows, columns }, true), values)
+            }
+        };
+        Ok(Rel::Project {
+            input: Box::new(rel),
+            exprs: values.into_iter().zip(columns).collect(),
         })
     }
 
@@ -427,8 +456,9 @@ impl Binder<'_> {
         t: &TableDesc,
         query: &Query,
         targets: &Targets<'_>,
+        input: Option<&RuleRows>,
     ) -> Result<Rel, SqlError> {
-        let row = self.new_row(t);
+        let (row, beside) = (self.new_row(t), self.offer_rule_rows(query, input));
         let mut bound = self.bind_query(query, None, false)?;
         targets.check_width(bound.columns.len(), 0)?;
         for (n, target) in t.columns_at(&targets.positions).enumerate() {
@@ -450,6 +480,9 @@ impl Binder<'_> {
             let outputs = bound.columns.iter().map(Source::Output);
             let given = self.given_value((t, position), targets, outputs, &level)?;
             exprs.push((self.inserted_value(t, position, given, targets)?, new));
+        }
+        if let Some(rows) = beside {
+            bound.rel = rows.beside(bound.rel, false);
         }
         Ok(Rel::Project {
             input: Box::new(bound.rel),

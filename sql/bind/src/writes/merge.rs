@@ -20,6 +20,7 @@ use super::insert::supplied_attnums;
 use super::returning::Presence;
 use super::steps::{BoundSteps, MergedRows, Step, output_of};
 use super::update::Target;
+use super::view_write::Write;
 use super::write::scope_entry;
 use crate::analysis::walk::{is_volatile, is_volatile_rel};
 use crate::context::Binder;
@@ -181,9 +182,8 @@ impl Binder<'_> {
         steps.extend(join_step);
         self.leave_with_for_steps(with_queries, &mut steps)?;
         Ok(BoundSteps {
-            command: MERGE,
-            steps,
             merged_rows,
+            ..BoundSteps::new(MERGE, steps)
         })
     }
 
@@ -271,6 +271,12 @@ impl Binder<'_> {
         let relation = self.relation(&merge.table)?;
         self.note_lookup(&merge.table, &relation);
         let table = self.writable(relation)?;
+        let writes = [Write::Insert, Write::Update, Write::Delete];
+        if (writes.into_iter()).any(|write| !self.active_rules(&table, write).is_empty()) {
+            let message = format!("cannot execute MERGE on relation \"{}\"", table.name);
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                .with_detail("MERGE is not supported for relations with rules."));
+        }
         let alias = merge
             .alias
             .as_ref()

@@ -4,6 +4,7 @@
 //! * `steps`: statements that run as several, such as MERGE or one with writes in WITH. The constant `MERGE` is the
 //!   command name in the steps of a MERGE.
 //! * `view_write`: writes through updatable views. `write`: what INSERT, UPDATE and DELETE share.
+//! * `rules`: rewrites a write by the rules of its target. `rule_body`: the condition and commands of a rule.
 //! * `current_of`: WHERE CURRENT OF a cursor.
 
 mod conflict;
@@ -11,6 +12,8 @@ mod current_of;
 mod insert;
 pub(crate) mod merge;
 mod returning;
+pub mod rule_body;
+pub(crate) mod rules;
 pub mod steps;
 pub mod triggers;
 mod update;

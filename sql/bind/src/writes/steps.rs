@@ -2,22 +2,25 @@
 //! earlier one as a CTE.
 //!
 //! Each data-modifying statement in WITH is a step, and so is a WITH query that several steps read. RETURNING
-//! with subqueries is a query after its write. MERGE is a join, followed by a write for each action.
+//! with subqueries is a query after its write. MERGE is a join, followed by a write for each action;
+//! in WITH, those are nested in one step.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use pontoon_base::error::SqlError;
+use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::interrupt;
 use pontoon_base::stack::with_stack;
 use pontoon_catalog::desc::TableDesc;
 use pontoon_parse::Statement;
 use pontoon_parse::queries::with::{WithItem, WithWrites};
 
+use super::rules::{Origin, Product, with_in_several};
 use crate::analysis::size::check_depth;
 use crate::analysis::walk::{every_expr_mut, every_rel_mut};
 use crate::context::Binder;
 use crate::queries::cte::{check_distinct_names, uses_of};
+use crate::routines::user_function::FunctionCalls;
 use crate::tree::{BoundQuery, BoundStatement, Column, Expr, OutputColumn, Rel, Returning};
 
 /// A statement that runs as several.
@@ -28,6 +31,10 @@ pub struct BoundSteps {
     /// In the order of execution.
     pub steps: Vec<Step>,
     pub merged_rows: Option<MergedRows>,
+    /// The steps are the products of rules: whole statements, of which none reads the rows of another.
+    pub is_sequence: bool,
+    /// The command tag has the number of the client's rows, and not 0.
+    pub counts_rows: bool,
 }
 
 /// The CTEs of a MERGE.
@@ -66,6 +73,29 @@ pub struct LateReturning<'a> {
 }
 
 impl BoundSteps {
+    pub(super) fn new(command: &'static str, steps: Vec<Step>) -> Self {
+        Self {
+            command,
+            steps,
+            merged_rows: None,
+            is_sequence: false,
+            counts_rows: true,
+        }
+    }
+
+    /// The statement that runs the steps.
+    fn into_statement(mut self) -> BoundStatement {
+        if !self.is_sequence {
+            self.steps = in_execution_order(self.steps);
+        }
+        match self.steps.as_slice() {
+            [Step { cte: None, .. }] if self.counts_rows && !self.is_sequence => {
+                self.steps.remove(0).statement
+            }
+            _ => BoundStatement::Steps(self),
+        }
+    }
+
     /// The step after the write at `position`, if it only computes a list for each of its rows.
     pub fn returning_after(&self, position: usize) -> Option<LateReturning<'_>> {
         let [write, next] = self.steps.get(position..)?.first_chunk()?;
@@ -87,9 +117,11 @@ impl BoundSteps {
 
     /// The table that each write names.
     pub fn target_tables(&self) -> impl Iterator<Item = &TableDesc> {
-        self.steps
+        let all = self
+            .steps
             .iter()
-            .filter_map(|step| step.statement.target_table())
+            .flat_map(|own| own.statement.plain_steps());
+        all.filter_map(BoundStatement::target_table)
     }
 }
 
@@ -110,59 +142,21 @@ impl Binder<'_> {
         &mut self,
         statement: &Statement,
     ) -> Result<BoundStatement, SqlError> {
-        let BoundSteps {
-            command,
-            mut steps,
-            merged_rows,
-        } = self.steps_of(statement, None)?;
+        let mut all = self.steps_of(statement)?;
         let mut depth = Ok(());
-        for step in &mut steps {
+        for step in &mut all.steps {
             step.statement
                 .for_each_rel(&mut |rel| match check_depth(rel) {
                     Ok(()) => self.add_reserved_columns(rel),
                     too_deep => depth = too_deep,
                 });
         }
-        depth?;
-        if matches!(steps.as_slice(), [Step { cte: None, .. }]) {
-            return Ok(steps.remove(0).statement);
-        }
-        Ok(BoundStatement::Steps(BoundSteps {
-            command,
-            steps: in_execution_order(steps),
-            merged_rows,
-        }))
+        depth.map(|()| all.into_statement())
     }
 
-    /// Binds a statement whose rows go to `cte`, or to the client.
-    fn steps_of(
-        &mut self,
-        statement: &Statement,
-        cte: Option<u32>,
-    ) -> Result<BoundSteps, SqlError> {
-        let (with_queries, mut statement) = match statement {
-            Statement::Query(query) => (0, BoundStatement::Query(self.top_query(query)?)),
-            Statement::Insert(tree) => {
-                let i = self.clauses.open(tree);
-                (
-                    self.enter_with(i.with.as_ref(), None)?,
-                    BoundStatement::Insert(self.insert(i)?),
-                )
-            }
-            Statement::Update(tree) => {
-                let u = self.clauses.open(tree);
-                (
-                    self.enter_with(u.with.as_ref(), None)?,
-                    BoundStatement::Update(self.update(u)?),
-                )
-            }
-            Statement::Delete(tree) => {
-                let d = self.clauses.open(tree);
-                (
-                    self.enter_with(d.with.as_ref(), None)?,
-                    BoundStatement::Delete(self.delete(d)?),
-                )
-            }
+    /// Binds a statement whose rows go to the client.
+    fn steps_of(&mut self, statement: &Statement) -> Result<BoundSteps, SqlError> {
+        let command = match statement {
             Statement::Merge(tree) => {
                 let merge = self.clauses.open(tree);
                 return self.merge(merge);
@@ -171,26 +165,63 @@ impl Binder<'_> {
                 let with = self.clauses.open(tree);
                 return self.with_writes(with);
             }
-            _ => return Err(SqlError::internal("not a statement for the binder")),
+            Statement::Insert(_) => "INSERT",
+            Statement::Update(_) => "UPDATE",
+            Statement::Delete(_) => "DELETE",
+            _ => "SELECT",
         };
-        let command = statement.command();
-        let mut steps = match self.split_returning(&mut statement) {
-            Some((written, query)) => {
-                let write = Step {
-                    cte: Some(written),
-                    statement,
-                    is_split: true,
-                };
-                vec![write, Step::new(cte, query)]
-            }
-            None => vec![Step::new(cte, statement)],
+        let mut products = self.products(statement)?;
+        let last = |test: &dyn Fn(&Product) -> bool| products.iter().rposition(test);
+        let counted = last(&|own| own.origin == Origin::Written)
+            .or_else(|| last(&|own| own.origin == Origin::Instead && own.command == command));
+        let shown = last(&|own| own.returns).or(counted);
+        let mut all = BoundSteps::new(command, Vec::new());
+        all.counts_rows = counted.is_some();
+        let is_only = products.len() == 1;
+        if let Some(only) =
+            products.pop_if(|own| is_only && (shown.is_some() || own.command != "SELECT"))
+        {
+            all.steps = only.steps;
+            return Ok(all);
+        }
+        all.is_sequence = true;
+        for (at, Product { steps, command, .. }) in products.into_iter().enumerate() {
+            let cte = (shown != Some(at)).then(|| self.ids.cte());
+            let statement = BoundSteps::new(command, steps).into_statement();
+            all.steps.push(Step::new(cte, statement));
+        }
+        Ok(all)
+    }
+
+    /// The steps of a query or a write.
+    pub(super) fn plain_steps(&mut self, mut statement: BoundStatement) -> Vec<Step> {
+        let Some((written, query)) = self.split_returning(&mut statement) else {
+            return vec![Step::new(None, statement)];
         };
-        self.leave_with_for_steps(with_queries, &mut steps)?;
-        Ok(BoundSteps {
-            command,
-            steps,
-            merged_rows: None,
-        })
+        let write = Step {
+            cte: Some(written),
+            statement,
+            is_split: true,
+        };
+        vec![write, Step::new(None, query)]
+    }
+
+    /// The steps of a write in WITH, whose rows go to `cte`.
+    fn steps_in_with(&mut self, write: &Statement, cte: u32) -> Result<Vec<Step>, SqlError> {
+        let mut all = self.steps_of(write)?;
+        if all.is_sequence {
+            let message = "only a single unconditional DO INSTEAD rule is supported for data-modifying statements in WITH";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        if all.merged_rows.is_some() {
+            // Its checks then wait for the end of the whole statement.
+            self.uses.add_user_call(FunctionCalls::Volatile);
+            return Ok(vec![Step::new(Some(cte), all.into_statement())]);
+        }
+        for step in &mut all.steps {
+            step.cte.get_or_insert(cte);
+        }
+        Ok(all.steps)
     }
 
     fn with_writes(&mut self, with: &WithWrites) -> Result<BoundSteps, SqlError> {
@@ -202,20 +233,19 @@ impl Binder<'_> {
                 WithItem::Query(cte) => self.bind_cte(cte, with.recursive, None)?,
                 WithItem::Write(alias, write) => {
                     let id = self.ids.cte();
-                    steps.extend(self.steps_of(write, Some(id))?.steps);
+                    steps.extend(self.steps_in_with(write, id)?);
                     let own = steps.iter().rfind(|step| step.cte == Some(id));
                     self.enter_write(id, alias, own.and_then(|step| step.statement.output()))?;
                 }
             }
         }
-        let body = self.steps_of(&with.body, None)?;
-        steps.extend(body.steps);
-        self.leave_with_for_steps(with.items.len(), &mut steps)?;
-        Ok(BoundSteps {
-            command: body.command,
-            steps,
-            merged_rows: body.merged_rows,
-        })
+        let mut body = self.steps_of(&with.body)?;
+        if body.is_sequence {
+            return Err(with_in_several());
+        }
+        body.steps.splice(..0, steps);
+        self.leave_with_for_steps(with.items.len(), &mut body.steps)?;
+        Ok(body)
     }
 
     /// A step that computes a CTE.

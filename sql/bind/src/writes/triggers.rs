@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use pontoon_base::error::SqlError;
-use pontoon_catalog::desc::TableDesc;
+use pontoon_catalog::desc::{PG_TOAST, TableDesc};
 use pontoon_catalog::types::function::functions_in;
 use pontoon_parse::ddl::trigger::TriggerEvent;
 use pontoon_types::registry::registry;
@@ -56,7 +56,7 @@ impl Binder<'_> {
             .cx
             .eval
             .setting("pontoon.force_row_by_row")
-            .is_some_and(|value| value == "on");
+            .is_some_and(|value| value == "on" && table.schema != PG_TOAST);
         if has_triggers {
             self.uses.add_triggers();
         }

@@ -15,6 +15,7 @@ use pontoon_types::registry::EvalContext;
 use sqlparser::ast::{Expr as Ast, Ident, Query, TableWithJoins};
 
 use super::returning::Presence;
+use super::rule_body::RuleRows;
 use super::view_write::{Destination, Write};
 use super::write::{RowTests, column, column_position, is_default};
 use crate::context::Binder;
@@ -214,7 +215,11 @@ impl Binder<'_> {
     }
 
     /// Binds UPDATE. The caller has put its WITH queries in scope.
-    pub(crate) fn update(&mut self, u: &Update) -> Result<BoundUpdate, SqlError> {
+    pub(crate) fn update(
+        &mut self,
+        u: &Update,
+        rows: Option<&RuleRows>,
+    ) -> Result<BoundUpdate, SqlError> {
         let Update {
             with: _,
             table,
@@ -225,7 +230,8 @@ impl Binder<'_> {
             filter,
             returning,
         } = u;
-        let to = self.destination(table, *only, Write::Update)?;
+        let to = self.destination((table, alias.as_ref()), *only, Write::Update)?;
+        let set = &*self.present_assignments(to.named(), set)?;
         self.require_update(&to, set);
         let (t, alias) = (&to.table, to.alias(alias.as_ref()));
         let (mut rel, target) = self.target_scan(t, to.only)?;
@@ -233,8 +239,8 @@ impl Binder<'_> {
         let mut rel = self.shown_rows(&to, rel, &target.old)?;
         let mut ns = self.target_namespace(&to, alias, &target)?;
         let mut others = Namespace::default();
-        if !from.is_empty() {
-            (rel, others) = self.joined_with(rel, &mut ns, from)?;
+        if !from.is_empty() || rows.is_some() {
+            (rel, others) = self.joined_with(rel, &mut ns, (from, rows))?;
             self.restrict_to_output(&rel, &mut others);
         }
         let level = Level::new(ns, None);
@@ -348,9 +354,13 @@ impl Binder<'_> {
         &mut self,
         target: Rel,
         ns: &mut Namespace,
-        items: &[TableWithJoins],
+        (items, rows): (&[TableWithJoins], Option<&RuleRows>),
     ) -> Result<(Rel, Namespace), SqlError> {
-        let (right, others) = self.additional_tables(ns, items)?;
+        let (mut right, mut others) = self.additional_tables(ns, items)?;
+        if let Some(rows) = rows {
+            right = rows.beside(right, false);
+            others.add(rows.namespace())?;
+        }
         ns.add(others.clone())?;
         let rel = Rel::Join {
             kind: JoinKind::Inner,
@@ -414,7 +424,11 @@ impl Binder<'_> {
     }
 
     /// Binds DELETE. The caller has put its WITH queries in scope.
-    pub(crate) fn delete(&mut self, d: &Delete) -> Result<BoundDelete, SqlError> {
+    pub(crate) fn delete(
+        &mut self,
+        d: &Delete,
+        rows: Option<&RuleRows>,
+    ) -> Result<BoundDelete, SqlError> {
         let Delete {
             with: _,
             table,
@@ -424,15 +438,15 @@ impl Binder<'_> {
             filter,
             returning,
         } = d;
-        let to = self.destination(table, *only, Write::Delete)?;
+        let to = self.destination((table, alias.as_ref()), *only, Write::Delete)?;
         self.require_write(&to, Privileges::DELETE, None);
         self.note_write_of(&to.table, TriggerEvent::Delete);
         let (mut rel, target) = self.target_scan(&to.table, to.only)?;
         rel.set_alias(to.alias(alias.as_ref()));
         let mut rel = self.shown_rows(&to, rel, &target.old)?;
         let mut ns = self.target_namespace(&to, to.alias(alias.as_ref()), &target)?;
-        if !using.is_empty() {
-            (rel, _) = self.joined_with(rel, &mut ns, using)?;
+        if !using.is_empty() || rows.is_some() {
+            (rel, _) = self.joined_with(rel, &mut ns, (using, rows))?;
         }
         let level = Level::new(ns, None);
         let mut source = self.filtered(rel, filter.as_ref(), &level)?;

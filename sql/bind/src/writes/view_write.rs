@@ -10,7 +10,7 @@ use pontoon_base::privileges::Privileges;
 use pontoon_catalog::desc::{RelationKind, TableDesc};
 use pontoon_catalog::relations::view_options::CheckOption;
 use pontoon_parse::ddl::policy::PolicyCommand;
-use pontoon_parse::ddl::trigger::{TriggerEvent, TriggerTiming};
+use pontoon_parse::ddl::trigger::TriggerEvent;
 use pontoon_parse::parse_query;
 use pontoon_parse::statement::SetClause;
 use pontoon_types::{Datum, Oid, PgType};
@@ -48,20 +48,16 @@ impl Write {
         }
     }
 
-    /// Whether a trigger of a view takes the place of this write.
-    fn is_replaced_in(self, view: &TableDesc) -> bool {
-        view.has_row_trigger(
-            TriggerTiming::InsteadOf,
-            match self {
-                Self::Insert => TriggerEvent::Insert,
-                Self::Update => TriggerEvent::Update,
-                Self::Delete => TriggerEvent::Delete,
-            },
-        )
+    pub(super) fn event(self) -> TriggerEvent {
+        match self {
+            Self::Insert => TriggerEvent::Insert,
+            Self::Update => TriggerEvent::Update,
+            Self::Delete => TriggerEvent::Delete,
+        }
     }
 
     /// The error for a view that is not updatable. `reason` follows the word "Views".
-    fn refusal(self, view: &TableDesc, reason: &str) -> SqlError {
+    pub(super) fn refusal(self, view: &TableDesc, reason: &str) -> SqlError {
         let [verb, participle, keyword] = self.words();
         let message = format!("cannot {verb} view \"{}\"", view.name);
         SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
@@ -85,7 +81,8 @@ struct Layer {
     is_outermost: bool,
 }
 
-/// The relation that a write names, and the table that it changes. That is a view if a trigger writes instead.
+/// The relation that a write names, and the table that it changes. That is a view if a trigger or a rule
+/// deals with the write.
 pub(crate) struct Destination {
     pub(crate) table: Arc<TableDesc>,
     /// The table's descendants stay unchanged.
@@ -97,6 +94,8 @@ pub(crate) struct Destination {
     positions: Vec<Option<usize>>,
     /// The columns of the named relation that the statement reads.
     reads: ColumnReads,
+    /// The name of that relation in a stored text.
+    defined_name: Option<String>,
 }
 
 /// A column of a view that has a default.
@@ -139,6 +138,7 @@ impl Destination {
             layers,
             positions: Vec::new(),
             reads: ColumnReads::default(),
+            defined_name: None,
         }
     }
 
@@ -166,7 +166,8 @@ impl Destination {
 
     /// The statement's name for the relation.
     pub(crate) fn alias<'a>(&'a self, alias: Option<&'a Ident>) -> &'a str {
-        alias.map_or(&self.named().name, |a| &a.value)
+        let name = self.defined_name.as_ref().unwrap_or(&self.named().name);
+        alias.map_or(name, |a| &a.value)
     }
 
     /// The names of a view's columns.
@@ -293,7 +294,7 @@ pub fn updatable_columns(
     view: &Arc<TableDesc>,
     is_alone: bool,
 ) -> Result<Vec<bool>, SqlError> {
-    let to = Binder::new(cx).below_view(Arc::clone(view), Write::Delete, |_| is_alone)?;
+    let to = Binder::new(cx).below_view(Arc::clone(view), Write::Delete, |_, _| is_alone)?;
     Ok(to.positions.iter().map(Option::is_some).collect())
 }
 
@@ -301,22 +302,22 @@ impl Binder<'_> {
     /// Resolves the target of a write.
     pub(crate) fn destination(
         &mut self,
-        name: &ObjectName,
+        (name, alias): (&ObjectName, Option<&Ident>),
         only: bool,
         write: Write,
     ) -> Result<Destination, SqlError> {
         let relation = self.relation(name)?;
         self.note_lookup(name, &relation);
-        let to = match relation {
-            Relation::Table(view) if write.is_replaced_in(&view) => {
-                Destination::new(view, only, write, Vec::new())
-            }
-            Relation::Table(view) if self.is_view(&view) => {
-                self.below_view(view, write, |below| write.is_replaced_in(below))?
-            }
+        self.note_written_relation(name, alias.is_some());
+        let mut to = match relation {
+            Relation::Table(view) if self.is_view(&view) => match self.stops_at(&view, write) {
+                true => Destination::new(view, only, write, Vec::new()),
+                false => self.below_view(view, write, |own, below| own.stops_at(below, write))?,
+            },
             relation => Destination::new(self.writable(relation)?, only, write, Vec::new()),
         };
-        self.require_if_read((to.named().oid, None), &to.reads, true);
+        to.defined_name = self.defined(to.named().oid).map(|own| own.name.clone());
+        self.require_if_read((to.named().oid, self.text.role()), &to.reads, true);
         for below in to.relations_below() {
             self.require_if_read(below, &to.reads, false);
         }
@@ -336,7 +337,7 @@ impl Binder<'_> {
         privilege: Privileges,
         columns: Option<Vec<i16>>,
     ) {
-        self.require_privilege((to.named().oid, None), privilege, columns);
+        self.require_privilege((to.named().oid, self.text.role()), privilege, columns);
         for below in to.relations_below() {
             self.require_privilege(below, privilege, None);
         }
@@ -347,7 +348,7 @@ impl Binder<'_> {
         &mut self,
         to: &Destination,
     ) -> Result<Option<GuardedTable>, SqlError> {
-        let role = to.relations_below().last().and_then(|(_, role)| role);
+        let role = (to.relations_below().last()).map_or(self.text.role(), |(_, role)| role);
         self.guarded(&to.table, role)
     }
 
@@ -369,7 +370,7 @@ impl Binder<'_> {
         &mut self,
         mut view: Arc<TableDesc>,
         write: Write,
-        is_target: impl Fn(&TableDesc) -> bool,
+        is_target: impl Fn(&mut Self, &TableDesc) -> bool,
     ) -> Result<Destination, SqlError> {
         let (mut layers, mut subquery) = (Vec::new(), None);
         let (table, only) = loop {
@@ -409,7 +410,9 @@ impl Binder<'_> {
                         _ if self.clauses.sample(&name).is_some() => {
                             return Err(write.refusal(&view, "containing TABLESAMPLE"));
                         }
-                        Relation::Table(below) if self.is_view(&below) && is_target(&below) => {
+                        Relation::Table(below)
+                            if self.is_view(&below) && is_target(self, &below) =>
+                        {
                             break (below, true);
                         }
                         Relation::Table(below) if self.is_view(&below) => view = below,
@@ -467,7 +470,8 @@ impl Binder<'_> {
             _ => None,
         };
         to.positions = self
-            .scope_of(&to, "", &row)?
+            .seen_row(&to, &row)?
+            .names
             .columns
             .iter()
             .map(position)
@@ -562,11 +566,12 @@ impl Binder<'_> {
             false => scope_entry(&to.table, alias, row),
         };
         to.reads.watch(&mut names.columns);
-        Ok(NamedTable {
+        let names = NamedTable {
             schema: names.schema.filter(|_| names.alias == alias),
             alias: alias.to_owned(),
             ..names
-        })
+        };
+        self.with_defined_names(to.named(), names)
     }
 
     /// The rows of `rel` that the view shows.

@@ -12,7 +12,7 @@ use pontoon_types::acl::PUBLIC_ROLE;
 use serde::{Deserialize, Serialize};
 
 use super::rights::{Rights, denied};
-use crate::desc::{CatalogSnapshot, TableDesc};
+use crate::desc::TableDesc;
 use crate::stored_sql::defined_names::DefinedNames;
 
 /// The row-level security of a table.
@@ -43,7 +43,7 @@ pub struct PolicyDesc {
     pub comment: Option<String>,
 }
 
-/// USING or WITH CHECK.
+/// USING or WITH CHECK, or the body of a rule.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StoredCondition {
     /// The query that holds it.
@@ -58,10 +58,6 @@ pub struct StoredCondition {
 impl PolicyDesc {
     pub fn conditions(&self) -> impl Iterator<Item = &StoredCondition> {
         self.using.iter().chain(&self.check)
-    }
-
-    pub fn depends_on(&self, relation: Oid) -> bool {
-        self.conditions().any(|own| own.depends.contains(&relation))
     }
 }
 
@@ -78,20 +74,6 @@ impl RowSecurity {
                 .retain(|role| *role == PUBLIC_ROLE || !is_removed(role));
             !policy.roles.is_empty()
         });
-    }
-}
-
-impl CatalogSnapshot {
-    /// The policies whose conditions use a relation, each with its table.
-    pub fn policies_using(
-        &self,
-        relation: Oid,
-    ) -> impl Iterator<Item = (&Arc<TableDesc>, &PolicyDesc)> {
-        self.users_of(relation).flat_map(move |table| {
-            let policies = table.row_security.policies.iter();
-            let using = policies.filter(move |policy| policy.depends_on(relation));
-            using.map(move |policy| (table, policy))
-        })
     }
 }
 

@@ -31,6 +31,8 @@ pub enum Securable {
     Function(Arc<FunctionDesc>),
     Extension(Arc<ExtensionDesc>),
     Replication(Arc<ReplicationDesc>),
+    /// It is a row of a table, and not of the catalog.
+    LargeObject(Arc<crate::large_objects::LargeObjectDesc>),
 }
 
 /// Evaluates `$value` for the descriptor of any kind.
@@ -46,6 +48,7 @@ macro_rules! of_descriptor {
             Securable::Function($desc) => $value,
             Securable::Extension($desc) => $value,
             Securable::Replication($desc) => $value,
+            Securable::LargeObject($desc) => $value,
         }
     };
 }
@@ -108,6 +111,7 @@ impl Securable {
             Self::Function(function) => (AclClass::Function, &function.grants),
             Self::Schema(schema) => (AclClass::Schema, &schema.grants),
             Self::Database(database) => (AclClass::Database, &database.grants),
+            Self::LargeObject(object) => (AclClass::LargeObject, &object.grants),
             Self::Collation(_) | Self::Extension(_) | Self::Replication(_) => return None,
         })
     }
@@ -120,6 +124,7 @@ impl Securable {
             Self::Function(function) => &mut Arc::make_mut(function).grants,
             Self::Schema(schema) => &mut Arc::make_mut(schema).grants,
             Self::Database(database) => &mut Arc::make_mut(database).grants,
+            Self::LargeObject(object) => &mut Arc::make_mut(object).grants,
             Self::Collation(_) | Self::Extension(_) | Self::Replication(_) => return None,
         })
     }
@@ -132,7 +137,11 @@ impl Securable {
             Self::Type(ty) => Some(ty.schema),
             Self::Collation(collation) => Some(collation.schema),
             Self::Function(function) => Some(function.schema),
-            Self::Schema(_) | Self::Database(_) | Self::Extension(_) | Self::Replication(_) => None,
+            Self::Schema(_)
+            | Self::Database(_)
+            | Self::Extension(_)
+            | Self::Replication(_)
+            | Self::LargeObject(_) => None,
         }
     }
 
@@ -148,6 +157,7 @@ impl Securable {
             Self::Schema(schema) => ("schema", &schema.name),
             Self::Database(database) => ("database", &database.name),
             Self::Collation(collation) => ("collation", &collation.name),
+            Self::LargeObject(own) => ("large object", &own.name),
             Self::Replication(own) => (own.end().name(), &own.name),
             Self::Function(function) if function.as_aggregate().is_some() => {
                 ("aggregate", &function.name)

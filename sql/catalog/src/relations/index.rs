@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use pontoon_base::keywords::quoted;
+use pontoon_types::extension::citext::CITEXT;
 use pontoon_types::order::opclass::{IndexMethod, OperatorClass};
 use pontoon_types::registry::{EvalContext, Operator, registry};
 use pontoon_types::terms::TermKind;
@@ -35,9 +36,16 @@ pub struct IndexColumn {
     /// indexes keep texts in byte order.
     #[serde(default, with = "crate::store::stored_only")]
     pub class: Option<Oid>,
-    /// COLLATE, unless it is that of the column. It is only shown.
+    /// COLLATE, unless it is that of the column.
     #[serde(default, with = "crate::store::stored_only")]
     pub collation: Option<Oid>,
+    /// The locale of its collation, if that is nondeterministic. A b-tree then holds ICU's sort keys in the place of
+    /// the texts.
+    #[serde(default, with = "crate::store::stored_only")]
+    pub equating_locale: Option<String>,
+    /// The parameter `siglen` of the operator class. It is only shown.
+    #[serde(default, with = "crate::store::stored_only")]
+    pub signature_bytes: Option<u16>,
 }
 
 /// An expression as a key of an index.
@@ -73,6 +81,8 @@ impl IndexColumn {
             expression: None,
             class: None,
             collation: None,
+            equating_locale: None,
+            signature_bytes: None,
         }
     }
 
@@ -95,6 +105,16 @@ impl IndexColumn {
     /// The type of the key in an index of `table`.
     pub fn ty(&self, table: &TableDesc) -> Option<PgType> {
         self.name_and_type(table).map(|(_, ty)| ty)
+    }
+
+    /// The type of the values in the entries.
+    pub fn stored_ty(&self, table: &TableDesc) -> Option<PgType> {
+        let ty = self.ty(table)?;
+        match (&self.equating_locale, registry().element_of(ty.oid)) {
+            (None, _) => Some(ty),
+            (Some(_), None) => Some(PgType::new(CITEXT.oid)),
+            (Some(_), Some(_)) => registry().array_of(CITEXT.oid).map(PgType::new),
+        }
     }
 
     /// How this key's values are split into *terms*: the byte strings under which an inverted index lists a
@@ -178,9 +198,14 @@ impl IndexDesc {
             .map_while(|oid| registry().operator(*oid))
     }
 
-    /// Whether it is partial or has an expression as a key.
+    /// Whether it is partial or has a computed key: an expression, or ICU's sort key of a column.
     pub fn is_partial_or_has_expressions(&self) -> bool {
-        self.all_sql().next().is_some()
+        self.all_sql().next().is_some() || self.has_equated_keys()
+    }
+
+    /// Whether a key has a nondeterministic collation.
+    pub fn has_equated_keys(&self) -> bool {
+        self.columns.iter().any(|key| key.equating_locale.is_some())
     }
 
     /// Its key expressions, then its predicate.

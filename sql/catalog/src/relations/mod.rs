@@ -11,6 +11,7 @@ pub mod inheritance;
 pub mod partition_hash;
 pub mod partition_map;
 pub mod placement;
+pub mod rule;
 pub mod temporary;
 pub mod trigger;
 pub mod tuning;

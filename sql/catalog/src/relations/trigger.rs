@@ -42,12 +42,7 @@ pub struct TriggerDesc {
 impl TriggerDesc {
     /// Whether it fires in a session that `is_replica`, or in any other.
     pub fn is_enabled(&self, is_replica: bool) -> bool {
-        match self.mode {
-            TriggerMode::Origin => !is_replica,
-            TriggerMode::Replica => is_replica,
-            TriggerMode::Always => true,
-            TriggerMode::Disabled => false,
-        }
+        self.mode.is_enabled(is_replica)
     }
 
     pub fn has_transition_tables(&self) -> bool {

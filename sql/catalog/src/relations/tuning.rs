@@ -33,4 +33,7 @@ pub struct ColumnTuning {
     /// A generated column is declared VIRTUAL. It is stored all the same.
     #[serde(default)]
     pub is_virtual: bool,
+    /// The name of its constraint NOT NULL, unless that follows from the names of the table and the column.
+    #[serde(default)]
+    pub not_null_name: Option<String>,
 }

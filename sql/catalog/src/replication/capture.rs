@@ -93,7 +93,7 @@ pub fn stored_parts(ty: Oid, catalog: &CatalogSnapshot) -> Vec<(Oid, i16)> {
 
 fn describe(table: &TableDesc, catalog: &CatalogSnapshot, cx: &dyn EvalContext) -> DescribedTable {
     let key = table.identity_columns().unwrap_or_default();
-    let primary_key = table.primary_key().map(|own| own.positions());
+    let primary_key = table.declared_primary_key().map(|own| own.positions());
     let column = |(at, column): (usize, &ColumnDesc)| {
         let declared = column.declared_type();
         let type_names = (!declared.oid.is_stable()).then(|| TypeNames {

@@ -9,7 +9,7 @@ use pontoon_parse::ddl::publication::ReplicationEnd;
 use pontoon_types::Oid;
 use serde::{Deserialize, Serialize};
 
-use crate::desc::{CatalogSnapshot, RelationKind, TableDesc};
+use crate::desc::{CatalogSnapshot, IndexKind, RelationKind, TableDesc};
 use crate::relations::temporary::TEMPORARY;
 
 /// A publication or a subscription.
@@ -186,6 +186,7 @@ impl TableDesc {
         self.kind == RelationKind::Table
             && self.view.is_none()
             && self.schema != TEMPORARY
+            && self.is_listed()
             && !self.tuning.is_unlogged
     }
 
@@ -203,11 +204,12 @@ impl TableDesc {
     pub fn identity_columns(&self) -> Option<Vec<usize>> {
         let index = match self.replica_identity() {
             'f' => return Some(self.live_columns().map(|(at, _)| at).collect()),
-            'd' => self.primary_key()?,
+            'd' => self.declared_primary_key()?,
             _ => (self.indexes.iter())
                 .find(|own| Some(own.oid) == self.tuning.replica_identity_index)?,
         };
-        index.is_unique_not_deferrable().then(|| index.positions())
+        (index.declared_kind() != IndexKind::Plain && !index.deferral.is_deferrable())
+            .then(|| index.positions())
     }
 }
 

@@ -85,10 +85,11 @@ pub struct Variable {
 }
 
 /// Of the variables that a session can set, those that only a superuser may.
-const OF_SUPERUSERS: [&str; 18] = [
+const OF_SUPERUSERS: [&str; 20] = [
     "commit_delay",
     "compute_query_id",
     "deadlock_timeout",
+    "event_triggers",
     "lc_messages",
     "log_lock_waits",
     "log_min_duration_statement",
@@ -99,6 +100,7 @@ const OF_SUPERUSERS: [&str; 18] = [
     "session_replication_role",
     "temp_file_limit",
     "track_activities",
+    "track_cost_delay_timing",
     "track_counts",
     "track_functions",
     "track_io_timing",
@@ -355,6 +357,8 @@ fn check_meaning(variable: &Variable, value: String) -> Result<String, SqlError>
 
         "default_with_oids" => only(&["off"]),
         "array_nulls" => only(&["on"]),
+        "createrole_self_grant" => only(&[""]),
+        "scram_iterations" => only(&["4096"]),
         "timezone_abbreviations" => only(&["", "Default"]),
         "default_tablespace" | "temp_tablespaces" => only(&["", "pg_default"]),
         "default_table_access_method" => only(&["heap"]),

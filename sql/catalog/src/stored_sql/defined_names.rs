@@ -102,9 +102,9 @@ impl TableDesc {
         })
     }
 
-    /// Its own query, and those of its policies.
+    /// Its own query, and those of its policies and rules.
     pub fn queries(&self) -> impl Iterator<Item = StoredQuery<'_>> {
-        let conditions = self.row_security.conditions();
+        let conditions = self.held_queries();
         conditions.map(StoredCondition::query).chain(self.query())
     }
 }

@@ -93,7 +93,7 @@ impl EntryDecoder {
         let key = index
             .columns
             .iter()
-            .map_while(|key| field(key.column, key.ty(table)?.oid, key.descending));
+            .map_while(|key| field(key.column, key.stored_ty(table)?.oid, key.descending));
         let value = table
             .storage_key
             .iter()

@@ -154,7 +154,7 @@ fn put_index_start<'a>(
 ) -> Result<(), SqlError> {
     put_prefix(table.storage, index.id, key);
     for (value, c) in values.into_iter().zip(&index.columns) {
-        let Some(ty) = c.ty(table) else {
+        let Some(ty) = c.stored_ty(table) else {
             return Err(SqlError::internal("an index column is missing"));
         };
         append_secondary(value, ty.oid, c.descending, c.nulls_first, key);

@@ -90,6 +90,16 @@ impl CatalogSnapshot {
         self.collation(collation?)?.icu_locale()
     }
 
+    /// The locale of a collation, if that is nondeterministic.
+    pub fn equating_locale(&self, collation: Option<Oid>) -> Option<&str> {
+        let own = self.collations.get(&collation?)?;
+        own.icu_locale().filter(|_| own.is_nondeterministic)
+    }
+
+    pub fn has_nondeterministic_collations(&self) -> bool {
+        self.collations.values().any(|own| own.is_nondeterministic)
+    }
+
     /// The locale of ICU that maps letter case under a collation, or under the default one.
     pub fn case_locale(&self, collation: Option<Oid>) -> Option<&str> {
         match collation {

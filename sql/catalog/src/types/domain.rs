@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use pontoon_types::defined::domain::DomainDesc;
-use pontoon_types::{FunctionDesc, Oid, PgType, TypeDesc};
+use pontoon_types::{FunctionDesc, Oid, PgType, RangeType, TypeDefinition, TypeDesc};
 
 use super::collation::user_defined;
 use super::type_scope::types_in;
@@ -81,6 +81,28 @@ impl CatalogSnapshot {
             .filter_map(|ty| Some((&**ty, ty.as_domain()?)))
     }
 
+    /// The type with which a multirange type or a constructor exists.
+    pub fn range_requiring(&self, oid: Oid) -> Option<Oid> {
+        match self.functions.get(&oid) {
+            Some(function) => function.is_constructor.then_some(function.result),
+            None => Some(
+                RangeType::of(oid)
+                    .filter(|own| own.multirange == oid && !oid.is_stable())?
+                    .range,
+            ),
+        }
+    }
+
+    /// Pairs of a range type and its user-defined function, and of a multirange type and its range type.
+    pub fn types_required_by_ranges(&self) -> impl Iterator<Item = (Oid, Oid)> {
+        self.types.values().filter_map(|ty| match &ty.definition {
+            TypeDefinition::Range(own) => {
+                Some((ty.oid, own.difference.filter(|own| !own.is_stable())?))
+            }
+            _ => Some((ty.oid, self.range_requiring(ty.oid)?)),
+        })
+    }
+
     /// The column's own default, or else that of its domain.
     pub fn default_of<'a>(&'a self, column: &'a ColumnDesc) -> Option<&'a String> {
         let of_domain = || {
@@ -110,6 +132,11 @@ impl CatalogSnapshot {
                     .into_iter()
                     .flat_map(|function| function.required_types()),
             );
+            let used = used.chain(
+                RangeType::of(oid)
+                    .map(|own| own.range)
+                    .filter(|own| !own.is_stable()),
+            );
             pending.extend(used.filter(|used| types.insert(*used)));
         }
         types
@@ -138,7 +165,10 @@ impl CatalogSnapshot {
             let requiring = self
                 .dependent_extensions()
                 .filter(|(_, required)| types.contains(required));
-            types.extend(Vec::from_iter(requiring.map(|(extension, _)| extension)));
+            let ranges = self
+                .types_required_by_ranges()
+                .filter(|(_, own)| types.contains(own));
+            types.extend(Vec::from_iter(requiring.chain(ranges).map(|(own, _)| own)));
             if types.len() == before {
                 return types;
             }

@@ -52,6 +52,7 @@ pub static STANDARD_DOMAINS: LazyLock<Vec<TypeDesc>> = LazyLock::new(|| {
         owner: POSTGRES_ROLE,
         comment: None,
         definition: TypeDefinition::Domain(DomainDesc {
+            check_comments: Vec::new(),
             base,
             parent: None,
             not_null: false,

@@ -483,8 +483,8 @@ impl TableDesc {
         all
     }
 
-    /// The SQL of its defaults, generated columns, checks, row filters, indexes, partition key, policies, triggers and
-    /// view query.
+    /// The SQL of its defaults, generated columns, checks, row filters, indexes, partition key, policies, rules,
+    /// triggers and view query.
     pub fn stored_sql(&self) -> impl Iterator<Item = &String> {
         let of_columns = self
             .live_columns()
@@ -494,7 +494,7 @@ impl TableDesc {
             .chain(self.publications.iter().flat_map(|own| &own.filter))
             .chain(self.checks.iter().map(|check| &check.expr))
             .chain(of_indexes.chain(self.partition_sql()).map(|sql| &sql.text))
-            .chain(self.row_security.conditions().map(|own| &own.sql))
+            .chain(self.held_queries().map(|own| &own.sql))
             .chain(self.triggers.iter().flat_map(|own| &own.condition))
             .chain(&self.view)
     }

@@ -90,6 +90,12 @@ impl Ddl {
                 format!("\"{}\" is not {article} {expected}", relation.name()),
             ));
         }
+        if let Relation::Table(table) = &relation
+            && self.reports_later_version()
+            && let Some(changed) = self.with_not_null_actions(alter, table)?
+        {
+            return Box::pin(self.alter_table(&changed)).await;
+        }
         let is_rename = |action: &AlterAction| {
             matches!(
                 action,
@@ -183,13 +189,16 @@ impl Ddl {
             AlterAction::AlterConstraint(name, change) => {
                 self.alter_constraint(&table, &name.value, *change).await
             }
+            AlterAction::EnableRule(name, mode) => self.enable_rule(&table, &name.value, *mode),
             AlterAction::RowSecurity(action) => self.set_row_security(&table, *action),
             AlterAction::EnableTriggers(triggers, mode) => {
                 self.enable_triggers(&table, triggers, *mode)
             }
             AlterAction::SetDefault(name, expr) => self.set_default(&table, name, Some(expr)),
             AlterAction::DropDefault(name) => self.set_default(&table, name, None),
-            AlterAction::SetNotNull(name) => self.set_not_null(&table, name).await,
+            AlterAction::SetNotNull(name, constraint) => {
+                self.set_not_null(&table, name, constraint.as_ref()).await
+            }
             AlterAction::DropNotNull(name) => self.drop_not_null(&table, name),
             AlterAction::SetType {
                 name,

@@ -170,11 +170,15 @@ impl Ddl {
         &mut self,
         table: &Arc<TableDesc>,
         name: &Ident,
+        constraint: Option<&Ident>,
     ) -> Result<(), SqlError> {
         let position = column(table, name)?;
         self.validate_not_null(table, position).await?;
         self.change_column(table, name, |_, column| {
             column.not_null = true;
+            if let Some(constraint) = constraint {
+                column.tuning.not_null_name = Some(constraint.value.clone());
+            }
             Ok(())
         })
     }
@@ -186,7 +190,7 @@ impl Ddl {
     ) -> Result<(), SqlError> {
         let position = column(table, name)?;
         let in_key = table
-            .primary_key()
+            .declared_primary_key()
             .is_some_and(|k| k.columns.iter().any(|c| c.column == position));
         if in_key {
             return Err(SqlError::new(
@@ -203,7 +207,7 @@ impl Ddl {
                     "is an identity column",
                 ));
             }
-            column.not_null = false;
+            (column.not_null, column.tuning.not_null_name) = (false, None);
             Ok(())
         })
     }
@@ -249,8 +253,9 @@ impl Ddl {
         self.check_no_view_of_column(table, old)?;
         self.check_default_cast(old, ty)?;
         let source = self.conversion(&original, old, ty, using)?;
+        let is_equated = self.catalog().equating_locale(collation).is_some();
         let is_in_index_sql = |index: &Arc<IndexDesc>| {
-            index.is_partial_or_has_expressions() && index.depends_on(position)
+            (index.is_partial_or_has_expressions() || is_equated) && index.depends_on(position)
         };
         let in_place = using.is_none()
             && domain.is_none()

@@ -53,7 +53,7 @@ impl Pass {
                 ConstraintKind::Check(_) => Self::AddCheck,
                 ConstraintKind::ForeignKey(_) => Self::AddForeignKey,
             },
-            AlterAction::SetNotNull(_) => Self::SetNotNull,
+            AlterAction::SetNotNull(..) => Self::SetNotNull,
             AlterAction::SetDefault(..) | AlterAction::AddIdentity(..) => Self::SetDefault,
             AlterAction::Rename(_)
             | AlterAction::RenameColumn(..)
@@ -64,6 +64,7 @@ impl Pass {
             | AlterAction::AlterConstraint(..)
             | AlterAction::ValidateConstraint(_)
             | AlterAction::EnableTriggers(..)
+            | AlterAction::EnableRule(..)
             | AlterAction::RowSecurity(_)
             | AlterAction::SetOptions(_)
             | AlterAction::ResetOptions(_)

@@ -39,7 +39,7 @@ fn is_repeated(action: &AlterAction, table: &TableDesc) -> bool {
     let column = match action {
         AlterAction::SetDefault(name, _)
         | AlterAction::DropDefault(name)
-        | AlterAction::SetNotNull(name)
+        | AlterAction::SetNotNull(name, _)
         | AlterAction::DropNotNull(name)
         | AlterAction::SetType { name, .. }
         | AlterAction::RenameColumn(name, _)
@@ -362,7 +362,7 @@ impl Ddl {
                         .any(|(_, own)| own.name == column.name && own.not_null) => {}
                 Some(_) if !only => {
                     self.check_owns_reached(&table)?;
-                    self.set_not_null(&table, &name).await?;
+                    self.set_not_null(&table, &name, None).await?;
                 }
                 Some(_) if now.is_partitioned() => {
                     let detail = format!(

@@ -8,6 +8,7 @@ pub mod alter;
 mod alter_column;
 pub(super) mod alter_passes;
 pub(super) mod alter_tree;
+mod not_null;
 pub mod online;
 mod rename;
 pub mod rewrite;

@@ -4,6 +4,7 @@ use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::analysis::walk::every_node_mut;
 use pontoon_bind::definitions::stored::StoredKind;
 use pontoon_bind::expressions::collation::is_collatable;
+use pontoon_bind::expressions::equated::not_for_nondeterministic;
 use pontoon_bind::syntax::output_name::of_index_key;
 use pontoon_bind::tree::{CastKind, Derivation, Expr, Expr as BoundExpr};
 use pontoon_bind::{Assignee, BindContext, position_of};
@@ -279,6 +280,15 @@ impl Ddl {
             .as_ref()
             .map(|name| self.class_named(IndexMethod::Btree, name));
         key.class = self.key_class(IndexMethod::Btree, ty, class.transpose()?)?;
+        crate::indexes::index_method::signature_bytes(
+            IndexMethod::Btree,
+            &key,
+            &element.class_options,
+        )?;
+        if self.equating_locale(table, &key)?.is_some() {
+            return Err(not_for_nondeterministic("partition keys")
+                .with_hint("Add COLLATE \"C\" to the partition key."));
+        }
         if strategy == Strategy::Range
             && is_collatable(ty)
             && self.may_order_by_icu(table, element, &key)?

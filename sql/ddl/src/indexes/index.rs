@@ -4,23 +4,28 @@ use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::StoredKind;
+use pontoon_bind::expressions::equated::not_for_nondeterministic;
 use pontoon_bind::syntax::output_name::of_index_key;
 use pontoon_bind::tree::Expr as BoundExpr;
 use pontoon_catalog::desc::{IndexColumn, IndexDesc, IndexKind, TableDesc};
 use pontoon_catalog::names;
 use pontoon_catalog::relations::index::{IndexSql, KeyExpression};
 use pontoon_catalog::relations::temporary::TEMPORARY;
-use pontoon_parse::statement::{Constraint, CreateIndex, Deferral, IndexDefinition, TableElement};
-use pontoon_types::Oid;
+use pontoon_kv::Feature;
+use pontoon_parse::statement::{
+    Constraint, CreateIndex, Deferral, IndexDefinition, TableElement, TemporalKey,
+};
 use pontoon_types::collation::DEFAULT_COLLATION;
 use pontoon_types::defined::catalog_text;
 use pontoon_types::order::opclass::IndexMethod;
+use pontoon_types::{Oid, RangeType};
 use sqlparser::ast::{Expr, Ident};
 
-use super::index_method::method_of;
+use super::index_method::{method_of, signature_bytes};
 use crate::alteration::alter_tree::Reach;
 use crate::change::choose_relation_name;
 use crate::execute::Ddl;
+use crate::tables::constraint::{PRIMARY_INDEX_ID, key_columns};
 use crate::tables::create_table::check_column_type;
 use crate::tables::options;
 
@@ -74,6 +79,32 @@ pub(crate) fn over_columns_of(
         *position = position_of(table, name)?;
     }
     Ok(copy)
+}
+
+/// Gives the checks and keys that a table has copied from `source` their comments.
+fn copy_constraint_comments(table: &mut TableDesc, source: &TableDesc) {
+    let comment_of = |oid| {
+        source
+            .constraint_comments
+            .iter()
+            .find(|(of, _)| Some(*of) == oid)
+    };
+    for check in &table.checks {
+        let original = source.checks.iter().find(|own| own.name == check.name);
+        let comment = comment_of(original.map(|own| own.oid));
+        table
+            .constraint_comments
+            .extend(comment.map(|(_, text)| (check.oid, text.clone())));
+    }
+    for original in source.indexes.iter().filter(|own| own.constraint.is_some()) {
+        let keys = over_columns_of(table, source, original).map(|own| own.columns);
+        let is_copy = |own: &&mut Arc<IndexDesc>| {
+            own.kind == original.kind && keys.as_ref().is_ok_and(|keys| *keys == own.columns)
+        };
+        if let Some(copy) = table.indexes.iter_mut().find(is_copy) {
+            Arc::make_mut(copy).comment.clone_from(&original.comment);
+        }
+    }
 }
 
 /// `name`, or with the lowest number appended that is not `taken`.
@@ -152,6 +183,7 @@ impl Ddl {
                 .as_ref()
                 .map(|name| self.class_named(method, name));
             key.class = self.key_class(method, key_type(table, &key), class.transpose()?)?;
+            key.signature_bytes = signature_bytes(method, &key, &element.class_options)?;
             key.descending = element.descending;
             key.nulls_first = element.nulls_first.unwrap_or(element.descending);
             keys.push(key);
@@ -201,10 +233,48 @@ impl Ddl {
                 let expr = pontoon_parse::stored_expression(&old.text)?;
                 index.predicate = Some(self.index_predicate(table, &expr)?);
             }
+            self.equate_keys(table, &mut index)?;
+            if index.has_equated_keys() && index.id == PRIMARY_INDEX_ID {
+                return Err(
+                    not_for_nondeterministic("a changed column of a primary key").with_hint(
+                        "Drop the primary key, change the column, and add the key again.",
+                    ),
+                );
+            }
             *shared = Arc::new(index);
         }
         table.indexes = indexes;
         Ok(())
+    }
+
+    /// Checks the columns of a key WITHOUT OVERLAPS.
+    fn check_temporal_key(&self, table: &TableDesc, key: &IndexDefinition) -> Result<(), SqlError> {
+        self.require_feature(Feature::TemporalKeys)?;
+        if key.nulls_not_distinct {
+            return Err(SqlError::unsupported(
+                "NULLS NOT DISTINCT with WITHOUT OVERLAPS",
+            ));
+        }
+        let named = Vec::from_iter(key.columns.iter().filter_map(|own| match &own.expr {
+            Expr::Identifier(name) => Some(name.clone()),
+            _ => None,
+        }));
+        let what = match key.temporal {
+            Some(TemporalKey::Primary) => "primary key",
+            _ => "unique",
+        };
+        let positions = key_columns(table, &named, what)?;
+        match table.columns_at(&positions).zip(&named).last() {
+            Some((column, name)) if RangeType::of(column.ty.oid).is_none() => {
+                let message = format!(
+                    "column \"{}\" in WITHOUT OVERLAPS is not a range or multirange type",
+                    column.name
+                );
+                Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+                    .at(names::ident_position(name)))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The descriptor of a new index of `table`, without an id. The caller checks that a given `name` is free.
@@ -215,6 +285,9 @@ impl Ddl {
         definition: &IndexDefinition,
     ) -> Result<IndexDesc, SqlError> {
         let method = method_of(table, definition)?;
+        if definition.temporal.is_some() {
+            self.check_temporal_key(table, definition)?;
+        }
         let predicate = definition
             .filter
             .as_ref()
@@ -236,10 +309,12 @@ impl Ddl {
             nulls_not_distinct: definition.nulls_not_distinct,
             predicate,
             method,
+            temporal: definition.temporal,
             ..IndexDesc::default()
         };
         index.oid = self.new_oid().await?;
         index.exclusion = self.exclusion_operators(table, &index, &definition.exclusion)?;
+        self.equate_keys(table, &mut index)?;
         index.name = name.map_or_else(
             || self.default_index_name(table, &index, &column_names),
             |name| name.value.clone(),
@@ -342,6 +417,9 @@ impl Ddl {
                     .await?;
                 table.indexes.push(Arc::new(copy));
             }
+            if like.comments {
+                copy_constraint_comments(table, &source);
+            }
         }
         Ok(())
     }
@@ -387,12 +465,18 @@ impl Ddl {
             .collect();
         let columns: Vec<&str> = columns.iter().map(String::as_str).collect();
         let joined = names::index_columns(&columns);
+        let (columns, label) = match index.temporal {
+            Some(TemporalKey::Primary) => (None, "pkey"),
+            Some(TemporalKey::Unique) => (Some(joined.as_str()), "key"),
+            None if index.is_exclusion() => (Some(joined.as_str()), "excl"),
+            None => (Some(joined.as_str()), "idx"),
+        };
         choose_relation_name(
             &self.change,
             table.schema,
             &table.name,
-            Some(&joined),
-            if index.is_exclusion() { "excl" } else { "idx" },
+            columns,
+            label,
             &taken,
         )
     }

@@ -3,11 +3,14 @@
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::BindContext;
-use pontoon_catalog::desc::{IndexDesc, TableDesc};
+use pontoon_bind::definitions::index::equating_locale;
+use pontoon_bind::expressions::equated::not_for_nondeterministic;
+use pontoon_catalog::desc::{IndexColumn, IndexDesc, TableDesc};
 use pontoon_catalog::names;
 use pontoon_engine::node::virtual_table;
-use pontoon_parse::statement::{IndexDefinition, Name};
+use pontoon_parse::statement::{IndexDefinition, Name, StorageOption};
 use pontoon_types::order::opclass::{IndexMethod, OperatorClass};
+use pontoon_types::terms::TermKind;
 use pontoon_types::{Oid, PgType, UserTypes, format_type};
 use sqlparser::ast::Expr;
 
@@ -16,6 +19,28 @@ use crate::tables::options;
 
 /// Maximum number of keys of a GIN or GiST index (both are inverted indexes here), as in PostgreSQL.
 const INVERTED_KEYS_MAX: usize = 32;
+
+/// The only parameter of an operator class, `siglen`. It sizes signatures, which an inverted index does not have.
+pub(crate) fn signature_bytes(
+    method: IndexMethod,
+    key: &IndexColumn,
+    options: &[StorageOption],
+) -> Result<Option<u16>, SqlError> {
+    let invalid = |message| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message);
+    let has_signatures = method == IndexMethod::Gist && key.term_kind() != TermKind::Value;
+    let mut bytes = None;
+    for StorageOption { name, value } in options {
+        if name != "siglen" || !has_signatures {
+            return Err(invalid(format!("unrecognized parameter \"{name}\"")));
+        }
+        let value = value.as_deref().unwrap_or("true");
+        let parsed = value.parse().ok().filter(|own| (1..=2_024).contains(own));
+        bytes = Some(parsed.ok_or_else(|| {
+            invalid(format!("value {value} out of bounds for option \"siglen\""))
+        })?);
+    }
+    Ok(bytes)
+}
 
 /// The access method of a new index; a b-tree replaces `hash` and `brin`, and a b-tree or `gist` replaces `spgist`.
 /// Refuses the features that the named method lacks.
@@ -137,6 +162,55 @@ impl Ddl {
                  for the data type.",
             )
         })
+    }
+
+    /// The locale of the nondeterministic collation of a key, if it has one.
+    pub(crate) fn equating_locale(
+        &mut self,
+        table: &TableDesc,
+        key: &IndexColumn,
+    ) -> Result<Option<String>, SqlError> {
+        if !self.catalog().has_nondeterministic_collations() {
+            return Ok(None);
+        }
+        let catalog = self.change.snapshot_so_far();
+        let cx = BindContext {
+            catalog: &catalog,
+            search_path: &[],
+            params: &[],
+            eval: &*self.runner.eval(&catalog),
+            virtual_table,
+        };
+        equating_locale(&cx, table, key)
+    }
+
+    /// Makes the keys of a b-tree follow their nondeterministic collations. A query does not use another index
+    /// under such a collation.
+    pub(crate) fn equate_keys(
+        &mut self,
+        table: &TableDesc,
+        index: &mut IndexDesc,
+    ) -> Result<(), SqlError> {
+        let is_inverted = index.is_inverted();
+        let (is_exclusion, is_deferrable) = (index.is_exclusion(), index.deferral.is_deferrable());
+        for key in &mut index.columns {
+            key.equating_locale = None;
+            let Some(locale) = self.equating_locale(table, key)? else {
+                continue;
+            };
+            let class = key.explicit_class(table).map(|class| class.name);
+            let refused = match class.filter(|name| name.ends_with("_pattern_ops")) {
+                Some(name) => format!("operator class \"{name}\""),
+                None if is_exclusion => "exclusion constraints".to_owned(),
+                None if is_deferrable => "deferrable constraints".to_owned(),
+                None => {
+                    key.equating_locale = (!is_inverted).then_some(locale);
+                    continue;
+                }
+            };
+            return Err(not_for_nondeterministic(&refused));
+        }
+        Ok(())
     }
 
     /// Resolves the operators of an exclusion constraint, one name for each key of its index.

@@ -4,5 +4,5 @@
 
 pub(super) mod index;
 pub(super) mod index_build;
-mod index_method;
+pub(crate) mod index_method;
 mod reindex;

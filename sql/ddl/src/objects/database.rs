@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use pontoon_base::error::{SqlError, SqlState};
+use pontoon_base::error::{Severity, SqlError, SqlState};
 use pontoon_catalog::access::securable::Securable;
 use pontoon_catalog::database::{DatabaseDesc, DatabaseLocale, LOCALE};
 use pontoon_catalog::desc::{
@@ -348,6 +348,17 @@ impl Ddl {
                 | "builtin_locale",
                 _,
             ) => {}
+            ("encoding", "sqlascii" | "0") => {
+                let message = format!(
+                    "database \"{}\" has the encoding UTF8 instead of SQL_ASCII",
+                    database.name
+                );
+                self.notices.push(
+                    SqlError::notice(Severity::Warning, SqlState::WARNING, message).with_detail(
+                        "It refuses bytes that are not UTF-8, and counts characters, not bytes.",
+                    ),
+                );
+            }
             ("encoding", _) => {
                 return Err(SqlError::unsupported(format!("{name} \"{value}\""))
                     .with_hint("Databases have the encoding UTF8."));

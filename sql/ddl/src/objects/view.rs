@@ -84,6 +84,7 @@ impl Ddl {
             view_names: Some(names),
             depends,
             triggers: replaced.iter().flat_map(|v| v.triggers.clone()).collect(),
+            rules: replaced.iter().flat_map(|v| v.rules.clone()).collect(),
             comment: replaced.as_ref().and_then(|v| v.comment.clone()),
             ..TableDesc::default()
         };

@@ -10,6 +10,11 @@ use pontoon_types::Oid;
 
 use crate::execute::Ddl;
 
+pub(super) fn used_by_rule(detail: String) -> SqlError {
+    let message = "cannot alter type of a column used by a view or rule";
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail)
+}
+
 impl Ddl {
     /// The views that depend on `table` and for which `matches` holds. Omits a view whose query does not
     /// bind: it already fails, so no change can break it.
@@ -48,7 +53,7 @@ impl Ddl {
             "table"
         };
         let shown = format!("column {} of {kind} {shown}", column.name);
-        self.drop_policies_of_column(key, &shown, cascade)?;
+        self.drop_holders_of_column(key, &shown, cascade)?;
         self.drop_entries_of_column(key, &shown, cascade)?;
         self.drop_triggers_of_column(key, &shown, cascade)?;
         self.drop_views_of(&shown, &views, cascade)?;
@@ -77,7 +82,7 @@ impl Ddl {
         let Some(view) = views.first() else {
             self.check_no_trigger_of_column(key, &column.name)?;
             self.check_no_entry_of_column(key, &column.name)?;
-            return self.check_no_policy_of_column(key, &column.name);
+            return self.check_no_holder_of_column(key, &column.name);
         };
         let kind = if view.is_materialized() {
             "materialized view"
@@ -88,7 +93,6 @@ impl Ddl {
             "rule _RETURN on {kind} {} depends on column \"{}\"",
             view.name, column.name
         );
-        let message = "cannot alter type of a column used by a view or rule";
-        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail))
+        Err(used_by_rule(detail))
     }
 }

@@ -83,6 +83,7 @@ impl Ddl {
             SchemaChange::CreateCollation(create) => self.check_creates(&create.name),
             SchemaChange::CreateEnum(name, _)
             | SchemaChange::CreateComposite(name, _)
+            | SchemaChange::CreateRange(name, _)
             | SchemaChange::CreateDomain(name, _) => self.check_creates(name),
             SchemaChange::CreateIndex(create) => self.authorize_index(&create.table, create.only),
             SchemaChange::CreateSchema(_) => rights.check_database(Privileges::CREATE),
@@ -123,6 +124,10 @@ impl Ddl {
             SchemaChange::Cluster(table, _) => {
                 table.iter().try_for_each(|name| self.check_maintains(name))
             }
+            SchemaChange::UpdateCatalog(update) => Err(denied(format!(
+                "permission denied for table {}",
+                update.table()
+            ))),
             SchemaChange::Refresh(refresh) => self.check_maintains(&refresh.name),
             SchemaChange::Trigger(change) => match change.action {
                 TriggerAction::Create(_) => self.check_may_add_trigger(&change.table),
@@ -130,6 +135,7 @@ impl Ddl {
                     self.check_owns_relation(&change.table)
                 }
             },
+            SchemaChange::Rule(change) => self.check_owns_relation(&change.table),
             SchemaChange::Policy(change) => match change.action {
                 PolicyAction::Drop { .. } => self.check_owns_relation(&change.table),
                 PolicyAction::Create { .. } | PolicyAction::Alter(_) | PolicyAction::Rename(_) => {
@@ -338,6 +344,9 @@ impl Ddl {
     fn authorize_comment(&self, target: &CommentTarget) -> Result<(), SqlError> {
         let relation = match target {
             CommentTarget::Object(kind, name) => return self.check_owns(*kind, name),
+            CommentTarget::DomainCheck(_, name) => {
+                return self.check_owns(ObjectKind::Domain, name);
+            }
             CommentTarget::Function(signature) => return self.owned_function(signature).map(drop),
             CommentTarget::Database(name) => {
                 return self
@@ -346,6 +355,7 @@ impl Ddl {
             }
             CommentTarget::Constraint(_, table)
             | CommentTarget::Policy(_, table)
+            | CommentTarget::Rule(_, table)
             | CommentTarget::Trigger(_, table) => table.clone(),
             CommentTarget::Column(name) => {
                 let mut table = name.clone();

@@ -118,6 +118,13 @@ impl Ddl {
                     .map(|name| self.granted_object(*class, name))
                     .collect(),
             ),
+            GrantTarget::LargeObjects(oids) => {
+                let mut all = Vec::new();
+                for oid in oids {
+                    all.push(self.large_object(Oid(*oid)).await?);
+                }
+                (AclClass::LargeObject, Ok(all))
+            }
             GrantTarget::Domains(names) => (
                 AclClass::Type,
                 names.iter().map(|name| self.granted_domain(name)).collect(),
@@ -360,7 +367,9 @@ impl Ddl {
         is_grant: bool,
     ) -> Result<(Oid, Privileges), SqlError> {
         let (rights, owner) = (self.rights(), change.object.owner());
-        let wanted = change.class.changed_by(change.wanted, is_grant);
+        let wanted = change
+            .class
+            .changed_by(change.wanted, !is_grant || self.reports_later_version());
         if rights.has_privileges_of(owner) {
             return Ok((owner, wanted));
         }
@@ -521,7 +530,7 @@ impl Ddl {
                 self.apply_to(
                     &mut own.acl,
                     (role, role),
-                    class.changed_by(listed, mode.is_grant),
+                    class.changed_by(listed, !mode.is_grant || self.reports_later_version()),
                     &grantees,
                     mode,
                 )?;

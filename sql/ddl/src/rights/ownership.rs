@@ -139,7 +139,7 @@ impl Ddl {
         names.iter().map(owner).collect()
     }
 
-    pub(crate) fn reassign_owned(
+    pub(crate) async fn reassign_owned(
         &mut self,
         from: &[RoleName],
         to: &RoleName,
@@ -151,8 +151,8 @@ impl Ddl {
         // The sequence of a column follows its table.
         let is_linked =
             |object: &Securable| matches!(object, Securable::Sequence(s) if s.owned_by.is_some());
-        let owned = self
-            .all_securables()
+        let large_objects = self.large_objects_of(&from).await?;
+        let owned = (self.all_securables().chain(large_objects))
             .filter(|object| from.contains(&object.owner()) && !is_linked(object));
         Vec::from_iter(owned)
             .into_iter()
@@ -165,7 +165,14 @@ impl Ddl {
         cascade: bool,
     ) -> Result<(), SqlError> {
         let roles = self.former_owners(roles, ("drop", "objects"))?;
-        self.forget_roles(&roles)?;
+        let large_objects = self.large_objects_of(&roles).await?;
+        for own in large_objects
+            .iter()
+            .filter(|own| roles.contains(&own.owner()))
+        {
+            self.remove_large_object(own.oid()).await?;
+        }
+        self.forget_roles(&roles, large_objects)?;
         let (mut relations, mut types, mut schemas) = (Vec::new(), BTreeSet::new(), Vec::new());
         let owned = self.catalog().securables();
         for object in Vec::from_iter(owned.filter(|object| roles.contains(&object.owner()))) {
@@ -197,7 +204,11 @@ impl Ddl {
     }
 
     /// Revokes what was granted to the roles, takes them out of policies, and removes their default privileges.
-    fn forget_roles(&mut self, roles: &[Oid]) -> Result<(), SqlError> {
+    fn forget_roles(
+        &mut self,
+        roles: &[Oid],
+        large_objects: Vec<Securable>,
+    ) -> Result<(), SqlError> {
         let tables = self.catalog().tables.values();
         for old in Vec::from_iter(
             tables
@@ -216,7 +227,11 @@ impl Ddl {
                     .grants()
                     .is_some_and(|(_, grants)| grants.roles().any(|role| roles.contains(&role)))
         };
-        for mut object in Vec::from_iter(self.all_securables().filter(is_granted)) {
+        for mut object in Vec::from_iter(
+            self.all_securables()
+                .chain(large_objects)
+                .filter(is_granted),
+        ) {
             let owner = object.owner();
             if let Some(grants) = object.grants_mut() {
                 roles
@@ -244,6 +259,7 @@ impl Ddl {
         let object_text = |object: &Securable| {
             let (kind, name) = object.kind_and_name();
             match self.catalog().relation(object.oid()) {
+                _ if matches!(object, Securable::LargeObject(_)) => format!("{kind} {name}"),
                 Some(relation) => format!("{kind} {}", self.display_name(&relation)),
                 None if matches!(object, Securable::Function(_)) => self.type_text(object.oid()),
                 None => format!("{kind} {name}"),
@@ -265,7 +281,8 @@ impl Ddl {
                 )
             }
             Dependent::Policy(table, policy) => {
-                format!("target of {}", self.policy_text(table, policy))
+                let shown = self.display_name(&Relation::Table(Arc::clone(table)));
+                format!("target of policy {} on table {shown}", policy.name)
             }
             Dependent::DefaultAcl(own) => {
                 format!("{how} {}", default_acl_text(self.catalog(), own))
@@ -275,9 +292,15 @@ impl Ddl {
 
     /// Fails if an object in any database belongs to the role or grants it something.
     pub(crate) async fn check_role_unused(&mut self, role: &RoleDesc) -> Result<(), SqlError> {
+        let large_objects = self.large_objects_of(&[role.oid]).await?;
         let mut uses = self.catalog().shared_role_uses();
         uses.extend(self.catalog().role_uses());
         uses.retain(|used| used.role == role.oid);
+        uses.extend(large_objects.into_iter().map(|own| RoleUse {
+            role: role.oid,
+            is_owner: own.owner() == role.oid,
+            dependent: Dependent::Object(own),
+        }));
         uses.sort_by_key(|used| used.dependent.oid());
         let unlisted = uses.len().saturating_sub(LISTED_MAX);
         let mut lines =
@@ -294,12 +317,9 @@ impl Ddl {
                 .load(&committed)
                 .await?;
             self.change.rely_on(&objects);
-            match objects
-                .role_uses()
-                .iter()
-                .filter(|used| used.role == role.oid)
-                .count()
-            {
+            let large_objects = self.count_large_objects(&objects, role.oid).await?;
+            let uses = objects.role_uses();
+            match large_objects + uses.iter().filter(|used| used.role == role.oid).count() {
                 0 => {}
                 1 => lines.push(format!("1 object in database {}", database.name)),
                 count => lines.push(format!("{count} objects in database {}", database.name)),

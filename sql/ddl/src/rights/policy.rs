@@ -1,16 +1,12 @@
-//! CREATE, ALTER and DROP POLICY, and what other schema changes do to the policies that depend on their objects.
+//! CREATE, ALTER and DROP POLICY.
 
 use std::sync::Arc;
 
 use pontoon_base::error::{Severity, SqlError, SqlState};
-use pontoon_base::privileges::Privileges;
 use pontoon_bind::rights::policy::validate_condition;
-use pontoon_bind::stored_view_text;
 use pontoon_catalog::access::policy::{PolicyDesc, StoredCondition};
 use pontoon_catalog::desc::{Relation, TableDesc};
 use pontoon_catalog::names::quote_qualified;
-use pontoon_catalog::relations::temporary::TEMPORARY;
-use pontoon_catalog::stored_sql::column_reference::ColumnKey;
 use pontoon_parse::ddl::access::RoleName;
 use pontoon_parse::ddl::policy::{
     PolicyAction, PolicyChange, PolicyClauses, PolicyCommand, PolicyCondition, RowSecurityAction,
@@ -18,7 +14,6 @@ use pontoon_parse::ddl::policy::{
 use pontoon_types::Oid;
 use pontoon_types::acl::PUBLIC_ROLE;
 
-use crate::drop::refuse_drop;
 use crate::execute::Ddl;
 
 /// The policy of that name.
@@ -147,7 +142,7 @@ impl Ddl {
             }
             PolicyAction::Drop { .. } => {
                 let oid = policy_named(&mut new, name)?.oid;
-                return self.remove_policy(table.oid, oid);
+                return self.remove_holder(table.oid, oid);
             }
         }
         self.change.put_table(new).map(drop)
@@ -200,102 +195,6 @@ impl Ddl {
             .with_bind_context(&catalog, |cx| validate_condition(cx, table, &written.expr))?;
         let name = quote_qualified(&table.schema_name, &table.name);
         let query = format!("SELECT FROM ONLY {name} WHERE ({})", written.text);
-        let stored = self.runner.view_text(&catalog, &query)?;
-        for relation in stored.reads.iter().filter_map(|oid| catalog.relation(*oid)) {
-            if relation.schema() == TEMPORARY && table.schema != TEMPORARY {
-                return Err(SqlError::unsupported(
-                    "a policy of a permanent table that reads a temporary one",
-                ));
-            }
-            self.rights()
-                .check_schema(relation.schema(), Privileges::USAGE)?;
-        }
-        Ok(StoredCondition {
-            sql: stored.sql,
-            names: Some(stored.names),
-            depends: stored.depends,
-        })
-    }
-
-    /// Describes a policy for dependency messages.
-    pub(crate) fn policy_text(&self, table: &Arc<TableDesc>, policy: &PolicyDesc) -> String {
-        let table = self.display_name(&Relation::Table(Arc::clone(table)));
-        format!("policy {} on table {table}", policy.name)
-    }
-
-    pub(crate) fn remove_policy(&mut self, table: Oid, policy: Oid) -> Result<(), SqlError> {
-        let mut new = Arc::unwrap_or_clone(self.table_now(table)?);
-        new.row_security.policies.retain(|own| own.oid != policy);
-        self.change.put_table(new).map(drop)
-    }
-
-    /// Removes the policies of other tables that use a relation.
-    pub(crate) fn remove_policies_using(&mut self, relation: Oid) -> Result<(), SqlError> {
-        let policies = self
-            .catalog()
-            .policies_using(relation)
-            .map(|(table, policy)| (table.oid, policy.oid));
-        let others = Vec::from_iter(policies.filter(|(table, _)| *table != relation));
-        others
-            .into_iter()
-            .try_for_each(|(table, policy)| self.remove_policy(table, policy))
-    }
-
-    /// The policies that use a column: the OIDs of table and policy, and its description.
-    fn policies_of_column(&mut self, column: ColumnKey) -> Vec<(Oid, Oid, String)> {
-        if self.catalog().users_of(column.0).next().is_none() {
-            return Vec::new();
-        }
-        let catalog = self.change.snapshot_so_far();
-        let uses_it = |condition: &StoredCondition| {
-            let text = self
-                .runner
-                .with_bind_context(&catalog, |cx| stored_view_text(cx, condition.query()));
-            text.is_ok_and(|text| {
-                text.used_columns.contains(&column) || text.aliased_columns.contains(&column)
-            })
-        };
-        let using = catalog
-            .users_of(column.0)
-            .flat_map(|table| std::iter::repeat(table).zip(&table.row_security.policies))
-            .filter(|(_, policy)| policy.conditions().any(uses_it));
-        using
-            .map(|(table, policy)| (table.oid, policy.oid, self.policy_text(table, policy)))
-            .collect()
-    }
-
-    /// Drops the policies that use a column, or fails without `cascade`. `shown` names the column in the error.
-    pub(crate) fn drop_policies_of_column(
-        &mut self,
-        column: ColumnKey,
-        shown: &str,
-        cascade: bool,
-    ) -> Result<(), SqlError> {
-        let policies = self.policies_of_column(column);
-        let texts = policies.iter().map(|(.., text)| text.clone());
-        if !policies.is_empty() && !cascade {
-            return Err(refuse_drop(
-                &[shown.to_owned()],
-                texts.map(|text| (text, shown.to_owned())).collect(),
-            ));
-        }
-        self.cascade_notice(texts.collect());
-        policies
-            .into_iter()
-            .try_for_each(|(table, policy, _)| self.remove_policy(table, policy))
-    }
-
-    /// Fails if a policy uses a column whose type changes.
-    pub(crate) fn check_no_policy_of_column(
-        &mut self,
-        column: ColumnKey,
-        name: &str,
-    ) -> Result<(), SqlError> {
-        let Some((.., policy)) = self.policies_of_column(column).into_iter().next() else {
-            return Ok(());
-        };
-        let message = "cannot alter type of a column used in a policy definition";
-        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-            .with_detail(format!("{policy} depends on column \"{name}\"")))
+        self.held_query(table, &query)
     }
 }

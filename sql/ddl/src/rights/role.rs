@@ -83,7 +83,12 @@ impl Ddl {
             AccessChange::Privileges(privileges, target, mode) => {
                 self.grant(privileges, target, mode).await
             }
-            AccessChange::ReassignOwned(from, to) => self.reassign_owned(from, to),
+            AccessChange::ReassignOwned(from, to) => self.reassign_owned(from, to).await,
+            AccessChange::LargeObjectOwner(oid, to) => {
+                let object = self.large_object(Oid(*oid)).await?;
+                self.rights().check_owner(&object)?;
+                self.change_owner(object, to)
+            }
             AccessChange::DropOwned(roles, cascade) => self.drop_owned(roles, *cascade).await,
             AccessChange::HostRules(text) => self.set_host_rules(text.clone()),
             AccessChange::SystemSetting(variable) => self.set_system_variable(

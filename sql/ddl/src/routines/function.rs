@@ -152,6 +152,9 @@ impl Ddl {
                 cascade,
             } => {
                 let dropped = self.dropped_functions(signatures, *if_exists)?;
+                dropped
+                    .iter()
+                    .try_for_each(|oid| self.check_not_part_of_range(*oid))?;
                 self.drop_with_dependents(&dropped, *cascade).await
             }
         }
@@ -285,7 +288,7 @@ impl Ddl {
     }
 
     /// The function in the catalog that has the schema, name and parameter types of this one.
-    pub(super) fn namesake(&self, function: &FunctionDesc) -> Option<Arc<FunctionDesc>> {
+    pub(crate) fn namesake(&self, function: &FunctionDesc) -> Option<Arc<FunctionDesc>> {
         let mut overloads = self.catalog().functions_in(function.schema, &function.name);
         overloads
             .find(|own| own.parameter_types == function.parameter_types)

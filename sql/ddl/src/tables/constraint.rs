@@ -8,7 +8,7 @@ use pontoon_catalog::desc::{IndexColumn, IndexDesc, IndexKind, TableDesc};
 use pontoon_catalog::names::{self, ident_position};
 use pontoon_catalog::relations::foreign_key::ForeignKeyDesc;
 use pontoon_exec as exec;
-use pontoon_parse::statement::{Constraint, ConstraintKind};
+use pontoon_parse::statement::{Constraint, ConstraintKind, TemporalKey};
 use pontoon_types::defined::domain::CheckDesc;
 use pontoon_types::order::opclass::IndexMethod;
 use sqlparser::ast::Ident;
@@ -91,6 +91,23 @@ pub(crate) fn key_columns(
     Ok(positions)
 }
 
+fn is_primary_key(kind: &ConstraintKind) -> bool {
+    match kind {
+        ConstraintKind::Exclude(index) => index.temporal == Some(TemporalKey::Primary),
+        kind => matches!(kind, ConstraintKind::PrimaryKey { .. }),
+    }
+}
+
+/// Makes the columns of a primary key NOT NULL, and returns their positions.
+fn set_key_not_null(table: &mut TableDesc, index: &IndexDesc) -> Vec<usize> {
+    let mut positions = index.positions();
+    positions.retain(|_| index.declared_kind() == IndexKind::Primary);
+    for (position, column) in table.columns.iter_mut().enumerate() {
+        column.not_null |= positions.contains(&position);
+    }
+    positions
+}
+
 /// The index that a PRIMARY KEY or UNIQUE constraint asks for.
 fn new_key(table: &TableDesc, constraint: &Constraint) -> Result<ConstraintIndex, SqlError> {
     let (columns, include, kind, what, nulls_not_distinct) = match &constraint.kind {
@@ -128,7 +145,7 @@ impl Ddl {
         table: &mut TableDesc,
         constraints: &[Constraint],
     ) -> Result<(), SqlError> {
-        let is_primary = |c: &&Constraint| matches!(c.kind, ConstraintKind::PrimaryKey { .. });
+        let is_primary = |c: &&Constraint| is_primary_key(&c.kind);
         if constraints.iter().filter(is_primary).count() > 1 {
             return Err(multiple_primary_keys(&table.name));
         }
@@ -151,6 +168,7 @@ impl Ddl {
                 }
                 ConstraintKind::Exclude(definition) => {
                     let index = self.exclusion_index(table, constraint, definition).await?;
+                    set_key_not_null(table, &index);
                     table.indexes.push(Arc::new(index));
                 }
                 // Foreign keys are added once the table exists, since they may reference it.
@@ -186,8 +204,10 @@ impl Ddl {
         for (position, column) in table.columns.iter_mut().enumerate() {
             column.not_null |= is_primary && new.columns.contains(&position);
         }
-        // A deferrable key allows temporary duplicates, so it cannot be the storage key.
-        let id = if is_primary && !new.deferral.is_deferrable() {
+        // A storage key has no duplicates even for a while, and consists of the values themselves.
+        let is_equated = (table.columns_at(&new.columns))
+            .any(|column| self.catalog().equating_locale(column.collation).is_some());
+        let id = if is_primary && !new.deferral.is_deferrable() && !is_equated {
             table.storage_key.clone_from(&new.columns);
             PRIMARY_INDEX_ID
         } else {
@@ -269,6 +289,7 @@ impl Ddl {
                 let columns: Vec<&str> = new
                     .columns
                     .iter()
+                    .chain(&new.include)
                     .filter_map(|p| table.columns.get(*p))
                     .map(|c| c.name.as_str())
                     .collect();
@@ -282,7 +303,7 @@ impl Ddl {
                 )
             }
         };
-        Ok(IndexDesc {
+        let mut index = IndexDesc {
             oid: self.new_oid().await?,
             id,
             name,
@@ -295,7 +316,9 @@ impl Ddl {
             deferral: new.deferral,
             options: new.options,
             ..IndexDesc::default()
-        })
+        };
+        self.equate_keys(table, &mut index)?;
+        Ok(index)
     }
 
     /// Fails if a constraint of the table, a relation or one of the `used` names has this name.
@@ -340,7 +363,7 @@ impl Ddl {
                 self.change.put_table(new)?;
                 return Ok(());
             }
-            ConstraintKind::PrimaryKey { .. } if table.primary_key().is_some() => {
+            kind if is_primary_key(kind) && table.declared_primary_key().is_some() => {
                 return Err(multiple_primary_keys(&table.name));
             }
             ConstraintKind::PrimaryKey { .. } | ConstraintKind::Unique { .. } => {
@@ -354,6 +377,9 @@ impl Ddl {
                 let index = self
                     .exclusion_index(&mut new, constraint, definition)
                     .await?;
+                for position in set_key_not_null(&mut new, &index) {
+                    self.validate_not_null(table, position).await?;
+                }
                 return self.publish_index(table, new, index).await;
             }
             ConstraintKind::ForeignKey(def) => {
@@ -493,7 +519,7 @@ impl Ddl {
             return Err(SqlError::internal("an index vanished"));
         };
         check_adoptable(index)?;
-        if primary && table.primary_key().is_some() {
+        if primary && table.declared_primary_key().is_some() {
             return Err(multiple_primary_keys(&table.name));
         }
         let mut adopted = IndexDesc::clone(index);
@@ -519,6 +545,7 @@ impl Ddl {
         if constraint.deferral.is_deferrable() {
             (adopted.id, adopted.deferral) = (new.next_index, constraint.deferral);
             new.next_index += 1;
+            self.equate_keys(table, &mut adopted)?;
             self.rebuild_as_deferrable(table, index.id, &adopted)
                 .await?;
         }

@@ -362,7 +362,7 @@ impl Ddl {
                     constraints.extend(def.constraints.iter().cloned());
                 }
                 TableElement::Constraint(constraint) => constraints.push(constraint.clone()),
-                TableElement::NotNull(column) => not_null.push(column.value.as_str()),
+                TableElement::NotNull(column, name) => not_null.push((column.value.as_str(), name)),
                 TableElement::Like(like) => {
                     self.like(table, like, &mut wanted, &mut constraints)?;
                 }
@@ -371,7 +371,7 @@ impl Ddl {
         if !parents.is_empty() {
             self.inherit_columns(table, parents, &mut wanted)?;
         }
-        for name in not_null {
+        for (name, constraint) in not_null {
             let column = table.columns.iter_mut().find(|column| column.name == name);
             let missing = || {
                 SqlError::new(
@@ -382,7 +382,9 @@ impl Ddl {
                     ),
                 )
             };
-            column.ok_or_else(missing)?.not_null = true;
+            let column = column.ok_or_else(missing)?;
+            column.not_null = true;
+            column.tuning.not_null_name = constraint.as_ref().map(|own| own.value.clone());
         }
         for def in defs {
             if has_given_columns {
@@ -497,7 +499,10 @@ impl Ddl {
             sequence: None,
             dropped: false,
             missing: None,
-            tuning: ColumnTuning::default(),
+            tuning: ColumnTuning {
+                not_null_name: def.not_null_name.as_ref().map(|own| own.value.clone()),
+                ..ColumnTuning::default()
+            },
             comment: None,
             domain,
             collation,

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::privileges::Privileges;
+use pontoon_bind::expressions::equated::not_for_nondeterministic;
 use pontoon_catalog::access::rights::denied;
 use pontoon_catalog::desc::{IndexDesc, Relation, TableDesc};
 use pontoon_catalog::names;
@@ -16,7 +17,7 @@ use pontoon_parse::ddl::trigger::TriggerMode;
 use pontoon_parse::statement::{
     Constraint, ConstraintChange, ForeignKeyDef, ReferentialAction, Triggers,
 };
-use pontoon_types::{Oid, PgType, UserTypes, format_type};
+use pontoon_types::{Oid, PgType, format_type};
 use sqlparser::ast::Ident;
 
 use super::constraint::{duplicate_constraint, no_constraint};
@@ -80,9 +81,13 @@ fn referenced_key(parent: &TableDesc, named: &[Ident]) -> Result<(Vec<usize>, Oi
     let deferrable = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
     if named.is_empty() {
         return match parent
-            .primary_key()
+            .declared_primary_key()
             .filter(|key| parent.is_valid_index(key))
         {
+            Some(key) if key.temporal.is_some() => Err(SqlError::new(
+                SqlState::INVALID_FOREIGN_KEY,
+                "foreign key uses PERIOD on the referenced table but not the referencing table",
+            )),
             Some(key) if key.is_unique_not_deferrable() => Ok((key.positions(), key.oid)),
             Some(_) => Err(refusal(deferrable, "cannot use a deferrable primary key")),
             None => Err(refusal(
@@ -104,7 +109,7 @@ fn referenced_key(parent: &TableDesc, named: &[Ident]) -> Result<(Vec<usize>, Oi
     let fits = |index: &&Arc<IndexDesc>| {
         index.is_unique()
             && parent.is_valid_index(index)
-            && !index.is_partial_or_has_expressions()
+            && index.all_sql().next().is_none()
             && sorted(index.positions()) == wanted
     };
     let fitting = parent.indexes.iter().filter(fits);
@@ -126,7 +131,7 @@ fn check_columns(
     child: &TableDesc,
     parent: &TableDesc,
     key: &ForeignKeyDesc,
-    scope: &dyn UserTypes,
+    scope: &Ddl,
 ) -> Result<(), SqlError> {
     let sets_on_delete = key.on_delete.writes() && key.on_delete != ReferentialAction::Cascade;
     if (key.on_update.writes() || sets_on_delete)
@@ -152,6 +157,11 @@ fn check_columns(
         .columns_at(&key.columns)
         .zip(parent.columns_at(&key.parent_columns))
     {
+        let locales = [own, other].map(|column| scope.catalog().equating_locale(column.collation));
+        if locales != [None; 2] {
+            return Err(not_for_nondeterministic("foreign keys")
+                .with_hint("Refer to another key of the table, such as a number."));
+        }
         if compared_types(other.ty.oid, own.ty.oid).is_none() {
             let [own_type, other_type] =
                 [own, other].map(|c| format_type(PgType::new(c.ty.oid), scope));

@@ -4,6 +4,7 @@
 //! * `expression`: defaults, checks and generated columns, which descriptors hold as text.
 //! * `tuning`: table properties that only PostgreSQL acts on, such as CLUSTER ON.
 
+mod catalog_update;
 pub(super) mod constraint;
 mod create_as;
 pub(super) mod create_table;

@@ -52,6 +52,7 @@ pub fn changes_only_temporary(
         SchemaChange::CreateSequence(s) => creates_temporary(&s.name),
         SchemaChange::CreateIndex(s) => is_temporary(&s.table),
         SchemaChange::AlterTable(s) => is_temporary(&s.name),
+        SchemaChange::Rule(s) => is_temporary(&s.table),
         SchemaChange::Policy(s) => is_temporary(&s.table),
         SchemaChange::Trigger(s) => is_temporary(&s.table),
         SchemaChange::AlterSequence(s) => is_temporary(&s.name),
@@ -85,6 +86,8 @@ pub fn changes_only_temporary(
         SchemaChange::CreateSchema(_)
         | SchemaChange::CreateEnum(..)
         | SchemaChange::CreateComposite(..)
+        | SchemaChange::CreateRange(..)
+        | SchemaChange::UpdateCatalog(_)
         | SchemaChange::AlterType(..)
         | SchemaChange::CreateDomain(..)
         | SchemaChange::AlterDomain(..)

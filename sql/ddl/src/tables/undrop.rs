@@ -82,7 +82,7 @@ impl Ddl {
         self.drop_orphaned_defaults(&past, &mut table);
         let storage = table.storage;
         self.restore(Securable::Relation(table.into()))?;
-        for condition in self.table_now(old.oid)?.row_security.conditions() {
+        for condition in self.table_now(old.oid)?.held_queries() {
             self.check_restored_condition(&past, condition)?;
         }
         self.runner
@@ -307,11 +307,10 @@ impl Ddl {
         {
             return Ok(());
         }
-        let message =
-            "a relation or column that a policy of the table uses has been dropped or changed";
+        let message = "a relation or column that a policy or a rule of the table uses has been dropped or changed";
         Err(
             SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-                .with_hint("Restore the tables that the policy reads first."),
+                .with_hint("Restore the tables that it uses first."),
         )
     }
 

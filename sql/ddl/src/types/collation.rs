@@ -50,12 +50,12 @@ fn by_name(attributes: &[(String, String)]) -> Result<BTreeMap<&str, &str>, SqlE
     Ok(given)
 }
 
-/// The provider that the attributes describe.
-fn provider_of(attributes: &[(String, String)]) -> Result<Provider, SqlError> {
+/// The provider that the attributes describe, and whether the collation is nondeterministic.
+fn provider_of(attributes: &[(String, String)]) -> Result<(Provider, bool), SqlError> {
     let given = by_name(attributes)?;
     if given.contains_key("version") {
         return Err(SqlError::unsupported("the VERSION of a collation")
-            .with_hint("Omit it: no stored key depends on the version of ICU."));
+            .with_hint("Omit it: every release has the same collation keys."));
     }
     let locale = |name: &str| {
         let locale = given.get("locale").or(given.get(name));
@@ -85,14 +85,13 @@ fn provider_of(attributes: &[(String, String)]) -> Result<Provider, SqlError> {
             "unrecognized collation provider: {written}"
         )));
     };
-    if !given
-        .get("deterministic")
-        .map_or(Ok(true), |value| io::parse_bool(value))?
-    {
-        return Err(SqlError::unsupported("a nondeterministic collation")
-            .with_hint("To ignore case, use the type citext or an index on lower(column)."));
+    let written = given.get("deterministic");
+    let is_nondeterministic = !written.map_or(Ok(true), |value| io::parse_bool(value))?;
+    if is_nondeterministic && !matches!(provider, Provider::Icu(_)) {
+        let message = "nondeterministic collations not supported with this provider";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
-    Ok(provider)
+    Ok((provider, is_nondeterministic))
 }
 
 impl Ddl {
@@ -185,10 +184,16 @@ impl Ddl {
         create: &CreateCollation,
     ) -> Result<(), SqlError> {
         let (schema, _, name) = creation_target(self.catalog(), self.search_path(), &create.name)?;
-        let provider = match &create.copied {
-            Some(copied) => self.collation(copied)?.provider.clone(),
+        let (provider, is_nondeterministic) = match &create.copied {
+            Some(copied) => {
+                let copied = self.collation(copied)?;
+                (copied.provider.clone(), copied.is_nondeterministic)
+            }
             None => provider_of(&create.attributes)?,
         };
+        if is_nondeterministic {
+            self.require_feature(pontoon_kv::Feature::NondeterministicCollations)?;
+        }
         if provider == Provider::Default {
             return Err(invalid("collation \"default\" cannot be copied".to_owned()));
         }
@@ -200,6 +205,7 @@ impl Ddl {
             comment,
             provider,
             owner: self.user(),
+            is_nondeterministic,
         }) {
             Err(error) if create.if_not_exists && error.state == SqlState::DUPLICATE_OBJECT => {
                 self.notice(error.state, format!("{}, skipping", error.message));

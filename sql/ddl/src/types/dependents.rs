@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pontoon_base::error::SqlError;
-use pontoon_catalog::access::policy::PolicyDesc;
 use pontoon_catalog::desc::{IndexDesc, Relation, TableDesc};
+use pontoon_catalog::relations::rule::QueryHolder;
 use pontoon_catalog::relations::trigger::TriggerDesc;
 use pontoon_catalog::types::collation::user_defined;
 use pontoon_catalog::types::domain::TypeDependencies;
@@ -27,7 +27,7 @@ enum TypeUse<'a> {
     Default(&'a str),
     Check(&'a str),
     Index(&'a IndexDesc),
-    Policy(&'a PolicyDesc),
+    Holder(QueryHolder<'a>),
     Trigger(&'a TriggerDesc),
 }
 
@@ -83,12 +83,12 @@ fn uses<'a>(table: &'a TableDesc, types: &BTreeSet<Oid>) -> Vec<(TypeUse<'a>, Oi
         let mut used = index.required_types();
         Some((TypeUse::Index(index), used.find(is_dropped)?))
     });
-    let policies = table.row_security.policies.iter().filter_map(|policy| {
-        let mut used = policy.conditions().flat_map(|own| types_in(&own.sql));
-        Some((TypeUse::Policy(policy), used.find(is_dropped)?))
+    let holders = table.query_holders().filter_map(|holder| {
+        let used = (holder.texts.iter().flat_map(|own| types_in(&own.sql))).find(is_dropped)?;
+        Some((TypeUse::Holder(holder), used))
     });
     triggers
-        .chain(policies)
+        .chain(holders)
         .chain(indexes)
         .chain(columns)
         .chain(checks)
@@ -176,11 +176,19 @@ impl Ddl {
                 );
             }
         }
+        for (ty, required) in self.catalog().types_required_by_ranges() {
+            if types.contains(&required)
+                && !named.contains(&ty)
+                && self.catalog().range_requiring(ty).is_none()
+            {
+                lines.push((self.type_text(ty), self.type_text(required)));
+            }
+        }
         for function in self
             .catalog()
             .functions
             .values()
-            .filter(|own| !named.contains(&own.oid))
+            .filter(|own| !named.contains(&own.oid) && !own.is_constructor)
         {
             let required = function.required_types().find(|oid| types.contains(oid));
             lines.extend(required.map(|ty| (self.type_text(function.oid), self.type_text(ty))));
@@ -215,7 +223,7 @@ impl Ddl {
                     TypeUse::Index(index) => format!("index {}", index.name),
                     TypeUse::Trigger(trigger) if trigger.parent.is_some() => continue,
                     TypeUse::Trigger(trigger) => self.trigger_text(table, trigger),
-                    TypeUse::Policy(policy) => self.policy_text(table, policy),
+                    TypeUse::Holder(holder) => self.holder_text(table, &holder),
                 };
                 lines.push((what, self.type_text(ty)));
             }
@@ -300,7 +308,7 @@ impl Ddl {
                 }
             }
             TypeUse::Index(index) => return self.remove_index(&table, index, true).await,
-            TypeUse::Policy(policy) => return self.remove_policy(table.oid, policy.oid),
+            TypeUse::Holder(holder) => return self.remove_holder(table.oid, holder.oid),
             TypeUse::Trigger(trigger) => new.triggers.retain(|own| own.oid != trigger.oid),
             TypeUse::Check(name) => new.checks.retain(|check| check.name != name),
         }

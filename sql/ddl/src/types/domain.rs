@@ -109,6 +109,7 @@ impl Ddl {
         };
         let not_null = def.not_null == Some(true);
         let mut domain = DomainDesc {
+            check_comments: Vec::new(),
             base,
             parent,
             not_null,
@@ -258,9 +259,36 @@ impl Ddl {
                 }
             }
         }
+        let DomainDesc {
+            checks,
+            check_comments,
+            ..
+        } = &mut domain;
+        check_comments.retain(|(of, _)| checks.iter().any(|check| check.oid == *of));
         ty.definition = self.checked_definition(ty.oid, domain)?;
         self.change.put(ty)?;
         Ok(TAG)
+    }
+
+    pub(crate) fn comment_domain_check(
+        &mut self,
+        (constraint, domain): (&str, &Name),
+        text: Option<String>,
+    ) -> Result<(), SqlError> {
+        let (mut ty, mut domain) = self.named_domain(domain)?;
+        let Some(check) = domain.checks.iter().find(|own| own.name == constraint) else {
+            let message = format!(
+                "constraint \"{constraint}\" for domain {} does not exist",
+                ty.name
+            );
+            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+        };
+        domain.check_comments.retain(|(of, _)| *of != check.oid);
+        domain
+            .check_comments
+            .extend(text.map(|text| (check.oid, text)));
+        ty.definition = TypeDefinition::Domain(domain);
+        self.change.put(ty).map(drop)
     }
 
     /// Fails if a stored value of a domain violates `check`, or is NULL if there is no `check`.

@@ -8,4 +8,5 @@ mod composite;
 mod dependents;
 mod domain;
 mod extension;
+mod range;
 mod user_type;

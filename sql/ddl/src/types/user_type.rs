@@ -22,7 +22,7 @@ use crate::execute::Ddl;
 fn enum_values(ty: &mut TypeDesc) -> Result<&mut EnumValues, SqlError> {
     match &mut ty.definition {
         TypeDefinition::Enum(values) => Ok(values),
-        TypeDefinition::Domain(_) | TypeDefinition::Composite(_) => Err(SqlError::new(
+        _ => Err(SqlError::new(
             SqlState::WRONG_OBJECT_TYPE,
             format!("{} is not an enum", ty.name),
         )),
@@ -196,6 +196,7 @@ impl Ddl {
             match self.named_type(name) {
                 Ok(ty) => {
                     self.check_not_member(ty.oid)?;
+                    self.check_not_part_of_range(ty.oid)?;
                     types.insert(ty.oid);
                 }
                 Err(error) if error.state == SqlState::WRONG_OBJECT_TYPE => {

@@ -82,6 +82,19 @@ impl FunctionRunner for FetcherCalls {
         self.0.lock().as_ref()?.functions.as_ref()?.event_rows()
     }
 
+    fn check_may_write(&self, _: &str) -> Result<(), SqlError> {
+        Err(SqlError::unsupported(
+            "a change of a large object in the query of a cursor",
+        ))
+    }
+
+    fn add_large_object_tables<'a>(
+        &self,
+        _: &'a StatementContext,
+    ) -> futures::future::BoxFuture<'a, Result<Arc<CatalogSnapshot>, SqlError>> {
+        Box::pin(async { Err(SqlError::internal("a cursor adds a large object")) })
+    }
+
     fn trigger_depth(&self) -> i32 {
         let fetcher = self.0.lock();
         let functions = fetcher.as_ref().and_then(|own| own.functions.as_ref());

@@ -155,10 +155,8 @@ async fn plan_without_running(
 /// The plan of a statement, or of each of its steps.
 fn plans_of(executable: &Executable, cx: &ExecContext) -> Result<Vec<Arc<Plan>>, SqlError> {
     match &executable.statement {
-        BoundStatement::Steps(all) => all
-            .steps
-            .iter()
-            .map(|step| Ok(Executable::of_step(step.statement.clone()).plan(cx)?.0))
+        all @ BoundStatement::Steps(_) => (all.plain_steps().into_iter())
+            .map(|step| Ok(Executable::of_step(step.clone()).plan(cx)?.0))
             .collect(),
         _ => Ok(vec![executable.plan(cx)?.0]),
     }
@@ -175,6 +173,21 @@ fn engine(point: Option<&PointPlan>, plans: &[Arc<Plan>]) -> Option<(&'static st
     Some((name, value.to_owned()))
 }
 
+/// The plain steps of a statement whose rows go to `cte`, each with the CTE of its own rows.
+fn steps_with_ctes(
+    statement: &BoundStatement,
+    cte: Option<u32>,
+) -> Vec<(&BoundStatement, Option<u32>)> {
+    match statement {
+        BoundStatement::Steps(all) => Vec::from_iter(
+            all.steps
+                .iter()
+                .flat_map(|own| steps_with_ctes(&own.statement, own.cte.or(cte))),
+        ),
+        plain => vec![(plain, cte)],
+    }
+}
+
 /// The tree of a statement. Of several steps, the last is the root and the others are its subplans.
 fn root(
     printer: &mut PlanPrinter<'_>,
@@ -182,12 +195,7 @@ fn root(
     plans: &[Arc<Plan>],
     whole: Option<Measured>,
 ) -> ShownNode {
-    let steps = match statement {
-        BoundStatement::Steps(all) => {
-            Vec::from_iter(all.steps.iter().map(|step| (&step.statement, step.cte)))
-        }
-        other => vec![(other, None)],
-    };
+    let steps = steps_with_ctes(statement, None);
     let mut nodes = Vec::new();
     for (number, ((statement, cte), plan)) in (1..).zip(steps.into_iter().zip(plans)) {
         let (mut node, name) = (printer.node(plan), format!("step_{number}"));

@@ -3,6 +3,7 @@
 use pontoon_base::error::SqlError;
 use pontoon_bind::tree::{Expr, RowTests};
 use pontoon_catalog::desc::TableDesc;
+use pontoon_parse::ddl::trigger::TriggerEvent;
 use pontoon_parse::statement::ReferentialAction;
 use pontoon_plan::eval::eval;
 use pontoon_types::Datum;
@@ -82,6 +83,23 @@ impl ChildChange {
         old: Vec<Datum>,
         parent: &Event,
     ) -> Result<RowChange, SqlError> {
+        let event = if self.set.is_empty() {
+            TriggerEvent::Delete
+        } else {
+            TriggerEvent::Update
+        };
+        if let Some(rule) = link.child.rules_on(event, link.cx.eval.is_replica()).next() {
+            return Err(SqlError::unsupported(
+                "a referential action on a table that has a rule for it",
+            )
+            .with_detail(format!(
+                "Table \"{}\" has the rule \"{}\".",
+                link.child.name, rule.name
+            ))
+            .with_hint(
+                "Change the referencing rows first, or use a trigger in place of the rule.",
+            ));
+        }
         let mut new = (!self.set.is_empty()).then(|| old.clone());
         let cx = self.as_owner.as_ref().unwrap_or(link.cx);
         if let Some(row) = &mut new {

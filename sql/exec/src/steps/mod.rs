@@ -9,6 +9,7 @@
 //! * If one step has to be retried, all are undone and retried.
 
 mod results;
+mod sequence;
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
@@ -43,6 +44,10 @@ const CONSTANT_ROWS_MAX: usize = 100;
 /// What the steps of one execution share.
 pub struct StepState {
     results: StepResults,
+    /// That of the statement in whose WITH these steps are nested.
+    outer: Option<Arc<Self>>,
+    /// The position of the first step among the plans of the whole statement.
+    first_position: usize,
     /// The steps with a CTE run as their rows are read.
     is_on_demand: bool,
     /// The storage ids of the tables that several steps write.
@@ -52,7 +57,7 @@ pub struct StepState {
 }
 
 impl StepState {
-    fn new(steps: &BoundSteps, cx: &ExecContext) -> Self {
+    fn new(steps: &BoundSteps, first_position: usize, cx: &ExecContext) -> Self {
         let mut seen = HashSet::new();
         let with_descendants = |table| {
             let below = cx.catalog.descendants(table).into_iter();
@@ -74,6 +79,8 @@ impl StepState {
         };
         Self {
             results: StepResults::default(),
+            outer: cx.step.as_ref().map(|step| Arc::clone(&step.state)),
+            first_position,
             is_on_demand: cx.triggers.is_some() && are_steps_ordered(steps, &calls_triggers),
             repeated: repeated.map(|table| table.storage).collect(),
             written: Mutex::default(),
@@ -83,11 +90,25 @@ impl StepState {
     /// Whether a later step has to know the written rows of a table.
     pub(crate) fn tracks(&self, table: &TableDesc) -> bool {
         self.repeated.contains(&table.storage)
+            || self.outer.as_ref().is_some_and(|own| own.tracks(table))
+    }
+
+    /// The position of a step among the plans of the whole statement.
+    fn position_of(&self, steps: &BoundSteps, index: usize) -> usize {
+        let earlier = steps.steps.iter().take(index);
+        self.first_position
+            + earlier
+                .map(|own| own.statement.plain_steps().len())
+                .sum::<usize>()
+    }
+
+    fn outermost(&self) -> &Self {
+        self.outer.as_deref().unwrap_or(self)
     }
 
     /// Hides these rows from the writes that follow.
     pub(crate) fn note_written(&self, rows: WrittenRows) {
-        self.written.lock().extend(rows);
+        self.outermost().written.lock().extend(rows);
     }
 
     /// A copy of the statement that has the small results of earlier steps as constants.
@@ -169,14 +190,20 @@ impl ExecContext {
             .is_some_and(|step| step.state.is_on_demand)
     }
 
-    fn step_results(&self) -> Result<&StepResults, SqlError> {
-        let results = self.step.as_ref().map(|step| &step.state.results);
+    fn step_results(&self, cte: u32) -> Result<&StepResults, SqlError> {
+        let results = self
+            .step
+            .as_ref()
+            .map(|step| match step.state.results.has(cte) {
+                true => &step.state.results,
+                false => &step.state.outermost().results,
+            });
         results.ok_or_else(|| SqlError::internal("a CTE was not computed"))
     }
 
     /// All rows of the step that computes a CTE.
     pub(crate) async fn rows_of_step(&self, cte: u32) -> Result<Arc<Vec<Values>>, SqlError> {
-        self.step_results()?.at_least(cte, usize::MAX).await
+        self.step_results(cte)?.at_least(cte, usize::MAX).await
     }
 
     /// One of them, for which the step may run.
@@ -185,21 +212,34 @@ impl ExecContext {
         cte: u32,
         at: usize,
     ) -> Result<Option<Values>, SqlError> {
-        let rows = self.step_results()?.at_least(cte, at + 1).await?;
+        let rows = self.step_results(cte)?.at_least(cte, at + 1).await?;
         Ok(rows.get(at).cloned())
     }
 
     /// Whether an earlier step of the statement has written this row.
     pub(crate) fn is_written_by_step(&self, row_key: &Key) -> bool {
         let step = self.step.as_ref();
-        step.is_some_and(|step| step.state.written.lock().contains(row_key))
+        step.is_some_and(|step| step.state.outermost().written.lock().contains(row_key))
     }
 }
 
 /// Runs the steps, and then their referential actions and checks.
-pub(crate) async fn run(steps: &BoundSteps, cx: &ExecContext) -> Result<Returned, SqlError> {
-    let (before, mut changes) = (cx.txn.savepoint(), VecDeque::new());
-    let returned = match run_each(steps, cx, &mut changes).await {
+pub(crate) async fn run(
+    steps: &BoundSteps,
+    position: usize,
+    cx: &ExecContext,
+) -> Result<Returned, SqlError> {
+    let mut changes = VecDeque::new();
+    if cx.step.is_some() {
+        // The enclosing statement has the savepoint and the events.
+        return run_each(steps, position, cx, &mut changes).await;
+    }
+    let before = cx.txn.savepoint();
+    let returned = match steps.is_sequence {
+        true => sequence::run(steps, cx).await,
+        false => run_each(steps, position, cx, &mut changes).await,
+    };
+    let mut returned = match returned {
         Err(error) if is_rerun(&error) => {
             cx.txn.undo_writes(before)?;
             return Err(error);
@@ -207,6 +247,9 @@ pub(crate) async fn run(steps: &BoundSteps, cx: &ExecContext) -> Result<Returned
         returned => returned?,
     };
     cx.txn.release(before)?;
+    if !steps.counts_rows {
+        returned.count = 0;
+    }
     for changes_to_check in changes {
         run_actions_and_checks(&ExecContext {
             changes_to_check,
@@ -250,7 +293,9 @@ fn ready_steps<'s>(
     state: &Arc<StepState>,
     cx: &ExecContext,
 ) -> Vec<ReadyStep<'s>> {
-    let (reader, mut all) = (cx.txn.with_current_writes(), Vec::new());
+    let of_outer = state.outer.as_ref().and(cx.reader.clone());
+    let reader = of_outer.unwrap_or_else(|| cx.txn.with_current_writes());
+    let mut all = Vec::new();
     let by_row = steps.merged_rows.filter(|_| cx.triggers.is_some());
     let mut remaining = steps.steps.iter().enumerate();
     while let Some((position, step)) = remaining.next() {
@@ -282,7 +327,7 @@ fn ready_steps<'s>(
             ..cx.clone()
         };
         all.push(ReadyStep {
-            position,
+            position: state.position_of(steps, position),
             step,
             cte: last.cte,
             cx,
@@ -301,6 +346,11 @@ fn on_demand(
 ) -> OnDemandRows<'static> {
     let executable = Executable::of_step(with_stack(|| step.statement.clone())).at(position);
     OnDemandRows::new(|outlet| async move {
+        if matches!(executable.statement, BoundStatement::Steps(_)) {
+            return outlet
+                .send(crate::run_to_end(&executable, &cx).await?.rows)
+                .await;
+        }
         if executable.target_table().is_none() {
             return send_rows(executable.plan(&cx)?, cx, outlet).await;
         }
@@ -314,10 +364,11 @@ fn on_demand(
 /// Leaves the row changes of each step in `changes`, in the order in which they are to be checked.
 async fn run_each(
     steps: &BoundSteps,
+    position: usize,
     cx: &ExecContext,
     changes: &mut VecDeque<Option<Arc<Events>>>,
 ) -> Result<Returned, SqlError> {
-    let RunningSteps(state) = &RunningSteps(Arc::new(StepState::new(steps, cx)));
+    let RunningSteps(state) = &RunningSteps(Arc::new(StepState::new(steps, position, cx)));
     let (mut in_turn, mut paused_writes) = (Vec::new(), Vec::new());
     for ready in ready_steps(steps, state, cx) {
         match ready.cte.filter(|_| state.is_on_demand) {
@@ -395,9 +446,9 @@ async fn merge_row_by_row(
             .iter()
             .enumerate()
             .filter(|(_, step)| test(step));
-        Vec::from_iter(
-            selected.map(|(at, step)| Executable::of_step(step.statement.clone()).at(at)),
-        )
+        Vec::from_iter(selected.map(|(at, step)| {
+            Executable::of_step(step.statement.clone()).at(state.position_of(steps, at))
+        }))
     };
     let (actions, numbering) = (
         select(&is_action),

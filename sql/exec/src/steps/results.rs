@@ -33,6 +33,10 @@ impl StepResults {
         self.paused.lock().insert(cte, Arc::new(step));
     }
 
+    pub(super) fn has(&self, cte: u32) -> bool {
+        self.finished.lock().contains_key(&cte) || self.paused.lock().contains_key(&cte)
+    }
+
     pub(super) fn finished(&self, cte: u32) -> Option<Arc<Vec<Values>>> {
         self.finished.lock().get(&cte).cloned()
     }

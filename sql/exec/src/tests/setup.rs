@@ -46,6 +46,8 @@ pub(crate) fn index(id: u32, name: &str, columns: &[usize], kind: IndexKind) -> 
                 expression: None,
                 class: None,
                 collation: None,
+                equating_locale: None,
+                signature_bytes: None,
             })
             .collect(),
         kind,

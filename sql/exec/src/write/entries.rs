@@ -1,6 +1,6 @@
 //! Finds a row's key values in an index: evaluates key expressions and the predicate of a partial index.
 
-use pontoon_base::error::SqlError;
+use pontoon_base::error::{SqlError, SqlState};
 use pontoon_bind::definitions::index::BoundIndex;
 use pontoon_catalog::desc::{IndexDesc, TableDesc};
 use pontoon_catalog::table::key::IndexedRow;
@@ -11,6 +11,21 @@ use pontoon_types::context::fixed_settings::FixedSettings;
 use super::completion::ByPosition;
 use crate::context::ExecContext;
 
+/// Refuses an empty range in a key WITHOUT OVERLAPS, since that overlaps not even itself.
+fn check_period(table: &TableDesc, index: &IndexDesc, row: &[Datum]) -> Result<(), SqlError> {
+    let position = index.columns.last().map_or(0, |key| key.column);
+    match (table.columns.get(position), row.get(position)) {
+        (Some(column), Some(Datum::Other(period))) if period.is_empty_range() => {
+            let message = format!(
+                "empty WITHOUT OVERLAPS value found in column \"{}\" in relation \"{}\"",
+                column.name, table.name
+            );
+            Err(SqlError::new(SqlState::CHECK_VIOLATION, message))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// The key values of `row` in `index`; `None` if a partial index has no entry for the row.
 pub(crate) fn indexed_row<'a>(
     table: &TableDesc,
@@ -18,6 +33,9 @@ pub(crate) fn indexed_row<'a>(
     row: &'a [Datum],
     cx: &ExecContext,
 ) -> Result<Option<IndexedRow<'a>>, SqlError> {
+    if index.temporal.is_some() {
+        check_period(table, index, row)?;
+    }
     if !index.is_partial_or_has_expressions() {
         return Ok(Some(IndexedRow::of_columns(index, row)));
     }

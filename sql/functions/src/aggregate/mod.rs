@@ -8,6 +8,7 @@
 mod collect;
 mod count;
 mod extreme;
+pub(crate) mod hypothetical;
 mod ordered;
 mod statistics;
 mod sums;

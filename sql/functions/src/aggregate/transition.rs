@@ -80,6 +80,38 @@ fn float_accumulate(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     ))
 }
 
+/// The states of two parts of a group: a count, then the sum and the squared deviations of each variable, and for two
+/// variables the sum of the products of their deviations.
+fn combined<const LENGTH: usize>(first: &[Datum], second: &[Datum]) -> DatumResult {
+    let numbers = |state: &[Datum]| {
+        let all = (0..state.len())
+            .map(|at| state.float(at))
+            .collect::<Result<Vec<_>, _>>()?;
+        <[f64; LENGTH]>::try_from(all).map_err(|_| wrong_argument("the state of an aggregate"))
+    };
+    let (a, b) = (numbers(first)?, numbers(second)?);
+    let at = |state: &[f64], index: usize| state.get(index).copied().unwrap_or_default();
+    let (m, n) = (at(&a, 0), at(&b, 0));
+    let gap = |sum: usize| at(&a, sum) / m - at(&b, sum) / n;
+    let value = |index: usize| {
+        let gaps = match index {
+            2 | 4 if m > 0.0 && n > 0.0 => gap(index - 1) * gap(index - 1),
+            5 if m > 0.0 && n > 0.0 => gap(1) * gap(3),
+            _ => return at(&a, index) + at(&b, index),
+        };
+        at(&a, index) + at(&b, index) + m * n * gaps / (m + n)
+    };
+    Ok(array_of(
+        Oid::FLOAT8,
+        (0..LENGTH).map(value).map(Datum::Float8),
+    ))
+}
+
+fn regression_accumulate(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let row = [1.0, a.float(2)?, 0.0, a.float(1)?, 0.0, 0.0].map(Datum::Float8);
+    combined::<6>(a.datum(0).elements(), &row)
+}
+
 fn float_average(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let [count, sum, _] = moments(a)?;
     Ok(if count == 0.0 {
@@ -108,4 +140,11 @@ pub(crate) const SCALARS: &[Scalar] = &[
     ("float4_accum", float_accumulate),
     ("float8_accum", float_accumulate),
     ("float8_avg", float_average),
+    ("float8_combine", |_, a| {
+        combined::<3>(a.datum(0).elements(), a.datum(1).elements())
+    }),
+    ("float8_regr_accum", regression_accumulate),
+    ("float8_regr_combine", |_, a| {
+        combined::<6>(a.datum(0).elements(), a.datum(1).elements())
+    }),
 ];

@@ -45,9 +45,21 @@ pub(super) fn populate(
     function: &str,
 ) -> Result<Vec<Vec<Datum>>, SqlError> {
     let (base, ty) = (args.datum(0), args.oid(args.len().saturating_sub(1))?);
+    if let (Oid::RECORD, Datum::Record(fields)) = (ty, base) {
+        return rows_of(cx, args.datum(1), function, |object| {
+            let fields = (1..).zip(fields.iter()).map(|(number, (ty, old))| {
+                let key = format!("f{number}");
+                let new = member(object, &key).map(|own| field(own, &key, PgType::new(*ty), cx));
+                Ok((*ty, new.transpose()?.unwrap_or_else(|| old.clone())))
+            });
+            Ok(vec![Datum::record(
+                fields.collect::<Result<_, SqlError>>()?,
+            )])
+        });
+    }
     if ty == Oid::RECORD {
         return Err(
-            SqlError::unsupported(format!("{function} of an anonymous record"))
+            SqlError::unsupported(format!("{function} of a null record"))
                 .with_hint("Cast the first argument to a composite type."),
         );
     }

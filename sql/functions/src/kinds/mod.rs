@@ -6,4 +6,5 @@ pub(crate) mod inet;
 pub(crate) mod lsn;
 pub(crate) mod macaddr;
 pub(crate) mod money;
+pub(crate) mod snapshot;
 pub(crate) mod tid;

@@ -10,7 +10,9 @@ fn named_type(name: &str, cx: &dyn EvalContext) -> Result<PgType, SqlError> {
     let oid = [regclass::input(name, Oid::REGTYPE, cx)?].oid(0)?;
     let scalar = registry().element_of(oid).unwrap_or(oid);
     if registry().type_info(scalar).is_none()
-        || scalar.underlying_user_type().is_some() && !scalar.is_enum()
+        || scalar.underlying_user_type().is_some()
+            && !scalar.is_enum()
+            && pontoon_types::RangeType::of(scalar).is_none()
     {
         return Err(SqlError::unsupported(
             "testing the input of a domain or a composite type",

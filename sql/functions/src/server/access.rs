@@ -46,6 +46,7 @@ fn acldefault(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     // The privileges of PUBLIC and of the owner.
     let (public, owner_privileges) = match kind {
         "c" => ("", ""),
+        "r" if cx.setting("pontoon.postgres_version").as_deref() == Some("18") => ("", "arwdDxtm"),
         "r" => ("", "arwdDxt"),
         "s" => ("", "rwU"),
         "d" => ("Tc", "CTc"),

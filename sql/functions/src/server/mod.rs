@@ -9,6 +9,7 @@ pub(crate) mod clause;
 pub(crate) mod cluster;
 pub(crate) mod counters;
 pub(crate) mod events;
+pub(crate) mod large_object;
 pub(crate) mod notify;
 pub(crate) mod replication;
 pub(crate) mod sequence;

@@ -8,7 +8,7 @@ pub(crate) mod bytes;
 pub(crate) mod case;
 mod format;
 mod pad;
-mod pattern;
+pub(crate) mod pattern;
 mod regexp_functions;
 mod split;
 

@@ -8,7 +8,7 @@ use pontoon_types::regex::Options;
 use pontoon_types::regex::cache::compile;
 use pontoon_types::registry::EvalContext;
 
-fn trailing_escape_error() -> SqlError {
+pub(crate) fn trailing_escape_error() -> SqlError {
     SqlError::new(
         SqlState::INVALID_ESCAPE_SEQUENCE,
         "LIKE pattern must not end with escape character",

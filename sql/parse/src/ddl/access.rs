@@ -97,6 +97,8 @@ pub enum GrantTarget {
     Objects(AclClass, Vec<Name>),
     /// Domains by name.
     Domains(Vec<Name>),
+    /// Large objects, by their OIDs.
+    LargeObjects(Vec<u32>),
     /// Functions by signature.
     Functions(Vec<super::function::FunctionSignature>),
     /// ALL FUNCTIONS or ALL PROCEDURES IN SCHEMA.
@@ -126,6 +128,8 @@ pub enum AccessChange {
     ReassignOwned(Vec<RoleName>, RoleName),
     /// DROP OWNED, and whether it has CASCADE.
     DropOwned(Vec<RoleName>, bool),
+    /// ALTER LARGE OBJECT ... OWNER TO.
+    LargeObjectOwner(u32, RoleName),
     /// ALTER SYSTEM SET of the host rules; `None` for RESET.
     HostRules(Option<String>),
     /// ALTER SYSTEM for any other variable; `None` is RESET ALL.
@@ -145,6 +149,7 @@ impl AccessChange {
             Self::Privileges(.., mode) if mode.is_grant => "GRANT",
             Self::Privileges(..) => "REVOKE",
             Self::ReassignOwned(..) => "REASSIGN OWNED",
+            Self::LargeObjectOwner(..) => "ALTER LARGE OBJECT",
             Self::DropOwned(..) => "DROP OWNED",
             Self::HostRules(_) | Self::SystemSetting(_) => "ALTER SYSTEM",
         }

@@ -148,7 +148,7 @@ pub(super) fn composed_signature(
 }
 
 /// Runs `rule` on the next tokens, or on the content of a string.
-fn in_string_or_bare<T>(
+pub(super) fn in_string_or_bare<T>(
     p: &mut Parser<'_>,
     rule: impl FnOnce(&mut Parser<'_>) -> Parse<T>,
 ) -> Parse<T> {

@@ -1,14 +1,15 @@
 //! Constraints of tables and columns: keys, checks, foreign keys, and when they are checked.
 
 use pontoon_base::error::{SqlError, SqlState};
-use sqlparser::ast::Ident;
+use sqlparser::ast::{Expr, Ident};
 use sqlparser::tokenizer::Token;
 
 use super::storage::index_options;
 use crate::cursor::{Parse, Parser};
 use crate::expressions::expr::expr;
 use crate::statement::{
-    Constraint, ConstraintChange, ConstraintKind, Deferral, ForeignKeyDef, ReferentialAction,
+    Constraint, ConstraintChange, ConstraintKind, Deferral, ForeignKeyDef, IndexDefinition,
+    IndexElement, ReferentialAction, TemporalKey,
 };
 
 fn fail<T>(state: SqlState, message: impl Into<String>, position: usize) -> Parse<T> {
@@ -91,18 +92,36 @@ pub(crate) fn change(p: &mut Parser<'_>) -> Parse<ConstraintChange> {
     })
 }
 
-/// Parses the columns of a key.
+/// Parses the columns of a key. PERIOD is refused.
 fn key_columns(p: &mut Parser<'_>) -> Parse<Vec<Ident>> {
-    p.parens(|p| {
-        p.commas(|p| {
-            let is_period = p.at(&["period"]) && matches!(p.ahead(1), Token::Word(_));
-            let name = p.column_id()?;
-            match is_period || p.at(&["without", "overlaps"]) {
-                true => super::table::refuse(p, "a key with WITHOUT OVERLAPS or PERIOD"),
-                false => Ok(name),
-            }
-        })
-    })
+    p.commas(
+        |p| match p.at(&["period"]) && matches!(p.ahead(1), Token::Word(_)) {
+            true => super::table::refuse(p, "a foreign key with PERIOD"),
+            false => p.column_id(),
+        },
+    )
+}
+
+/// The exclusion constraint that enforces a key whose last column is WITHOUT OVERLAPS.
+fn temporal_key(columns: Vec<Ident>, rest: IndexDefinition) -> Parse<ConstraintKind> {
+    if columns.len() < 2 {
+        let message = "constraint using WITHOUT OVERLAPS needs at least two columns";
+        return fail(SqlState::SYNTAX_ERROR, message, 0);
+    }
+    let operators = std::iter::repeat_n("=", columns.len() - 1).chain(["&&"]);
+    let element = |name| IndexElement {
+        expr: Expr::Identifier(name),
+        class: None,
+        class_options: Vec::new(),
+        descending: false,
+        nulls_first: None,
+    };
+    Ok(ConstraintKind::Exclude(Box::new(IndexDefinition {
+        exclusion: operators.map(str::to_owned).collect(),
+        method: Some("gist".to_owned()),
+        columns: columns.into_iter().map(element).collect(),
+        ..rest
+    })))
 }
 
 /// Consumes a DEFERRABLE or INITIALLY attribute of a column that follows no PRIMARY KEY, UNIQUE or
@@ -302,10 +321,24 @@ pub(crate) fn table_constraint(p: &mut Parser<'_>) -> Parse<Constraint> {
             let index = p.column_id()?;
             ConstraintKind::UsingIndex { primary, index }
         } else {
-            let columns = key_columns(p)?;
+            let (columns, is_temporal) =
+                p.parens(|p| Ok((key_columns(p)?, p.eat(&["without", "overlaps"]))))?;
             let include = include(p)?;
             options = index_options(p)?;
-            if primary {
+            if is_temporal {
+                let rest = IndexDefinition {
+                    temporal: Some(if primary {
+                        TemporalKey::Primary
+                    } else {
+                        TemporalKey::Unique
+                    }),
+                    include,
+                    nulls_not_distinct,
+                    options: std::mem::take(&mut options),
+                    ..IndexDefinition::default()
+                };
+                temporal_key(columns, rest)?
+            } else if primary {
                 ConstraintKind::PrimaryKey { columns, include }
             } else {
                 ConstraintKind::Unique {
@@ -318,7 +351,7 @@ pub(crate) fn table_constraint(p: &mut Parser<'_>) -> Parse<Constraint> {
     } else if p.eat(&["check"]) {
         ConstraintKind::Check(Box::new(p.parens(expr)?))
     } else if p.eat(&["foreign", "key"]) {
-        let columns = key_columns(p)?;
+        let columns = p.parens(key_columns)?;
         p.expect_words(&["references"])?;
         references(p, columns)?
     } else if p.eat(&["exclude"]) {

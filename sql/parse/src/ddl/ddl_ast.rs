@@ -52,8 +52,8 @@ pub enum TableElement {
     Constraint(Constraint),
     /// LIKE source.
     Like(LikeClause),
-    /// `NOT NULL column`, as PostgreSQL 18 writes it for an inherited column.
-    NotNull(Ident),
+    /// `NOT NULL column`, as PostgreSQL 18 writes it for an inherited column, and its name.
+    NotNull(Ident, Option<Ident>),
 }
 
 /// LIKE source INCLUDING ...
@@ -94,6 +94,8 @@ pub struct ColumnDef {
     pub collation: Option<Name>,
     /// NOT NULL (true), NULL (false), neither.
     pub not_null: Option<bool>,
+    /// The name of the constraint NOT NULL.
+    pub not_null_name: Option<Ident>,
     /// DEFAULT.
     pub default: Option<Expr>,
     /// GENERATED ... AS IDENTITY.
@@ -350,8 +352,8 @@ pub enum AlterAction {
     SetDefault(Ident, Expr),
     /// ALTER COLUMN DROP DEFAULT.
     DropDefault(Ident),
-    /// ALTER COLUMN SET NOT NULL.
-    SetNotNull(Ident),
+    /// ALTER COLUMN SET NOT NULL, and the name of the constraint.
+    SetNotNull(Ident, Option<Ident>),
     /// ALTER COLUMN DROP NOT NULL.
     DropNotNull(Ident),
     /// ALTER COLUMN TYPE.
@@ -392,6 +394,8 @@ pub enum AlterAction {
     EnableTriggers(Triggers, super::trigger::TriggerMode),
     /// ENABLE, DISABLE, FORCE or NO FORCE ROW LEVEL SECURITY.
     RowSecurity(super::policy::RowSecurityAction),
+    /// ENABLE or DISABLE RULE.
+    EnableRule(Ident, super::trigger::TriggerMode),
     /// SET (parameter = value, ...).
     SetOptions(Vec<StorageOption>),
     /// RESET (parameter, ...).
@@ -433,12 +437,14 @@ pub struct CreateIndex {
 }
 
 /// An index, as CREATE INDEX or an exclusion constraint defines it.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct IndexDefinition {
     /// UNIQUE.
     pub unique: bool,
     /// For an exclusion constraint, the operator after WITH of each key.
     pub exclusion: Vec<String>,
+    /// The key WITHOUT OVERLAPS that the exclusion constraint stands for.
+    pub temporal: Option<TemporalKey>,
     /// USING ("btree").
     pub method: Option<String>,
     /// Key columns or expressions.
@@ -453,6 +459,13 @@ pub struct IndexDefinition {
     pub filter: Option<Expr>,
 }
 
+/// The kind of a key whose last column is WITHOUT OVERLAPS.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum TemporalKey {
+    Primary,
+    Unique,
+}
+
 /// A key of an index.
 #[derive(Debug, Clone)]
 pub struct IndexElement {
@@ -460,6 +473,8 @@ pub struct IndexElement {
     pub expr: Expr,
     /// Operator class.
     pub class: Option<Name>,
+    /// Its parameters.
+    pub class_options: Vec<StorageOption>,
     /// DESC.
     pub descending: bool,
     /// NULLS FIRST / LAST.
@@ -565,8 +580,12 @@ pub enum CommentTarget {
     Column(Name),
     /// CONSTRAINT name ON table.
     Constraint(Ident, Name),
+    /// CONSTRAINT name ON DOMAIN domain.
+    DomainCheck(Ident, Name),
     /// POLICY name ON table.
     Policy(Ident, Name),
+    /// RULE name ON table.
+    Rule(Ident, Name),
     /// A trigger of a relation.
     Trigger(Ident, Name),
     /// FUNCTION.
@@ -681,6 +700,7 @@ impl ColumnDef {
             serial: false,
             collation: None,
             not_null: None,
+            not_null_name: None,
             default: None,
             identity: None,
             generated: None,

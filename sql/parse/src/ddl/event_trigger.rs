@@ -120,14 +120,8 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
 
 /// ENABLE or DISABLE of ALTER EVENT TRIGGER.
 pub(super) fn alter(p: &mut Parser<'_>, signature: FunctionSignature) -> Parse<Statement> {
-    let forms: [(&[&str], _); 4] = [
-        (&["enable", "replica"], TriggerMode::Replica),
-        (&["enable", "always"], TriggerMode::Always),
-        (&["enable"], TriggerMode::Origin),
-        (&["disable"], TriggerMode::Disabled),
-    ];
-    match forms.into_iter().find(|(words, _)| p.eat(words)) {
-        Some((_, mode)) => Ok(FunctionChange::SetMode(signature, mode).into_statement()),
+    match TriggerMode::eat(p, &[]) {
+        Some(mode) => Ok(FunctionChange::SetMode(signature, mode).into_statement()),
         None => p.unexpected(),
     }
 }

@@ -1,5 +1,6 @@
 //! Parses GRANT, REVOKE and ALTER DEFAULT PRIVILEGES.
 
+use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::privileges::AclClass;
 use sqlparser::tokenizer::Token;
 
@@ -41,6 +42,21 @@ fn plural_class(p: &mut Parser<'_>) -> Parse<AclClass> {
     Ok(class)
 }
 
+fn large_object(p: &mut Parser<'_>) -> Parse<u32> {
+    let number = p.integer()?;
+    u32::try_from(number).map_err(|_| {
+        let message = format!("value \"{number}\" is out of range for type oid");
+        SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message).into()
+    })
+}
+
+/// The rest of ALTER LARGE OBJECT.
+pub(crate) fn alter_large_object(p: &mut Parser<'_>) -> Parse<Statement> {
+    let oid = large_object(p)?;
+    p.expect_words(&["owner", "to"])?;
+    statement(AccessChange::LargeObjectOwner(oid, role_name(p)?))
+}
+
 /// Parses the objects after ON.
 fn target(p: &mut Parser<'_>) -> Parse<GrantTarget> {
     for (word, keyword) in [
@@ -61,6 +77,9 @@ fn target(p: &mut Parser<'_>) -> Parse<GrantTarget> {
         let class = plural_class(p)?;
         p.expect_words(&["in", "schema"])?;
         return Ok(GrantTarget::InSchemas(class, p.commas(Parser::column_id)?));
+    }
+    if p.eat(&["large", "object"]) {
+        return p.commas(large_object).map(GrantTarget::LargeObjects);
     }
     // A table may have the name of a class.
     let is_class =
@@ -86,7 +105,7 @@ fn target(p: &mut Parser<'_>) -> Parse<GrantTarget> {
             p.advance();
             return p.commas(Parser::qualified).map(GrantTarget::Domains);
         }
-        Some("language" | "large" | "foreign" | "parameter" | "tablespace") => {
+        Some("language" | "foreign" | "parameter" | "tablespace") => {
             return refuse(p, "privileges on this kind of object");
         }
         Some(_) => {

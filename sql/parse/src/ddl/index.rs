@@ -84,6 +84,7 @@ fn definition(
         options: index_options(p)?,
         unique: false,
         exclusion: Vec::new(),
+        temporal: None,
         filter: None,
     };
     if p.eat(&["tablespace"]) {
@@ -112,12 +113,12 @@ pub(crate) fn index_key(p: &mut Parser<'_>) -> Parse<IndexElement> {
         Some("asc" | "desc" | "nulls" | "with") | None => None,
         Some(_) => Some(p.qualified()?),
     };
-    if class.is_some() && matches!(p.peek().token, Token::LParen) {
-        return refuse(p, "a parameter of an operator class");
-    }
+    let has_options = class.is_some() && matches!(p.peek().token, Token::LParen);
+    let class_options = has_options.then(|| super::storage::parenthesized(p));
     Ok(IndexElement {
         expr: e,
         class,
+        class_options: class_options.transpose()?.unwrap_or_default(),
         descending: false,
         nulls_first: None,
     })

@@ -6,6 +6,7 @@
 //! * `tuning`: table properties that only PostgreSQL acts on, such as CLUSTER ON.
 
 pub mod access;
+pub mod catalog_update;
 pub mod collation;
 pub mod composition;
 mod constraint;
@@ -22,6 +23,7 @@ pub(crate) mod object;
 pub mod policy;
 pub mod publication;
 pub(crate) mod role;
+pub mod rule;
 pub mod statistics;
 pub(crate) mod storage;
 pub mod subscription;

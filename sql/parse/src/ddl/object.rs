@@ -392,14 +392,17 @@ pub(crate) fn comment(p: &mut Parser<'_>) -> Parse<Statement> {
     } else if p.eat(&["constraint"]) {
         let name: Ident = p.column_id()?;
         p.expect_words(&["on"])?;
-        if p.eat(&["domain"]) {
-            return Ok(skip_unsupported(p, "COMMENT on this kind of object"));
+        match p.eat(&["domain"]) {
+            true => CommentTarget::DomainCheck(name, p.qualified()?),
+            false => CommentTarget::Constraint(name, p.qualified()?),
         }
-        CommentTarget::Constraint(name, p.qualified()?)
     } else if p.eat(&["policy"]) {
         let name = p.column_id()?;
         p.expect_words(&["on"])?;
         CommentTarget::Policy(name, p.qualified()?)
+    } else if p.eat(&["rule"]) {
+        let (name, table) = super::trigger::name_on_table(p)?;
+        CommentTarget::Rule(name, table)
     } else if p.eat(&["trigger"]) {
         let (name, table) = super::trigger::name_on_table(p)?;
         CommentTarget::Trigger(name, table)

@@ -107,8 +107,8 @@ fn untyped_elements(p: &mut Parser<'_>) -> Parse<Vec<TableElement>> {
 
 /// A constraint, or a column without a type.
 fn untyped_element(p: &mut Parser<'_>) -> Parse<TableElement> {
-    if let Some(column) = p.attempt(not_null_constraint) {
-        return Ok(TableElement::NotNull(column));
+    if let Some((column, name)) = p.attempt(not_null_constraint) {
+        return Ok(TableElement::NotNull(column, name));
     }
     if starts_constraint(p) {
         return Ok(TableElement::Constraint(table_constraint(p)?));
@@ -119,16 +119,16 @@ fn untyped_element(p: &mut Parser<'_>) -> Parse<TableElement> {
     Ok(TableElement::Column(Box::new(column)))
 }
 
-/// The column of a table constraint NOT NULL. As in a column's definition, its name is not kept.
-fn not_null_constraint(p: &mut Parser<'_>) -> Parse<Ident> {
-    p.eat(&["constraint"]).then(|| p.column_id()).transpose()?;
+/// The column and the name of a table constraint NOT NULL.
+fn not_null_constraint(p: &mut Parser<'_>) -> Parse<(Ident, Option<Ident>)> {
+    let name = p.eat(&["constraint"]).then(|| p.column_id()).transpose()?;
     p.expect_words(&["not", "null"])?;
-    p.column_id()
+    Ok((p.column_id()?, name))
 }
 
 fn element(p: &mut Parser<'_>) -> Parse<TableElement> {
-    if let Some(column) = p.attempt(not_null_constraint) {
-        return Ok(TableElement::NotNull(column));
+    if let Some((column, name)) = p.attempt(not_null_constraint) {
+        return Ok(TableElement::NotNull(column, name));
     }
     match p.word() {
         Some("like") => {
@@ -277,6 +277,7 @@ fn column_constraint(p: &mut Parser<'_>, out: &mut ColumnDef) -> Parse<bool> {
             ));
         }
         out.not_null = Some(true);
+        out.not_null_name = out.not_null_name.take().or(name);
     } else if p.eat(&["null"]) {
         if out.not_null == Some(true) {
             return Err(conflict(
@@ -469,7 +470,7 @@ fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
             }
             match super::policy::row_security_action(p) {
                 Some(action) => Ok(AlterAction::RowSecurity(action)),
-                None => refuse(p, "this form of ALTER TABLE"),
+                None => p.unexpected(),
             }
         }
         _ => p.unexpected(),
@@ -484,7 +485,7 @@ fn alter_column(p: &mut Parser<'_>, name: Ident) -> Parse<AlterAction> {
         return Ok(AlterAction::DropDefault(name));
     }
     if p.eat(&["set", "not", "null"]) {
-        return Ok(AlterAction::SetNotNull(name));
+        return Ok(AlterAction::SetNotNull(name, None));
     }
     if p.eat(&["drop", "not", "null"]) {
         return Ok(AlterAction::DropNotNull(name));
@@ -599,8 +600,8 @@ pub(crate) fn select_into(mut q: Tree<sqlparser::ast::Query>) -> Parse<Statement
 /// ADD of a column or a constraint.
 fn add_action(p: &mut Parser<'_>) -> Parse<AlterAction> {
     p.advance();
-    if let Some(column) = p.attempt(not_null_constraint) {
-        return Ok(AlterAction::SetNotNull(column));
+    if let Some((column, name)) = p.attempt(not_null_constraint) {
+        return Ok(AlterAction::SetNotNull(column, name));
     }
     if starts_constraint(p) {
         return Ok(AlterAction::AddConstraint(table_constraint(p)?));

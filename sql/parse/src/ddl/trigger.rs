@@ -46,7 +46,7 @@ impl TriggerEvent {
     }
 }
 
-/// The values of `session_replication_role` under which a trigger fires.
+/// The values of `session_replication_role` under which a trigger fires or a rule applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TriggerMode {
     Origin,
@@ -56,6 +56,39 @@ pub enum TriggerMode {
 }
 
 impl TriggerMode {
+    /// Each mode with its words in ALTER, longer ones first.
+    const WORDS: [(Self, &'static [&'static str]); 4] = [
+        (Self::Replica, &["enable", "replica"]),
+        (Self::Always, &["enable", "always"]),
+        (Self::Origin, &["enable"]),
+        (Self::Disabled, &["disable"]),
+    ];
+
+    /// Consumes the words of a mode, if they and then `following` are next.
+    pub(super) fn eat(p: &mut Parser<'_>, following: &[&str]) -> Option<Self> {
+        let mut all = Self::WORDS.into_iter();
+        Some(
+            all.find(|(_, words)| p.eat(&[words, following].concat()))?
+                .0,
+        )
+    }
+
+    /// The words of ALTER that set it.
+    pub fn keywords(self) -> String {
+        let words = Self::WORDS.iter().find(|(own, _)| *own == self);
+        words.map_or_else(String::new, |(_, words)| words.join(" ").to_uppercase())
+    }
+
+    /// Whether it applies in a session that `is_replica`, or in any other.
+    pub fn is_enabled(self, is_replica: bool) -> bool {
+        match self {
+            Self::Origin => !is_replica,
+            Self::Replica => is_replica,
+            Self::Always => true,
+            Self::Disabled => false,
+        }
+    }
+
     /// `tgenabled` and `evtenabled`.
     pub fn letter(self) -> char {
         match self {
@@ -283,15 +316,12 @@ pub(crate) fn drop(p: &mut Parser<'_>) -> Parse<Statement> {
     Ok(statement(named, TriggerAction::Drop { if_exists }))
 }
 
-/// ENABLE or DISABLE TRIGGER, if that is next.
+/// ENABLE or DISABLE of a trigger or a rule, if that is next.
 pub(crate) fn enable_action(p: &mut Parser<'_>) -> Parse<Option<AlterAction>> {
-    let modes: [(&[&str], _); 4] = [
-        (&["enable", "trigger"], TriggerMode::Origin),
-        (&["disable", "trigger"], TriggerMode::Disabled),
-        (&["enable", "replica", "trigger"], TriggerMode::Replica),
-        (&["enable", "always", "trigger"], TriggerMode::Always),
-    ];
-    let Some((_, mode)) = modes.into_iter().find(|(words, _)| p.eat(words)) else {
+    if let Some(mode) = TriggerMode::eat(p, &["rule"]) {
+        return Ok(Some(AlterAction::EnableRule(p.column_id()?, mode)));
+    }
+    let Some(mode) = TriggerMode::eat(p, &["trigger"]) else {
         return Ok(None);
     };
     let triggers = match matches!(mode, TriggerMode::Origin | TriggerMode::Disabled) {

@@ -1,10 +1,15 @@
 //! The syntax of CREATE TYPE and ALTER TYPE.
 
+use std::collections::BTreeMap;
+
+use pontoon_base::error::{SqlError, SqlState};
 use sqlparser::ast::{DataType, Ident};
 use sqlparser::tokenizer::Token;
 
+use super::composition::in_string_or_bare;
 use crate::command::skip_unsupported;
 use crate::cursor::{Parse, Parser};
+use crate::expressions::type_name::type_name;
 use crate::statement::{Name, SchemaChange, Statement};
 
 /// An action of ALTER TYPE.
@@ -60,6 +65,53 @@ pub struct NewLabel {
     pub is_after: bool,
 }
 
+/// The attributes of CREATE TYPE ... AS RANGE.
+#[derive(Debug, Clone)]
+pub struct RangeDef {
+    pub subtype: DataType,
+    pub class: Option<Name>,
+    pub collation: Option<Name>,
+    /// SUBTYPE_DIFF.
+    pub difference: Option<Name>,
+    pub multirange: Option<Name>,
+}
+
+fn range(p: &mut Parser<'_>) -> Parse<RangeDef> {
+    let invalid = |message: String| SqlError::new(SqlState::SYNTAX_ERROR, message);
+    let (mut subtype, mut names) = (None, BTreeMap::new());
+    p.commas(|p| {
+        let attribute = p.label()?.value;
+        if !p.eat_token(&Token::Eq) {
+            return p.unexpected();
+        }
+        let is_repeated = match &*attribute {
+            "subtype" => subtype.replace(in_string_or_bare(p, type_name)?).is_some(),
+            "subtype_opclass" | "collation" | "subtype_diff" | "multirange_type_name" => {
+                let name = in_string_or_bare(p, |p| p.qualified())?;
+                names.insert(attribute, name).is_some()
+            }
+            "canonical" => return super::table::refuse(p, "a range with a canonical function"),
+            _ => {
+                return Err(
+                    invalid(format!("type attribute \"{attribute}\" not recognized")).into(),
+                );
+            }
+        };
+        match is_repeated {
+            true => Err(invalid("conflicting or redundant options".to_owned()).into()),
+            false => Ok(()),
+        }
+    })?;
+    Ok(RangeDef {
+        subtype: subtype
+            .ok_or_else(|| invalid("type attribute \"subtype\" is required".to_owned()))?,
+        class: names.remove("subtype_opclass"),
+        collation: names.remove("collation"),
+        difference: names.remove("subtype_diff"),
+        multirange: names.remove("multirange_type_name"),
+    })
+}
+
 /// The rest of CREATE TYPE.
 pub(crate) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
     let name = p.qualified()?;
@@ -73,8 +125,12 @@ pub(crate) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
             name, attributes,
         )));
     }
+    if p.eat(&["as", "range"]) {
+        let def = Box::new(p.parens(range)?);
+        return Ok(Statement::Ddl(SchemaChange::CreateRange(name, def)));
+    }
     if !p.eat(&["as", "enum"]) {
-        return Ok(skip_unsupported(p, "CREATE TYPE of a base or range type"));
+        return Ok(skip_unsupported(p, "CREATE TYPE of a base type"));
     }
     let labels = p.parens(|p| match p.ahead(0) {
         Token::RParen => Ok(Vec::new()),
@@ -85,7 +141,7 @@ pub(crate) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
 
 /// The type and collation of the attribute `name`.
 fn attribute(p: &mut Parser<'_>, name: Ident) -> Parse<AttributeDef> {
-    let ty = crate::expressions::type_name::type_name(p)?;
+    let ty = type_name(p)?;
     let collation = p.eat(&["collate"]).then(|| p.qualified()).transpose()?;
     Ok(AttributeDef {
         name,

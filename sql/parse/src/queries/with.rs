@@ -1,4 +1,4 @@
-//! Parses WITH clauses. Only the clause of a top-level statement may contain INSERT, UPDATE or DELETE.
+//! Parses WITH clauses. Only the clause of a top-level statement may contain a write.
 
 use std::sync::Arc;
 
@@ -155,13 +155,12 @@ fn item(p: &mut Parser<'_>, may_write: bool) -> Parse<WithItem> {
     let item = p.parens(|p| {
         let with = if may_write { with_clause(p)? } else { None };
         let query = match p.word() {
-            Some("insert" | "update" | "delete") if may_write => {
+            Some("insert" | "update" | "delete" | "merge") if may_write => {
                 return Ok(WithItem::Write(Box::new(alias), Box::new(body(p, with)?)));
             }
-            Some("insert" | "update" | "delete") => {
+            Some("insert" | "update" | "delete" | "merge") => {
                 refuse("WITH clause containing a data-modifying statement must be at the top level")
             }
-            Some("merge") => refuse("MERGE not supported in WITH query"),
             _ if with.is_some() => query_after_with(p, with),
             _ => query(p),
         }?;

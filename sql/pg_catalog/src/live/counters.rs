@@ -71,12 +71,26 @@ pub(crate) fn pg_stat_database(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Row
     Ok(rows)
 }
 
-/// There are no checkpoints and no buffers that a background writer could write, so these counters stay at zero.
-pub(crate) fn pg_stat_bgwriter(_: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+/// There are no checkpoints and no buffers that a background writer could write, so these counters stay at zero. Two
+/// times stand between the counts.
+fn idle_counters([before, after]: [usize; 2], cx: &dyn EvalContext) -> Rows {
     let (count, time) = (Datum::Int8(0), Datum::Float8(0.0));
-    let mut row = [vec![count.clone(); 2], vec![time; 2], vec![count; 6]].concat();
+    let mut row = [
+        vec![count.clone(); before],
+        vec![time; 2],
+        vec![count; after],
+    ]
+    .concat();
     row.push(call_built_in("pg_postmaster_start_time", &[], cx)?);
     Ok(vec![row])
+}
+
+pub(crate) fn pg_stat_bgwriter(_: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+    idle_counters([2, 6], cx)
+}
+
+pub(crate) fn pg_stat_checkpointer(_: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+    idle_counters([6, 2], cx)
 }
 
 /// A view of the whole server, which monitoring tools expect to have one row.

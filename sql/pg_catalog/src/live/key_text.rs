@@ -274,7 +274,7 @@ fn columns(table: &TableDesc, index: u32) -> Vec<KeyColumn> {
     let key = found.into_iter().flat_map(|found| &found.columns);
     key.map_while(|column| {
         Some(KeyColumn {
-            ty: column.ty(table)?,
+            ty: column.stored_ty(table)?,
             descending: column.descending,
             has_null_marker: true,
         })
@@ -354,6 +354,8 @@ mod tests {
             expression: None,
             class: None,
             collation: None,
+            equating_locale: None,
+            signature_bytes: None,
         };
         TableDesc {
             oid: Oid(20_000),

@@ -12,6 +12,7 @@ pub(crate) mod dropped;
 pub(crate) mod events;
 pub(crate) mod jobs;
 pub(crate) mod key_text;
+pub(crate) mod large_objects;
 pub(crate) mod locks;
 pub(crate) mod progress;
 pub(crate) mod session_views;

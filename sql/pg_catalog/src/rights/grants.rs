@@ -32,6 +32,7 @@ pub(crate) fn pg_default_acl(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             AclClass::Function => "f",
             AclClass::Type => "T",
             AclClass::Schema => "n",
+            AclClass::LargeObject => "L",
             AclClass::Relation | AclClass::Database | AclClass::Column => "r",
         };
         let mut row = Vec::from([own.oid, own.role, own.schema].map(Datum::Oid));

@@ -35,6 +35,9 @@ fn address(dependent: &Dependent<'_>) -> (u32, Oid) {
         Dependent::Object(Securable::Collation(_)) => PG_COLLATION,
         Dependent::Object(Securable::Extension(_)) => PG_EXTENSION,
         Dependent::Object(Securable::Replication(own)) => crate::replication::class_of(own),
+        Dependent::Object(Securable::LargeObject(_)) => {
+            pontoon_catalog::large_objects::PG_LARGEOBJECT
+        }
         Dependent::Policy(..) => PG_POLICY,
         Dependent::DefaultAcl(_) => PG_DEFAULT_ACL,
     };

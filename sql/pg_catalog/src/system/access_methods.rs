@@ -5,7 +5,7 @@ use pontoon_catalog::desc::{CatalogSnapshot, PG_CATALOG};
 use pontoon_types::load::{cataloged_function, number, rows};
 use pontoon_types::order::opclass::{IndexMethod, OperatorClass};
 use pontoon_types::registry::{EvalContext, registry};
-use pontoon_types::{Datum, Oid, RANGE_TYPES};
+use pontoon_types::{Datum, Oid, RANGE_TYPES, RangeType, TypeDefinition};
 
 use crate::row::*;
 
@@ -119,12 +119,28 @@ pub(crate) fn pg_amproc(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(all.collect())
 }
 
-pub(crate) fn pg_range(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let rows = RANGE_TYPES.map(|ty| {
-        let (class, none) = (default_opclass(ty.subtype), Oid::INVALID);
-        [ty.range, ty.subtype, ty.multirange, none, class, none, none]
-            .map(Datum::Oid)
-            .into()
+pub(crate) fn pg_range(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let defined = s.types.values().filter_map(|ty| match &ty.definition {
+        TypeDefinition::Range(own) => Some((RangeType::of(ty.oid)?, own.collation, own.difference)),
+        _ => None,
     });
-    Ok(rows.into())
+    let all = RANGE_TYPES
+        .into_iter()
+        .map(|ty| (ty, None, None))
+        .chain(defined);
+    Ok(Vec::from_iter(all.map(|(ty, collation, difference)| {
+        let (class, difference) = (default_opclass(ty.subtype), difference.unwrap_or_default());
+        let collation = crate::collations::effective(ty.subtype, collation);
+        [
+            ty.range,
+            ty.subtype,
+            ty.multirange,
+            collation,
+            class,
+            Oid::INVALID,
+            difference,
+        ]
+        .map(Datum::Oid)
+        .into()
+    })))
 }

@@ -15,7 +15,7 @@ use pontoon_types::load::{SUPPORT_FUNCTIONS, extension_io};
 use pontoon_types::registry::{
     CastMethod, EvalContext, Function, FunctionBody, Operator, TypeInfo, Volatility, registry,
 };
-use pontoon_types::{Datum, Oid, TypeDefinition, record_columns};
+use pontoon_types::{Datum, Oid, RANGE_TYPES, RangeType, TypeDefinition, record_columns};
 
 use crate::collations::effective;
 use crate::compositions;
@@ -77,6 +77,17 @@ fn io_of(ty: Oid) -> Option<&'static TypeIo> {
     match ty.underlying_user_type() {
         Some(_) if ty.is_composite() => Some(&COMPOSITE),
         Some(_) if ty.is_enum() => Some(&ENUM),
+        Some(_) if let Some(types) = RangeType::of(ty) => {
+            let [built_in, ..] = RANGE_TYPES;
+            IO.get(
+                &if ty == types.range {
+                    built_in.range
+                } else {
+                    built_in.multirange
+                }
+                .0,
+            )
+        }
         // An array of a user type has the same generic array functions as oid[].
         Some(_) => IO.get(&Oid::OID_ARRAY.0),
         // `extension_io` has the functions of such a type.
@@ -170,7 +181,7 @@ pub(crate) fn pg_enum(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let rows = s.types.values().flat_map(|ty| {
         let values = match &ty.definition {
             TypeDefinition::Enum(values) => values.all(),
-            TypeDefinition::Domain(_) | TypeDefinition::Composite(_) => &[],
+            _ => &[],
         };
         values.iter().map(|value| {
             vec![

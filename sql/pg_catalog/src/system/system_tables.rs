@@ -48,7 +48,7 @@ static GRANTED: LazyLock<Vec<(&VirtualTable, Arc<TableDesc>)>> = LazyLock::new(|
 /// The relations of a database, and before them the virtual ones that it lists.
 pub(crate) fn all_relations(s: &CatalogSnapshot) -> impl Iterator<Item = &Arc<TableDesc>> {
     let listed = GRANTED.iter().filter(|(table, _)| s.lists_virtual(table));
-    listed.map(|(_, desc)| desc).chain(s.tables.values())
+    listed.map(|(_, desc)| desc).chain(s.listed_tables())
 }
 
 fn described(table: &VirtualTable) -> Option<TableDesc> {
@@ -85,6 +85,8 @@ fn index([_, oid, name, constraint, attnums]: [&str; 5]) -> IndexDesc {
         expression: None,
         class: None,
         collation: None,
+        equating_locale: None,
+        signature_bytes: None,
     };
     IndexDesc {
         oid: number(oid),

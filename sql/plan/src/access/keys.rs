@@ -281,7 +281,7 @@ impl KeyColumn {
             Some(index) => index
                 .columns
                 .get(at)
-                .map(|c| (c.ty(table), c.descending, c.nulls_first)),
+                .map(|c| (c.stored_ty(table), c.descending, c.nulls_first)),
             None => table
                 .storage_key
                 .get(at)

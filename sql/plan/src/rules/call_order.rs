@@ -143,8 +143,15 @@ impl Calls {
     }
 
     fn of_source(statement: &BoundStatement) -> Self {
-        let source = statement.source();
-        source.map_or_else(Self::default, |(rel, _)| Self::of_rel(rel))
+        let mut calls = Self::default();
+        for (rel, _) in statement
+            .plain_steps()
+            .into_iter()
+            .filter_map(BoundStatement::source)
+        {
+            calls.add(&Self::of_rel(rel));
+        }
+        calls
     }
 
     fn add_tests(&mut self, tests: &RowTests) {
@@ -202,6 +209,9 @@ pub fn are_writes_ordered(statement: &BoundStatement, checks_of: ChecksOf<'_>) -
     let BoundStatement::Steps(all) = statement else {
         return is_write_ordered(statement, &[], checks_of);
     };
+    if all.is_sequence {
+        return (all.steps.iter()).any(|own| are_writes_ordered(&own.statement, checks_of));
+    }
     are_steps_ordered(all, &|_| false)
         || all.steps.iter().enumerate().any(|(at, step)| {
             let late = all.returning_after(at).map_or(&[][..], |late| late.list);

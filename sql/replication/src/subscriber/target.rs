@@ -136,8 +136,8 @@ impl Target {
             .filter(|_| table.replica_identity() != 'f');
         // Rows may share a deferrable key for a while. Only a whole old row tells them apart.
         let primary = table
-            .primary_key()
-            .filter(|key| key.is_unique_not_deferrable() || !self.relation.is_full);
+            .declared_primary_key()
+            .filter(|key| !key.deferral.is_deferrable() || !self.relation.is_full);
         let key = own.or_else(|| Some(primary?.positions()));
         let names = key.map(|key| {
             Vec::from_iter(

@@ -99,19 +99,26 @@ pub(in crate::session) struct EnclosingWrite {
     outer: Option<Arc<EnclosingWrite>>,
 }
 
-impl Nesting {
+impl WriteAccess {
     /// The error for a `command` that needs [`WriteAccess::Full`].
-    pub(in crate::session) fn check_access(&self, command: &str) -> Result<(), SqlError> {
-        match self.access {
-            WriteAccess::Full => Ok(()),
-            WriteAccess::NotVolatile => Err(SqlError::new(
+    fn check(self, command: &str) -> Result<(), SqlError> {
+        match self {
+            Self::Full => Ok(()),
+            Self::NotVolatile => Err(SqlError::new(
                 SqlState::FEATURE_NOT_SUPPORTED,
                 format!("{command} is not allowed in a non-volatile function"),
             )),
-            WriteAccess::ReadingCaller => Err(SqlError::unsupported(format!(
+            Self::ReadingCaller => Err(SqlError::unsupported(format!(
                 "{command} in a function that a utility statement or a non-volatile function calls"
             ))),
         }
+    }
+}
+
+impl Nesting {
+    /// The error for a `command` that needs [`WriteAccess::Full`].
+    pub(in crate::session) fn check_access(&self, command: &str) -> Result<(), SqlError> {
+        self.access.check(command)
     }
 
     /// Refuses a query or a write that cannot run here.
@@ -353,6 +360,21 @@ impl FunctionRunner for Caller {
 
     fn event_rows(&self) -> Option<Arc<EventRows>> {
         self.nesting.event_rows.clone()
+    }
+
+    fn check_may_write(&self, function: &str) -> Result<(), SqlError> {
+        let access = match self.effects {
+            Some(_) => self.nesting.access,
+            None => WriteAccess::ReadingCaller,
+        };
+        access.check(&format!("{function}()"))
+    }
+
+    fn add_large_object_tables<'a>(
+        &self,
+        cx: &'a StatementContext,
+    ) -> futures::future::BoxFuture<'a, Result<Arc<CatalogSnapshot>, SqlError>> {
+        pontoon_ddl::with_large_object_tables(&cx.shared.engine, cx.catalog.database)
     }
 
     fn trigger_depth(&self) -> i32 {

@@ -5,6 +5,7 @@
 
 pub(crate) mod cursor;
 pub(crate) mod extended;
+mod function_call;
 mod later;
 pub(crate) mod named;
 pub(crate) mod prefetch;

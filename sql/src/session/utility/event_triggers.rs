@@ -28,10 +28,10 @@ fn granted_kind(target: &GrantTarget) -> Option<&'static str> {
     | GrantTarget::InSchemas(class, _)
     | GrantTarget::Future(class, ..)) = target
     else {
-        return Some(if matches!(target, GrantTarget::Domains(_)) {
-            "DOMAIN"
-        } else {
-            "FUNCTION"
+        return Some(match target {
+            GrantTarget::Domains(_) => "DOMAIN",
+            GrantTarget::LargeObjects(_) => "LARGE OBJECT",
+            _ => "FUNCTION",
         });
     };
     let [one, many] = match class {
@@ -40,6 +40,7 @@ fn granted_kind(target: &GrantTarget) -> Option<&'static str> {
         AclClass::Function => ["FUNCTION", "FUNCTIONS"],
         AclClass::Type => ["TYPE", "TYPES"],
         AclClass::Schema => ["SCHEMA", "SCHEMAS"],
+        AclClass::LargeObject => ["LARGE OBJECT", "LARGE OBJECTS"],
         AclClass::Database => return None,
     };
     Some(if matches!(target, GrantTarget::Future(..)) {
@@ -63,7 +64,7 @@ fn tag_and_kind(statement: &SchemaChange) -> Option<(&'static str, &'static str)
             AccessChange::Privileges(_, target, _) => {
                 return Some((change.tag(), granted_kind(target)?));
             }
-            AccessChange::DropOwned(..) => change.tag(),
+            AccessChange::DropOwned(..) | AccessChange::LargeObjectOwner(..) => change.tag(),
             _ => return None,
         },
         other => other.name(),
@@ -85,6 +86,7 @@ fn dropped_names(statement: &SchemaChange) -> Vec<String> {
         {
             signatures.iter().map(|own| last(&own.name)).collect()
         }
+        SchemaChange::Rule(change) => vec![change.name.clone()],
         SchemaChange::Policy(change) => vec![change.name.clone()],
         SchemaChange::Trigger(change) => vec![change.name.clone()],
         SchemaChange::Replication(change) => vec![change.name.clone()],
@@ -123,6 +125,9 @@ impl Session {
         catalog: &CatalogSnapshot,
         [event, tag]: [&str; 2],
     ) -> Vec<Arc<FunctionDesc>> {
+        if self.shared.values().value("event_triggers") == Some("off") {
+            return Vec::new();
+        }
         let own_mode = if self.shared.values().is_replica {
             'R'
         } else {

@@ -185,7 +185,10 @@ impl Target {
         let column = |(name, ty)| KeyColumn { name, ty };
         match &self.index {
             Some(index) => {
-                let keys = index.columns.iter();
+                let keys = index
+                    .columns
+                    .iter()
+                    .take_while(|key| key.equating_locale.is_none());
                 keys.filter_map(|key| key.name_and_type(&self.table))
                     .map(column)
                     .collect()

@@ -1,8 +1,8 @@
 //! Collations: their descriptors, and the built-in ones.
 //!
-//! Every collation is *deterministic*: texts are equal only if their bytes are. So equality, hashing, grouping
-//! and the keys of indexes ignore collations, and nothing stored depends on the version of ICU's tables. Where
-//! order matters, the binder compares collation keys in place of the texts.
+//! Under a *deterministic* collation, texts are equal only if their bytes are. So equality, hashing, grouping and the
+//! keys of indexes ignore it. Where order matters, the binder compares collation keys in place of the texts. Under a
+//! nondeterministic one, all of these use ICU's sort keys, which are then part of the stored format.
 //!
 //! * `locale`: reads an ICU locale and builds its collator.
 
@@ -44,6 +44,9 @@ pub struct CollationDesc {
     pub provider: Provider,
     #[serde(default = "crate::acl::bootstrap_owner")]
     pub owner: Oid,
+    /// Texts between which the locale finds no difference are equal.
+    #[serde(default)]
+    pub is_nondeterministic: bool,
 }
 
 impl CollationDesc {
@@ -60,6 +63,7 @@ impl CollationDesc {
 pub static BUILT_IN: LazyLock<Vec<CollationDesc>> = LazyLock::new(|| {
     let collation = |oid, name: String, provider| CollationDesc {
         oid: Oid(oid),
+        is_nondeterministic: false,
         name,
         // pg_catalog
         schema: Oid(11),

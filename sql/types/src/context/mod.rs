@@ -14,6 +14,7 @@ pub mod catalog;
 pub mod eval;
 pub mod fixed_settings;
 pub mod job;
+pub mod large_object;
 pub mod replication;
 pub mod services;
 pub mod statistics;

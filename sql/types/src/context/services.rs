@@ -13,6 +13,7 @@ use crate::context::backend::{
 };
 use crate::context::eval::EvalContext;
 use crate::context::job::{JobProgress, JobRecord};
+use crate::context::large_object::LargeObjectCall;
 use crate::context::replication::ReplicationCall;
 use crate::context::statistics::{
     StatementConflicts, StatementFilter, StatementStatistics, StatementTraffic,
@@ -146,6 +147,10 @@ pub trait TransactionAccess: Send + Sync {
     fn cursor_key(&self, cursor: &str, table: Oid, at: i16) -> Result<Option<Datum>, SqlError>;
     /// Exports the snapshot and returns the id by which other transactions import it.
     fn export_snapshot(&self) -> Result<String, SqlError>;
+    /// The transactions whose commits the statement sees.
+    fn snapshot(&self) -> Result<crate::kinds::snapshot::Snapshot, SqlError>;
+    /// The rows of a function or a catalog of large objects. A scalar is one row with one value.
+    fn large_objects(&self, call: LargeObjectCall<'_>) -> Result<Vec<Vec<Datum>>, SqlError>;
 }
 
 /// Sequences. Each call checks the privileges of the current role, and no rollback undoes it.

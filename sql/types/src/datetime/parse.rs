@@ -489,17 +489,30 @@ fn read_any_form(text: &str, order: FieldOrder) -> Result<ParsedFields, ParseFai
         order,
         ..ParsedFields::default()
     };
-    // "J2451187"
-    if let (Some((Shape::Word, word)), Some((Shape::Number, digits))) =
-        (fields.first(), fields.get(1))
+    // "J2451187", perhaps with a fraction of the day and a zone
+    if let [
+        (Shape::Word, word),
+        (Shape::Number | Shape::Date, number),
+        ..,
+    ] = fields.as_slice()
         && matches!(word.as_str(), "j" | "jd" | "julian")
     {
+        let (number, zone) = number.split_at(number.find('-').unwrap_or(number.len()));
+        let (days, fraction) = number.split_at(number.find('.').unwrap_or(number.len()));
         read.julian = Some(
-            digits
-                .parse::<i32>()
+            days.parse::<i32>()
                 .map_err(|_| ParseFailure::Format)?
                 .into(),
         );
+        if !fraction.is_empty() {
+            let share: f64 = format!("0{fraction}")
+                .parse()
+                .map_err(|_| ParseFailure::Format)?;
+            read.time = Some((share * DAY as f64) as i64);
+        }
+        if !zone.is_empty() {
+            read.signed(zone)?;
+        }
         for i in 2..fields.len() {
             read.field(&fields, i)?;
         }
@@ -611,6 +624,9 @@ fn parse_time_and_offset(
 ) -> Result<(i64, Option<i32>), SqlError> {
     let bad = |e: ParseFailure| e.error(ty, text);
     let mut fields = split(text).ok_or_else(|| bad(ParseFailure::Format))?;
+    if matches!(fields.as_slice(), [(Shape::Word, word), _, ..] if word == "t") {
+        fields.remove(0);
+    }
     // "040506-08": a time without separators and its zone
     if let [(Shape::Date, both)] = fields.as_slice()
         && let Some((time, zone)) = both.split_once('-')

@@ -188,6 +188,12 @@ pub fn check_value(value: &Datum, ty: Oid, cx: &dyn EvalContext) -> Result<(), S
             SqlState::INVALID_BINARY_REPRESENTATION,
             "invalid internal value for composite type",
         )),
+        Datum::Other(own) if RangeType::of(ty).is_some() => {
+            match OtherValue::stored(ty, own.bytes()).is_some() && survives_input() {
+                true => Ok(()),
+                false => Err(io::binary::incorrect()),
+            }
+        }
         Datum::Other(value) if enumeration::label(value, cx.types()).is_none() => {
             Err(SqlError::new(
                 SqlState::INVALID_BINARY_REPRESENTATION,

@@ -31,7 +31,7 @@ pub struct Attribute {
 pub fn attributes(ty: Oid, types: &dyn UserTypes) -> Option<&[Attribute]> {
     match &types.user_type(ty)?.definition {
         TypeDefinition::Composite(attributes) => Some(attributes),
-        TypeDefinition::Enum(_) | TypeDefinition::Domain(_) => None,
+        _ => None,
     }
 }
 
@@ -41,7 +41,8 @@ pub fn has_domain(ty: Oid, types: &dyn UserTypes) -> bool {
     match desc.map(|desc| &desc.definition) {
         Some(TypeDefinition::Domain(_)) => true,
         Some(TypeDefinition::Composite(all)) => all.iter().any(|a| has_domain(a.declared, types)),
-        Some(TypeDefinition::Enum(_)) | None => false,
+        Some(TypeDefinition::Enum(_) | TypeDefinition::Range(_) | TypeDefinition::Multirange)
+        | None => false,
     }
 }
 

@@ -38,6 +38,9 @@ pub struct DomainDesc {
     /// COLLATE, its own or that of `parent`.
     #[serde(default)]
     pub collation: Option<Oid>,
+    /// COMMENT ON CONSTRAINT, by constraint OID.
+    #[serde(default)]
+    pub check_comments: Vec<(Oid, String)>,
 }
 
 impl DomainDesc {
@@ -51,7 +54,7 @@ impl TypeDesc {
     pub fn as_domain(&self) -> Option<&DomainDesc> {
         match &self.definition {
             TypeDefinition::Domain(domain) => Some(domain),
-            TypeDefinition::Enum(_) | TypeDefinition::Composite(_) => None,
+            _ => None,
         }
     }
 }

@@ -117,7 +117,7 @@ impl EnumValues {
 pub fn values(ty: Oid, types: &dyn UserTypes) -> &[EnumValue] {
     match types.user_type(ty).map(|ty| &ty.definition) {
         Some(TypeDefinition::Enum(values)) => values.all(),
-        Some(TypeDefinition::Domain(_) | TypeDefinition::Composite(_)) | None => &[],
+        _ => &[],
     }
 }
 

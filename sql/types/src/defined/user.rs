@@ -1,9 +1,10 @@
 //! User-defined types: their descriptors, and OIDs whose bits show that a type is one of them or an array of
-//! one. A value of a user-defined type is of an enum or a [composite type](super::composite), since a value of a
+//! one. A value of a user-defined type is of an enum, a range or a [composite type](super::composite), since a value of a
 //! [domain](super::domain) has the domain's base type.
 //!
 //! ```text
 //! enum or domain = 0x40 (8 bits) ‖ number (23 bits) ‖ is an array (1 bit)
+//! range type     = 0x5 (4 bits) ‖ OID of its subtype (13 bits) ‖ number (13 bits) ‖ is a multirange ‖ is an array
 //! composite type = 0b011 ‖ OID of its relation (28 bits) ‖ is an array (1 bit)
 //! ```
 //!
@@ -26,6 +27,9 @@ use crate::registry::TypeInfo;
 /// The high byte of the OID of a user-defined type and of its array type.
 const USER_TAG: u8 = 0x40;
 
+/// The high four bits of the OID of a range type, of its multirange type and of their array types.
+pub(crate) const RANGE_TAG: u32 = 0x5;
+
 /// The high three bits of the OID of a composite type and of its array type.
 const COMPOSITE_TAG: u32 = 0b011;
 
@@ -40,7 +44,7 @@ const FIXED_ROW_TYPES: [(u32, u32); 7] = [
     (1_262, 1_248),
 ];
 
-/// An enum, a domain, or the row type of a relation. Its array type has no descriptor.
+/// An enum, a domain, a range, or the row type of a relation. Its array type has no descriptor.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TypeDesc {
     pub oid: Oid,
@@ -58,9 +62,21 @@ pub struct TypeDesc {
 pub enum TypeDefinition {
     Enum(EnumValues),
     Domain(DomainDesc),
+    Range(RangeDesc),
+    /// That of the range type whose OID its own has.
+    Multirange,
     /// Derived from the columns of a relation, and never stored.
     #[serde(skip)]
     Composite(Vec<Attribute>),
+}
+
+/// What the catalogs show of a range type. Its OID has its subtype, which alone decides about its values.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RangeDesc {
+    /// COLLATION, which is one of byte order.
+    pub collation: Option<Oid>,
+    /// SUBTYPE_DIFF, by which only PostgreSQL's indexes divide their pages.
+    pub difference: Option<Oid>,
 }
 
 /// The user-defined types, collations and functions, and the extensions, that a statement sees.
@@ -167,7 +183,9 @@ impl Oid {
     pub fn underlying_user_type(self) -> Option<Self> {
         match self.0 >> 29 {
             COMPOSITE_TAG => Self((self.0 << 3) >> 4).row_type(),
-            _ if self.0 >> 24 == u32::from(USER_TAG) => Some(Self(self.0 & !1)),
+            _ if self.0 >> 24 == u32::from(USER_TAG) || self.0 >> 28 == RANGE_TAG => {
+                Some(Self(self.0 & !1))
+            }
             _ => self.catalog_of_fixed_row_type().map(|_| self),
         }
     }
@@ -220,7 +238,7 @@ impl Oid {
 
     /// Whether the type of a value is an enum. The OID of a domain passes this test too, but no value has it.
     pub fn is_enum(self) -> bool {
-        self.underlying_user_type() == Some(self) && !self.is_composite()
+        self.underlying_user_type() == Some(self) && self.0 >> 24 == u32::from(USER_TAG)
     }
 }
 
@@ -248,6 +266,17 @@ pub(crate) fn type_info(oid: Oid) -> Option<TypeInfo> {
             by_value: false,
             kind: 'c',
             align: 'd',
+            ..scalar
+        },
+        false if let Some(types) = crate::RangeType::of(element) => TypeInfo {
+            category: 'R',
+            len: -1,
+            by_value: false,
+            kind: if element == types.range { 'r' } else { 'm' },
+            align: match crate::registry::registry().type_info(types.subtype)?.align {
+                'd' => 'd',
+                _ => 'i',
+            },
             ..scalar
         },
         false => scalar,

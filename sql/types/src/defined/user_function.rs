@@ -180,6 +180,8 @@ pub struct FunctionDesc {
     pub bound_body: Option<BoundBody>,
     /// Set for an aggregate, an operator or a cast.
     pub composition: Option<Composition>,
+    /// It exists with the range or multirange type of its result, whose values it constructs.
+    pub is_constructor: bool,
 }
 
 impl FunctionDesc {

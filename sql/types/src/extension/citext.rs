@@ -15,5 +15,10 @@ pub const CITEXT: TypeOps = TypeOps {
 };
 
 pub fn citext(text: &str) -> Datum {
-    OtherValue::with_spelling(CITEXT.oid, lower(text).as_bytes(), text.as_bytes())
+    comparing_as(lower(text).as_bytes(), text)
+}
+
+/// A text that compares as these bytes do.
+pub fn comparing_as(compared: &[u8], text: &str) -> Datum {
+    OtherValue::with_spelling(CITEXT.oid, compared, text.as_bytes())
 }

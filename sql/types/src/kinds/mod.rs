@@ -7,6 +7,7 @@ pub mod inet;
 pub mod lsn;
 pub mod macaddr;
 pub mod money;
+pub mod snapshot;
 pub mod tid;
 mod tid_alias;
 pub mod xid8;

@@ -8,6 +8,7 @@ use crate::array::ArrayValue;
 use crate::datetime::{DATE_INFINITY, DATE_NEG_INFINITY, DAY, INFINITY, NEG_INFINITY};
 use crate::datum::Datum;
 use crate::geometry::is_geometric;
+use crate::kinds::snapshot::{PG_SNAPSHOT, TXID_SNAPSHOT};
 use crate::oid::Oid;
 use crate::registry::{EvalContext, Function, registry};
 use crate::{json, search};
@@ -16,7 +17,12 @@ use crate::{json, search};
 /// Unlike in PostgreSQL, `json[]` has both, for compatibility with earlier releases of Pontoon.
 pub fn is_unordered(ty: Oid) -> bool {
     let element = registry().element_of(ty).unwrap_or(ty);
-    ty == Oid::JSON || matches!(element, Oid::JSONPATH | Oid::XML) || is_geometric(element)
+    ty == Oid::JSON
+        || matches!(
+            element,
+            Oid::JSONPATH | Oid::XML | TXID_SNAPSHOT | PG_SNAPSHOT
+        )
+        || is_geometric(element)
 }
 
 /// PostgreSQL's order of floats: NaN is the greatest and equal to itself, -0 equals 0.

@@ -4,7 +4,7 @@
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::{interrupt, memory_limit};
 
-use super::set::{Cut, RangeSet, RangeType, Segment, segment};
+use super::set::{Cut, RangeSet, RangeType, Segment};
 use crate::body::DatumResult;
 use crate::io::binary::{incorrect, length_prefixed, send_with_length};
 use crate::io::{self, is_space};
@@ -23,7 +23,7 @@ struct RangeParser<'a> {
     kind: &'static str,
     text: &'a str,
     rest: &'a str,
-    subtype: PgType,
+    types: RangeType,
     cx: &'a dyn EvalContext,
 }
 
@@ -84,14 +84,15 @@ impl RangeParser<'_> {
         }
         let value = |text: Option<String>| {
             text.map_or(Ok(Datum::Null), |text| {
-                io::input(&text, self.subtype, self.cx)
+                io::input(&text, PgType::new(self.types.subtype), self.cx)
             })
         };
-        segment(
-            Cut::lower(value(lower)?, includes_lower),
-            Cut::upper(value(upper)?, includes_upper),
-        )
-        .map(Some)
+        self.types
+            .segment(
+                Cut::lower(value(lower)?, includes_lower),
+                Cut::upper(value(upper)?, includes_upper),
+            )
+            .map(Some)
     }
 
     fn multirange(&mut self) -> Result<RangeSet, SqlError> {
@@ -119,7 +120,7 @@ impl RangeType {
             kind,
             text,
             rest: text,
-            subtype: PgType::new(self.subtype),
+            types: self,
             cx,
         };
         let (set, junk) = match ty == self.range {
@@ -136,12 +137,14 @@ impl RangeType {
     }
 
     pub fn output(self, set: &RangeSet, ty: Oid, cx: &dyn EvalContext) -> String {
-        // Of the characters that need quotes, the subtypes print only blanks.
+        let needs_quotes = |c: char| is_space(c) || "\"\\()[],".contains(c);
         let bound = |cut: &Cut| match cut
             .value()
             .map(|value| io::to_text(value, self.subtype, cx))
         {
-            Some(text) if text.contains(' ') => format!("\"{text}\""),
+            Some(text) if text.is_empty() || text.contains(needs_quotes) => {
+                format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\"\""))
+            }
             text => text.unwrap_or_default(),
         };
         let ranges = set.0.iter().map(|[lower, upper]| {
@@ -211,7 +214,7 @@ impl RangeType {
                     }
                 };
                 let lower = Cut::lower(bound(LOWER_UNBOUNDED)?, has(LOWER_INCLUSIVE));
-                segments.push(segment(
+                segments.push(self.segment(
                     lower,
                     Cut::upper(bound(UPPER_UNBOUNDED)?, has(UPPER_INCLUSIVE)),
                 )?);

@@ -13,10 +13,15 @@ use pontoon_base::error::{SqlError, SqlState};
 
 use crate::array::{read_datum, write_datum};
 use crate::datetime::{DATE_INFINITY, DATE_NEG_INFINITY};
+use crate::defined::user::RANGE_TAG;
 use crate::errors::{out_of_range, wrong_argument};
 use crate::order::sort_key;
 use crate::other::split_spelling;
 use crate::{Datum, Oid, OtherValue, compare};
+
+/// The bits of the subtype, and those of the number, in the OID of a user-defined type.
+const PART_BITS: u32 = 13;
+const PART_MASK: u32 = (1 << PART_BITS) - 1;
 
 /// A row of pg_range.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -46,9 +51,39 @@ impl RangeType {
 
     /// Of a range type or a multirange type.
     pub fn of(ty: Oid) -> Option<Self> {
+        if ty.0 >> 28 == RANGE_TAG {
+            let (range, subtype) = (ty.0 & !3, Oid(ty.0 >> (PART_BITS + 2) & PART_MASK));
+            return (ty.0 & 1 == 0).then_some(Self::new(range, range | 2, subtype));
+        }
         RANGE_TYPES
             .into_iter()
             .find(|each| each.range == ty || each.multirange == ty)
+    }
+
+    /// Whether the OID of a user-defined range type has room for that of this subtype, and tells its values from those
+    /// of the subtype.
+    pub fn can_have_subtype(ty: Oid) -> bool {
+        let scalar = crate::defined::catalog_text::scalar_of(ty);
+        ty.0 <= PART_MASK && Self::of(ty).is_none() && !scalar.is_record() && !ty.is_polymorphic()
+    }
+
+    /// All user-defined types of a subtype, from the one with the number `start` on.
+    pub fn candidates(subtype: Oid, start: u32) -> impl Iterator<Item = Self> {
+        let high = RANGE_TAG << 28 | subtype.0 << (PART_BITS + 2);
+        let numbers = (0..=PART_MASK).map(move |step| start.wrapping_add(step) & PART_MASK);
+        numbers.filter_map(move |number| Self::of(Oid(high | number << 2)))
+    }
+
+    /// The segment with these bounds, which may be empty. Only built-in types are discrete.
+    pub fn segment(self, lower: Cut, upper: Cut) -> Result<Segment, SqlError> {
+        if lower.order_of_values(&upper).is_gt() {
+            let message = "range lower bound must be less than or equal to range upper bound";
+            return Err(SqlError::new(SqlState::DATA_EXCEPTION, message));
+        }
+        match lower < upper && self.range.is_stable() {
+            true => Ok([lower.canonical()?, upper.canonical()?]),
+            false => Ok([lower, upper]),
+        }
     }
 }
 
@@ -150,18 +185,6 @@ impl Eq for Cut {}
 /// The values between a lower and an upper cut.
 pub type Segment = [Cut; 2];
 
-/// The segment with these bounds, which may be empty.
-pub fn segment(lower: Cut, upper: Cut) -> Result<Segment, SqlError> {
-    if lower.order_of_values(&upper).is_gt() {
-        let message = "range lower bound must be less than or equal to range upper bound";
-        return Err(SqlError::new(SqlState::DATA_EXCEPTION, message));
-    }
-    match lower < upper {
-        true => Ok([lower.canonical()?, upper.canonical()?]),
-        false => Ok([lower, upper]),
-    }
-}
-
 /// A set of values of a subtype.
 #[derive(Default)]
 pub struct RangeSet(pub Vec<Segment>);
@@ -187,7 +210,7 @@ impl RangeSet {
     /// A range or multirange, or the set of one value of the subtype.
     pub fn of(value: &Datum) -> Result<Self, SqlError> {
         match value {
-            Datum::Other(value) => {
+            Datum::Other(value) if RangeType::of(value.ty()).is_some() => {
                 Self::decode(value.bytes()).ok_or_else(|| wrong_argument("range function"))
             }
             element => Ok(Self(vec![[
