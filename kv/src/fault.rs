@@ -153,6 +153,12 @@ pub(crate) enum Fault {
     ValidatesAtOneLeader,
     /// Recovery takes an intent of the two phases that follow a joint prewrite for one of the async commit.
     CountsPlainIntents,
+    /// A commit may write what a prepared transaction has read.
+    IgnoresClaimedReads,
+    /// A claim is placed although its keys have intents.
+    ClaimsOverIntents,
+    /// A split leaves all claims in its left range.
+    SplitDropsClaims,
 }
 
 /// The bug planted in a component, if any.

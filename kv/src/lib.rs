@@ -78,8 +78,9 @@ pub use traffic::{CommitKind, Traffic};
 pub use txn::{
     AllocatedRowIds, CatalogCacheEntry, ChangeDefinition, CommitInfo, FIRST_PRIVATE_TABLE_ID,
     ForeignKeyMarkerPrefixes, IsolationLevel, KvBatch, LeaderSpan, LongWait, ObjectLocks,
-    ParentLookup, ParentSnapshot, PrivateRows, RequestStats, RowChanges, Savepoint, Scan,
-    ScanOptions, SessionLock, SpanGuard, Txn, TxnOptions, UnsortedRows, WaitObserver, WrittenScan,
+    ParentLookup, ParentSnapshot, PrepareError, PrepareOptions, PreparedEnd, PreparedTxn,
+    PreparedTxns, PrivateRows, RequestStats, RowChanges, Savepoint, Scan, ScanOptions, SessionLock,
+    SpanGuard, Txn, TxnOptions, UnsortedRows, WaitObserver, WrittenScan,
 };
 
 /// The result of an operation of this crate.

@@ -121,6 +121,8 @@ pub enum ConflictReason {
     ConcurrentUpdate,
     /// One wrote a key that the other read.
     ReadWrite,
+    /// The prepared transaction with this id has read, written or locked the key.
+    Prepared(Timestamp),
 }
 
 impl std::fmt::Display for ConflictReason {
@@ -129,6 +131,7 @@ impl std::fmt::Display for ConflictReason {
         f.write_str(match self {
             Self::ConcurrentUpdate => "concurrent update",
             Self::ReadWrite => "read/write dependencies among transactions",
+            Self::Prepared(_) => "a conflict with a prepared transaction",
         })
     }
 }

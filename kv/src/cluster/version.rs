@@ -64,6 +64,7 @@ impl ClusterVersion {
             Feature::TemporalKeys => Self(4),
             Feature::EventTriggers => Self(4),
             Feature::ExtendedStatistics => Self(4),
+            Feature::PreparedTransactions => Self(4),
         }
     }
 
@@ -189,6 +190,8 @@ pub enum Feature {
     EventTriggers,
     /// The catalog holds the objects of CREATE STATISTICS.
     ExtendedStatistics,
+    /// The store holds prepared transactions, and ranges their claims.
+    PreparedTransactions,
 }
 
 impl NodeRow {

@@ -20,7 +20,7 @@ use crate::range::into_error;
 use crate::shell::{OwnRuntime, Scratch, Volume};
 use crate::storage::{DiskStats, MemoryEngine, MemoryScratch, Reserve};
 use crate::timestamp::Timestamp;
-use crate::txn::{Txn, TxnOptions};
+use crate::txn::{PreparedTxns, Txn, TxnOptions};
 
 /// The store as one node sees it. Cheap to clone.
 #[derive(Clone)]
@@ -143,6 +143,11 @@ impl Db {
     /// Opens a transaction.
     pub async fn begin(&self, options: TxnOptions) -> Result<Txn, Error> {
         Txn::begin(&self.node.txn_context, options).await
+    }
+
+    /// The prepared transactions of the cluster.
+    pub fn prepared(&self) -> PreparedTxns {
+        PreparedTxns(Arc::clone(&self.node.txn_context))
     }
 
     /// Begins a read-only transaction at the read timestamp of a transaction on another node. It runs a

@@ -8,6 +8,7 @@
 //!                       generation, was merged into the range that starts at the key
 //! l ‖ key               a run of unresolved rows of a load, which begins at the key
 //! f ‖ encoded key ‖ link (8) ‖ number (8)   a link of the range that starts at the key, or a record of its outbox
+//! p ‖ encoded key ‖ id (8) ‖ number (4)   claims of a prepared transaction, from the key on
 //! c ‖ start (8)         commit timestamp of a load
 //! s                     identity of the store
 //! n                     cached cluster view: the nodes, and the members of the system range (range 1)
@@ -37,6 +38,7 @@ const RECORD: u8 = b't';
 const MERGE_OUTCOME: u8 = b'm';
 const LOADED_RUN: u8 = b'l';
 const LINK: u8 = b'f';
+const CLAIM: u8 = b'p';
 const LOAD_COMMIT: u8 = b'c';
 
 /// A key that never has a value. The engine removes it where it needs a write that changes no data.
@@ -119,6 +121,21 @@ pub fn decode_link_row(meta: &[u8]) -> Result<(u64, u64), Malformed> {
 /// Maps a span bound to a bound for scanning the rows of links.
 pub fn link_bound(key: &[u8]) -> Vec<u8> {
     at_key(LINK, key)
+}
+
+/// The claims that a request of a prepared transaction has placed in the range that starts at `first_key`.
+pub fn claim_row(first_key: &[u8], id: Timestamp, number: u32) -> Vec<u8> {
+    let mut to = Vec::with_capacity(16 + first_key.len());
+    to.push(CLAIM);
+    encode_bytes(&mut to, first_key, false);
+    to.extend_from_slice(&id.0.to_be_bytes());
+    to.extend_from_slice(&number.to_be_bytes());
+    to
+}
+
+/// Maps a span bound to a bound for scanning the rows of claims.
+pub fn claim_bound(key: &[u8]) -> Vec<u8> {
+    at_key(CLAIM, key)
 }
 
 /// Maps a span bound to a bound for scanning merge records.

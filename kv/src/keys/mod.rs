@@ -25,6 +25,7 @@
 //!  0x12    's' ‖ sequence id (4)                      2..    position of a SQL sequence
 //!  0x12    else chosen by the SQL layer               2..    other state of the SQL layer
 //!  0x13    name                                       2..    holders of a session lock
+//!  0x14    see `prepared`                             2..    prepared transactions
 //!  0x20    table id (4) ‖ index id (4) ‖ columns      2..    rows and index entries
 //!  0x20    0x7fffffff ‖ part (4) ‖ rest               2..    the stream of changes; see `stream`
 //!  0x21    end of the keyspace
@@ -54,6 +55,7 @@ mod encode;
 mod length;
 pub mod meta;
 mod packer;
+pub(crate) mod prepared;
 mod space;
 mod span;
 pub mod stream;

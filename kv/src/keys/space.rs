@@ -45,6 +45,8 @@ pub const JOBS: u8 = 0x11;
 pub const SQL_STATE: u8 = 0x12;
 /// Holders of session locks (advisory locks), which outlive transactions.
 pub const SESSION_LOCK: u8 = 0x13;
+/// Prepared transactions.
+pub(super) const PREPARED: u8 = 0x14;
 /// Rows and index entries.
 pub const TABLE: u8 = 0x20;
 

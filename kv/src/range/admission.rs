@@ -49,6 +49,7 @@ impl Replica {
                 key.first(),
                 Some(&(keys::TABLE | keys::PROBE | keys::SESSION_LOCK))
             ) || (key.starts_with(keys::SEQUENCE_POSITION) && !changes_catalog)
+                || key.starts_with(&keys::prepared::PIECE)
         };
         let mut puts = writes.iter().filter(|(_, write)| write.value.is_some());
         if puts.any(|(key, _)| is_application_key(key)) {

@@ -18,6 +18,7 @@
 //!          ‖ count (4) ‖ { length (4) ‖ key }
 //! capture: id (8) ‖ length (4) ‖ first key ‖ length (4) ‖ end key
 //! batch: count (4) ‖ { length (4) ‖ command }
+//! claims: see `claims::stored`
 //! link: see `link::stored`
 //! load, resolve load: see `bulk::entries`
 //! change of the record: 0, 1 (removed), or 2 ‖ length (4) ‖ record
@@ -34,6 +35,7 @@ use pontoon_raft::LogPosition;
 use crate::keys::{ENGINE_KEY_BYTES_MAX, Span, meta};
 use crate::mvcc::{CommitProtocolMark, Replaced, Write};
 use crate::range::bulk::{LoadRows, ResolveLoad};
+use crate::range::claims::ClaimRows;
 use crate::range::descriptor::{Descriptor, Frozen};
 use crate::range::link::LinkChange;
 use crate::timestamp::Timestamp;
@@ -64,6 +66,7 @@ const RESOLVE_LOAD: u8 = 15;
 const CAPTURE: u8 = 16;
 const BATCH: u8 = 17;
 const LINK: u8 = 18;
+const CLAIMS: u8 = 19;
 // Flags of a committed row; with 0, each replica looks up the replaced version.
 const REPLACES_NOTHING: u8 = 1;
 const REPLACES_VERSION: u8 = 2;
@@ -125,6 +128,8 @@ pub enum Body {
     Batch(Vec<Command>),
     /// Changes a link between two ranges.
     Link(LinkChange),
+    /// Places or releases claims of a prepared transaction.
+    Claims(ClaimRows),
 }
 
 /// A merge with the right neighbour.
@@ -259,6 +264,7 @@ impl Body {
             Self::Link(_) | Self::Batch(_) => None,
             // Range boundaries are short enough for their derived keys.
             Self::Merge(_)
+            | Self::Claims(_)
             | Self::Split(_)
             | Self::Window(_)
             | Self::CatalogChange(_)
@@ -353,6 +359,7 @@ impl Command {
             }
             Body::Batch(commands) => put_batch(to, commands),
             Body::Link(change) => change.put(to),
+            Body::Claims(rows) => rows.put(to),
         }
     }
 
@@ -364,6 +371,11 @@ impl Command {
     /// Whether an encoded command is a [`Body::Capture`].
     pub(super) fn is_capture(encoded: &[u8]) -> bool {
         matches!(encoded, [VERSION, CAPTURE, ..])
+    }
+
+    /// Whether an encoded command is a [`Body::Claims`].
+    pub(super) fn is_of_claims(encoded: &[u8]) -> bool {
+        matches!(encoded, [VERSION, CLAIMS, ..])
     }
 
     /// The tag of its body.
@@ -387,6 +399,7 @@ impl Command {
             Body::Capture(..) => CAPTURE,
             Body::Batch(_) => BATCH,
             Body::Link(_) => LINK,
+            Body::Claims(_) => CLAIMS,
         }
     }
 
@@ -439,6 +452,7 @@ impl Command {
                 },
             ),
             BATCH => Body::Batch(take_batch(&mut from)?),
+            CLAIMS => Body::Claims(ClaimRows::take(&mut from).ok_or(Unreadable)?),
             LINK => Body::Link(LinkChange::take(&mut from).ok_or(Unreadable)?),
             _ => return Err(Unreadable),
         };

@@ -179,6 +179,7 @@ impl Replica {
             Checked::Free(replaced) => replaced,
             Checked::Committed(at) => return Ok(Attempt::Committed(at)),
         };
+        self.check_unclaimed(keys.iter(), None)?;
         (commit.locks).map_or(Ok(()), |locks| self.check_unlocked(locks))?;
         let latched = (guard, leadership);
         let is_batched = outside.is_none()

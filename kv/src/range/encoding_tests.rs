@@ -13,7 +13,7 @@ use super::bulk::{LoadRows, ResolveLoad};
 use super::command::{ClearOpenMark, Merge, Prewrite, RecordChange, Resolve, Split};
 use super::contents::snapshot;
 use super::tests::{entry, open, write};
-use super::{AbortMerge, Body, Command, Descriptor, Frozen, LinkChange, OutboxRecord};
+use super::{AbortMerge, Body, ClaimRows, Command, Descriptor, Frozen, LinkChange, OutboxRecord};
 use crate::keys::{self, Span};
 use crate::mvcc::{CommitProtocolMark, Outcome, Record, Replaced};
 use crate::storage::{Engine, MemoryEngine, Space};
@@ -97,6 +97,8 @@ fn other_commands() -> Vec<(&'static str, Body)> {
             removed: vec!["l".into()],
         })
     };
+    let claim_row = keys::meta::claim_row(b"k", Timestamp(5), 2);
+    let claim_row = (claim_row.into(), "row".into());
     let (primary, intent, key) = ("m".into(), "n".into(), "p".into());
     vec![
         ("resolve", resolve(RecordChange::Stays)),
@@ -110,6 +112,7 @@ fn other_commands() -> Vec<(&'static str, Body)> {
         ("unfreeze", Body::Unfreeze),
         ("capture", Body::Capture(Timestamp(5), Span::point(b"k"))),
         ("merge", Body::Merge(merge)),
+        ("claims", Body::Claims(ClaimRows(vec![claim_row]))),
     ]
 }
 

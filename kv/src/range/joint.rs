@@ -147,8 +147,12 @@ impl LatchedPrewrite<'_> {
         let has_intent = |part: &Self| {
             let keys = part.request.writes.keys();
             part.replica.no_intent_on(Timestamp::ZERO, keys).is_err()
+                || (part
+                    .replica
+                    .check_unclaimed(part.request.writes.keys(), None))
+                .is_err()
         };
-        // A prewrite knows what to do with an intent, be it the transaction's own.
+        // A prewrite knows what to do with an intent or a claim, be it the transaction's own.
         if parts.iter().any(has_intent) {
             let commit = parts.iter().find_map(Self::recorded_commit);
             return Ok(commit.map_or(LinkCheck::NeedsIntents, LinkCheck::Committed));

@@ -153,7 +153,8 @@ impl Replica {
         queue: bool,
     ) -> Option<Result<LockOutcome, Error>> {
         let locks = self.lock_table_for(key)?;
-        Some(locks.acquire(owner, key, strength, queue))
+        let unclaimed = self.check_lock_unclaimed(key, strength, queue);
+        Some(unclaimed.and_then(|()| locks.acquire(owner, key, strength, queue)))
     }
 
     /// The lock table of the current term, if this replica is the leader.
@@ -189,7 +190,12 @@ impl Replica {
             return 0;
         };
         let span = self.state().descriptor().span;
-        let in_range = keys.partition_point(|key| *key < span.end);
+        let mut in_range = keys.partition_point(|key| *key < span.end);
+        if !self.state().claims.is_empty() {
+            let is_unclaimed =
+                |key: &&Bytes| self.check_lock_unclaimed(key, strength, false).is_ok();
+            in_range = keys.iter().take(in_range).take_while(is_unclaimed).count();
+        }
         locks.acquire_many(
             owner,
             keys.get(..in_range).unwrap_or_default(),
@@ -215,7 +221,8 @@ impl Replica {
         for key in keys.iter().skip(compressed_count) {
             let queue = matches!(wait, LockWait::Wait(_));
             let locks = self.lock_table_for(key).ok_or(Refusal::NotServed)?;
-            match locks.acquire_remote(*owner, key, *strength, queue) {
+            let unclaimed = self.check_lock_unclaimed(key, *strength, queue);
+            match unclaimed.and_then(|()| locks.acquire_remote(*owner, key, *strength, queue)) {
                 Ok(LockOutcome::Granted | LockOutcome::Held) => {}
                 Ok(LockOutcome::Queued(mut ticket)) => {
                     let LockWait::Wait(ms) = wait else { break };
@@ -234,6 +241,9 @@ impl Replica {
                     continue;
                 }
                 Err(error) => return Err(error.into()),
+            }
+            if queue {
+                self.check_granted_unclaimed(key, *strength)?;
             }
             locked.push(Locked::Yes(None));
         }
@@ -296,7 +306,10 @@ impl Replica {
             let Some(table) = self.lock_table_for(&key) else {
                 return Ok(None);
             };
-            match table.acquire_remote(request.owner, &key, strength, false) {
+            let unclaimed = self.check_lock_unclaimed(&key, strength, false);
+            match unclaimed
+                .and_then(|()| table.acquire_remote(request.owner, &key, strength, false))
+            {
                 Ok(outcome) => is_new_lock = matches!(outcome, LockOutcome::Granted),
                 Err(_) => return Ok(None),
             }
@@ -326,6 +339,7 @@ impl Replica {
     pub(crate) fn check_unlocked(&self, locks: &DeferredLocks) -> Result<(), Refusal> {
         for (key, strength) in &locks.rows {
             let table = self.lock_table_for(key).ok_or(Refusal::NotServed)?;
+            self.check_lock_unclaimed(key, *strength, false)?;
             if let LockOutcome::Granted = table.acquire(locks.owner, key, *strength, false)? {
                 table.release(locks.owner.txn, [key]);
             }

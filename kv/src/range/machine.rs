@@ -21,6 +21,7 @@ use crate::fault::Fault;
 use crate::keys::{self, Packer, Span, meta};
 use crate::mvcc::{self, Header, Intent, Replaced};
 use crate::range::bulk::apply::{is_applied_alone, is_ingested, stage_split};
+use crate::range::claims;
 use crate::range::command::{Body, Command, Merge, Outcome, Prewrite, RecordChange, Split};
 use crate::range::contents::digest::Capture;
 use crate::range::contents::{install, snapshot};
@@ -300,6 +301,10 @@ impl RangeMachine {
                     .map_err(storage_error)?;
                 effects.to_publish.push((None, command));
             }
+            Body::Claims(rows) => {
+                rows.stage(&mut effects.batch);
+                effects.to_publish.push((None, command));
+            }
             Body::Freeze(frozen) => self.stage_bounds(effects, |bounds| {
                 bounds.frozen = Some(frozen.clone());
             }),
@@ -416,6 +421,9 @@ impl RangeMachine {
         parent.generation = generation;
         let batch = &mut effects.batch;
         stage_split(&self.state, [&parent.span, &child.span], batch)?;
+        if !self.state.planted.has(Fault::SplitDropsClaims) {
+            claims::stage_split(&*self.state.engine, [&parent.span, &child.span], batch)?;
+        }
         for descriptor in [&parent, &child] {
             let key = meta::descriptor(descriptor.range);
             batch.put(Space::Meta, key, descriptor.encode());
@@ -520,6 +528,11 @@ impl RangeMachine {
             .safe_point
             .store(effects.safe_point, Ordering::Release);
         self.publish_writes(&effects);
+        for (_, command) in &effects.to_publish {
+            if let Body::Claims(rows) = &command.body {
+                state.claims.publish(rows).map_err(storage_error)?;
+            }
+        }
         if let Some(descriptor) = effects.descriptor {
             let resized = match effects.merged_ranges.last() {
                 Some(last) => state.widen(descriptor, last.span.end.clone()),
@@ -644,6 +657,7 @@ fn lies_in(body: &Body, span: &Span) -> bool {
         | Body::Freeze(_)
         | Body::Unfreeze
         | Body::Link(_)
+        | Body::Claims(_)
         | Body::Batch(_)
         // `stage_merge` checks the bounds itself.
         | Body::Merge(_) => true,

@@ -33,6 +33,7 @@
 //! * `joint`: a range's part of a prewrite that one node makes in several ranges.
 //! * `commit`: commits within the range. `proposal`: proposes a command. `queue`: batches small ones.
 //! * `gate`: makes the batches of a busy node wait for further commands.
+//! * `claims`: what prepared transactions have read, written and locked.
 //! * `link`: commits in several ranges with one entry.
 //! * `heartbeats`: transaction heartbeats, which detect abandoned transactions.
 //! * `load`: a range's requests and their cost. `RequestSource`: the node that sends it the most requests.
@@ -47,6 +48,7 @@
 
 mod admission;
 mod bulk;
+mod claims;
 mod closed;
 mod command;
 mod commit;
@@ -78,6 +80,8 @@ mod writes;
 
 pub use bulk::{LoadRequest, LoadRows, ResolveLoad};
 pub(crate) use bulk::{LoadedRun, LoadedRuns};
+pub use claims::{ClaimRequest, ClaimRows, ReleaseClaims};
+pub(crate) use claims::{ClaimSet, ClaimedKey};
 pub use command::{AbortMerge, Body, COMMAND_BYTES_MAX, Command, Outcome, VALUE_BYTES_MAX};
 #[cfg(test)]
 pub(crate) use command::{Merge, Split};

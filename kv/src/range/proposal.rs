@@ -144,9 +144,11 @@ pub(super) async fn replicate(
     let (term, encoded) = (command.term, command.encode());
     guards.iter_mut().for_each(|guard| guard.in_flight(term));
     // A merge can be rejected on apply for reasons other than term and bounds. The latches of a load do not
-    // block readers. A link opens with the apply.
-    let waits_for_apply = matches!(command.body, Body::Merge(_) | Body::Link(_))
-        || Command::is_of_load(&encoded)
+    // block readers. A link opens with the apply. Lock requests see claims from the apply on, without latches.
+    let waits_for_apply = matches!(
+        command.body,
+        Body::Merge(_) | Body::Link(_) | Body::Claims(_)
+    ) || Command::is_of_load(&encoded)
         || encoded.len() > EARLY_ACK_BYTES_MAX;
     drop(command);
     let proposed = if waits_for_apply {

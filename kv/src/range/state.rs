@@ -15,6 +15,7 @@ use crate::error::Error;
 use crate::fault::Planted;
 use crate::keys::{Span, meta};
 use crate::mvcc::DeadSpans;
+use crate::range::claims::Claims;
 use crate::range::contents::digest::Capture;
 use crate::range::descriptor::Descriptor;
 use crate::range::event_counter::EventCounter;
@@ -49,6 +50,7 @@ pub struct RangeState {
     /// The spans that hold only deleted keys.
     pub(crate) dead_spans: Arc<DeadSpans>,
     pub(crate) intents: Intents,
+    pub(crate) claims: Claims,
     pub(crate) links: Links,
     pub(crate) queue: ProposalQueue,
     pub(crate) stale_reads: StaleReads,
@@ -195,6 +197,8 @@ impl RangeState {
         let intents = Intents::new(Arc::clone(&engine));
         intents.load(&descriptor.span)?;
         let records = count_records(&*engine, &descriptor.span)?;
+        let claims = Claims::default();
+        claims.load(&*engine, &descriptor.span)?;
         let links = Links::default();
         links.set_stored(StoredLinks::read(&*engine, &descriptor.span.start)?);
         Ok(Arc::new(Self {
@@ -209,6 +213,7 @@ impl RangeState {
             watches: Arc::default(),
             change_log: ChangeLog::default(),
             intents,
+            claims,
             links,
             queue: ProposalQueue::default(),
             stale_reads: StaleReads::default(),
@@ -268,6 +273,7 @@ impl RangeState {
         let span = descriptor.span.clone();
         *self.descriptor.write() = descriptor;
         self.intents.keep(&span)?;
+        self.claims.load(&*self.engine, &span)?;
         let records = count_records(&*self.engine, &span)?;
         self.records.store(records, Ordering::Release);
         // Watches would miss later writes to the moved keys.
@@ -279,7 +285,7 @@ impl RangeState {
     /// Installs the descriptor after a batch of entries whose merges extended the range to `end`. The
     /// descriptor ends before that if a split followed in the same batch.
     ///
-    /// Invariant: intents are indexed before readers see their keys within the bounds, and dropped only after
+    /// Invariant: intents and claims are indexed before readers see their keys within the bounds, and dropped only after
     /// readers see them outside.
     pub(crate) fn widen(&self, descriptor: Descriptor, end: Bytes) -> Result<(), Error> {
         let span = descriptor.span.clone();
@@ -288,6 +294,7 @@ impl RangeState {
             end,
         };
         self.intents.load(&all)?;
+        self.claims.load(&*self.engine, &all)?;
         // The cache lacks earlier writes to the merged keys, which validation must not miss.
         self.recent_writes.lock().forget();
         self.change_log.forget();
@@ -298,6 +305,7 @@ impl RangeState {
             *bounds = descriptor;
         }
         self.intents.keep(&span)?;
+        self.claims.load(&*self.engine, &span)?;
         let records = count_records(&*self.engine, &span)?;
         self.records.store(records, Ordering::Release);
         if span.end < all.end {

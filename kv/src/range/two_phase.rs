@@ -343,6 +343,7 @@ impl Replica {
         if intents.is_empty() {
             return Ok(Evaluated::Done(Prewritten::Written(min_commit)));
         }
+        self.check_unclaimed(intents.iter().map(|(key, _)| key), Some(&request.primary))?;
         if let DecidedBy::AllIntents { catalog_at, .. } = &request.by
             && catalog_at.is_some_and(|at| !reading.catalog_unchanged_since(at))
         {

@@ -13,7 +13,8 @@ use crate::keys::Span;
 use crate::mvcc::Outcome;
 use crate::oracle::OracleReading;
 use crate::range::{
-    CommitRequest, LoadRequest, PrewriteRequest, Prewritten, Probe, Push, Refusal, Status,
+    ClaimRequest, CommitRequest, LoadRequest, PrewriteRequest, Prewritten, Probe, Push, Refusal,
+    ReleaseClaims, Status,
 };
 use crate::requests::{Evaluate, Leader};
 use crate::timestamp::Timestamp;
@@ -234,5 +235,21 @@ impl Evaluate for RemoveRecord {
             .replica
             .remove_record(&self.primary, self.start)
             .await
+    }
+}
+
+impl Evaluate for ClaimRequest {
+    type Reply = ();
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        Box::pin(leader.replica.claim(&self, &**leader.timestamps)).await
+    }
+}
+
+impl Evaluate for ReleaseClaims {
+    type Reply = ();
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        Box::pin(leader.replica.release_claims(&self)).await
     }
 }

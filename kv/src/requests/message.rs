@@ -11,9 +11,9 @@ use crate::concurrency::{LockInfo, Owner};
 use crate::mvcc::{Outcome, WrittenPage};
 use crate::oracle::{OracleReading, TimestampSource};
 use crate::range::{
-    DeferredLocks, FrozenRange, LoadRequest, LockRequest, Locked, MergeOutcome, OutboxPage,
-    PrefetchRequest, PrefetchedRow, PrewriteRequest, Prewritten, Probe, Refusal, Replica,
-    SamplePage, Status, StoredBytes,
+    ClaimRequest, DeferredLocks, FrozenRange, LoadRequest, LockRequest, Locked, MergeOutcome,
+    OutboxPage, PrefetchRequest, PrefetchedRow, PrewriteRequest, Prewritten, Probe, Refusal,
+    ReleaseClaims, Replica, SamplePage, Status, StoredBytes,
 };
 use crate::requests::{
     CheckCurrent, CleanUp, CloseLink, CloseTimestamp, CombinedRead, CombinedReply, CommitInRange,
@@ -92,6 +92,8 @@ pub enum Request {
     TimedPrewrite(TimedPrewrite),
     CleanUp(CleanUp),
     ListCommitted(ListCommitted),
+    Claim(ClaimRequest),
+    ReleaseClaims(ReleaseClaims),
 }
 
 /// Any reply of a range.
@@ -207,6 +209,8 @@ replies! {
     TimedPrewrite(TimedPrewrite) -> TimedPrewritten,
     CleanUp(CleanUp) -> CleanedUp,
     ListCommitted(ListCommitted) -> Written,
+    Claim(ClaimRequest) -> Done,
+    ReleaseClaims(ReleaseClaims) -> Done,
 }
 
 impl Request {

@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use pontoon_raft::NodeId;
 
 use crate::cluster::{Call, CallAnswer, PeerError, Recipient};
-use crate::error::Error;
+use crate::error::{ConflictReason, Error};
 use crate::range::{Refusal, Replica, SYSTEM_RANGE, into_error, on_behalf_of};
 use crate::requests::{Leader, RangeRequest, Request, Response};
 use crate::routing::range_cache::RemoteRange;
@@ -36,9 +36,9 @@ pub(crate) fn unexpected_response() -> Refusal {
     Error::Unavailable { message }.into()
 }
 
-/// Whether every later attempt would be rejected too.
+/// Whether every later attempt would be rejected too. A claim ends, so its refusal is not.
 pub(super) fn is_permanent(refusal: &Refusal) -> bool {
-    matches!(refusal, Refusal::Error(Error::Conflict { .. }))
+    matches!(refusal, Refusal::Error(Error::Conflict { reason }) if !matches!(reason, ConflictReason::Prepared(_)))
 }
 
 /// Updates the presumed leader of a range from the response of `recipient`.

@@ -74,6 +74,7 @@ fn check_replica(replica: &Replica, with_rows: bool) -> Result<(), Violation> {
             == state.links.stored(),
         "the links in memory are the stored ones",
     )?;
+    state.claims.check(&*state.engine, &descriptor.span)?;
     state.intents.check(&descriptor.span)?;
     check_versions(&*state.engine, &descriptor.span)
 }

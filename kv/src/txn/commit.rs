@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-use crate::error::Error;
+use crate::error::{ConflictReason, Error};
 use crate::fault::Fault;
 use crate::keys;
 use crate::range::{COMMAND_BYTES_MAX, CommitRequest, ReadEntry, Refusal, not_current};
@@ -39,7 +39,7 @@ const BUSY_NODE_KEYS_MAX: usize = 16_384;
 impl State {
     /// Takes the reads to validate and the catalog dependencies. `base` returns the timestamp from which a
     /// written key is checked for conflicts.
-    fn take_reads(
+    pub(super) fn take_reads(
         &mut self,
         base: impl Fn(&[u8]) -> Option<Timestamp>,
     ) -> (Vec<ReadEntry>, Option<CatalogDependencies>) {
@@ -126,8 +126,12 @@ impl Txn {
             Err(Error::LockNotAvailable) if locks.deferred.is_some() => Err(not_current()),
             committed => committed,
         };
-        if let Err(Error::Conflict { .. }) = committed {
-            locks.put_into(&mut self.inner.state.lock());
+        if let Err(Error::Conflict { reason }) = committed {
+            let mut state = self.inner.state.lock();
+            locks.put_into(&mut state);
+            if let ConflictReason::Prepared(id) = reason {
+                state.claimant = Some(id);
+            }
         } else if committed.is_ok() {
             self.note_optimism(true);
             self.publish_row_changes();
@@ -288,7 +292,7 @@ impl Txn {
     }
 
     /// Marks the transaction finished and returns a guard that releases its locks.
-    fn finish(&self, state: &mut State) -> Result<HeldLocks<'_>, Error> {
+    pub(super) fn finish(&self, state: &mut State) -> Result<HeldLocks<'_>, Error> {
         if std::mem::replace(&mut state.finished, true) {
             return Err(Error::Finished);
         }

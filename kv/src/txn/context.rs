@@ -152,7 +152,7 @@ impl TxnContext {
     }
 }
 
-/// Sweeps for abandoned intents and row locks until the node is dropped.
+/// Sweeps for abandoned intents, row locks and claims until the node is dropped.
 pub(crate) async fn sweep_abandoned(txn_context: Weak<TxnContext>) {
     let mut sweeps = SweepTimes::default();
     loop {
@@ -169,5 +169,8 @@ pub(crate) async fn sweep_abandoned(txn_context: Weak<TxnContext>) {
             tracing::debug!(%error, "the intent sweep failed, will retry");
         }
         strong.release_abandoned_locks().await;
+        if let Err(error) = strong.release_ended_claims().await {
+            tracing::debug!(%error, "the sweep for claims failed, will retry");
+        }
     }
 }

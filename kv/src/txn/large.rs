@@ -61,7 +61,7 @@ pub(super) fn bytes_in_flight(config: &DbConfig) -> usize {
 }
 
 /// All writes of a transaction in key order.
-type SortedWrites =
+pub(super) type SortedWrites =
     Box<dyn Iterator<Item = Result<(Bytes, Cow<'static, WriteEntry>), Error>> + Send>;
 
 /// Iterates over writes in memory.

@@ -21,6 +21,7 @@
 //! * `LongWait`: a long lock wait, reported to a `WaitObserver`.
 //! * `LeaderSpan`: the part of a span that lies in one range.
 //! * `large`: commits transactions that are too large for memory or for one Raft command.
+//! * `prepared`: transactions that are validated and stored now, and committed later by any node.
 //! * `events`: events that are recorded if the transaction commits.
 //! * `WrittenScan`: lists the versions that were written since a timestamp, for backups.
 //! * `sweep_abandoned`: the task that cleans up abandoned intents and row locks.
@@ -44,6 +45,7 @@ mod multi_range;
 #[cfg(test)]
 mod multi_range_tests;
 mod optimistic;
+mod prepared;
 mod probe;
 mod reading;
 mod references;
@@ -64,6 +66,7 @@ pub(crate) use locking::node_lease::{NodeLease, as_millis};
 pub use locking::object_locks::ObjectLocks;
 pub(crate) use locking::session_lock::HolderEntryId;
 pub use locking::session_lock::SessionLock;
+pub use prepared::{PrepareError, PrepareOptions, PreparedEnd, PreparedTxn, PreparedTxns};
 pub(crate) use reading::parked::close_parked_scans;
 pub use reading::request_stats::RequestStats;
 pub use reading::sample::Sampler;

@@ -77,13 +77,14 @@ pub(super) enum WriteSet {
 
 impl WriteSet {
     /// The primary key: the first key short enough to derive a transaction record's key from it. For spilled
-    /// writes it must be the very first key, because the first batch must write the primary intent.
+    /// writes it must be the very first key, because the first batch must write the primary intent. A commit that
+    /// ends a prepared transaction takes its header, and so passes its claims.
     ///
     /// # Errors
     /// [`Error::KeyTooLong`] when there is none.
     fn primary(&self, router: &Router) -> Result<Bytes, Error> {
-        if let Some(local) = self.first_local_key(router) {
-            return Ok(local.clone());
+        if let Some(key) = (self.prepared_header()).or_else(|| self.first_local_key(router)) {
+            return Ok(key.clone());
         }
         let (first, short_key) = match self {
             Self::Small(writes) => {
@@ -98,6 +99,15 @@ impl WriteSet {
         let primary = short_key.or(first).ok_or(Error::Finished)?;
         keys::check_key_length(&primary)?;
         Ok(primary)
+    }
+
+    /// The header of a prepared transaction, if it is written.
+    fn prepared_header(&self) -> Option<&Bytes> {
+        let Self::Small(writes) = self else {
+            return None;
+        };
+        let mut below_tables = writes.keys().take_while(|key| key[..] < [keys::TABLE][..]);
+        below_tables.find(|key| keys::prepared::id_of_header(key).is_some())
     }
 
     /// A primary key whose record this node writes without a request. Writes of cluster metadata keep theirs in range 1,

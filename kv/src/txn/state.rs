@@ -99,6 +99,8 @@ pub(super) struct State {
     pub(super) announced: BTreeSet<Key>,
     /// Unused row ids for tables without a primary key.
     pub(super) row_ids: UnusedRowIds,
+    /// The prepared transaction whose claim has refused its commit.
+    pub(super) claimant: Option<Timestamp>,
     pub(super) finished: bool,
 }
 

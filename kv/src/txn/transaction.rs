@@ -233,6 +233,7 @@ impl Txn {
             referenced: BTreeSet::new(),
             announced: BTreeSet::new(),
             row_ids: UnusedRowIds::of(start),
+            claimant: None,
             finished: false,
         };
         let inner = Inner {

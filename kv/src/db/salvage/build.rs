@@ -2,7 +2,7 @@
 //! commit, and the metadata of one range for each piece.
 //!
 //! Rows that describe the old nodes are left out: members, locations, counters, the certificate authority, join
-//! tokens, notifications and session locks.
+//! tokens, notifications and session locks. So are prepared transactions, whose claims may be lost.
 //!
 //! Invariant: the new oracle begins above every timestamp in the store.
 
@@ -31,6 +31,8 @@ pub(super) struct BuiltStore {
 /// The spans that the new cluster keeps.
 fn kept_spans() -> Vec<Span> {
     let mut kept = keys::user_span().without(&keys::session_lock_span());
+    let prepared = keys::prepared::span();
+    kept = Vec::from_iter(kept.iter().flat_map(|span| span.without(&prepared)));
     kept.extend([
         keys::setting_span(),
         keys::pinned_split_span(),

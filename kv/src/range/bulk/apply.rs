@@ -16,10 +16,11 @@ use crate::range::command::Command;
 use crate::range::state::RangeState;
 use crate::storage::{INGESTED_BYTES_MIN, Space, WriteBatch};
 
-/// Whether an entry belongs to a load or a comparison, or is large enough to ingest rows.
+/// Whether an entry belongs to a load or a comparison, changes claims, or is large enough to ingest rows.
 pub(crate) fn is_applied_alone(entry: &Entry) -> bool {
     matches!(&entry.payload, EntryPayload::Command(bytes)
-        if bytes.len() >= INGESTED_BYTES_MIN || Command::is_of_load(bytes) || Command::is_capture(bytes))
+        if bytes.len() >= INGESTED_BYTES_MIN || Command::is_of_load(bytes) || Command::is_capture(bytes)
+            || Command::is_of_claims(bytes))
 }
 
 /// Whether a large commit ingests this write. Keys of the catalog would only widen the table file's span.

@@ -34,7 +34,7 @@ pub struct LoadRequest {
 
 impl Replica {
     /// Writes pending rows. Returns false, without effect, unless the keys have no versions and their span has no
-    /// intents. That includes a repeated request; a prewrite of the same keys then finds the rows in place.
+    /// intents or claims. That includes a repeated request; a prewrite of the same keys then finds the rows in place.
     pub(crate) async fn load(
         &self,
         LoadRequest { rows, base }: &LoadRequest,
@@ -44,6 +44,7 @@ impl Replica {
             // Below the safe point, a conflicting tombstone may have been collected.
             if *base < state.safe_point()
                 || state.intents.may_have_any(&rows.first, &rows.last)
+                || self.has_claims_in(&rows.span())
                 || !(self.are_unused(rows)? || state.planted.has(Fault::LoadsOverVersions))
             {
                 return Ok(Evaluated::Done(false));

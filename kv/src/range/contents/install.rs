@@ -376,6 +376,8 @@ fn reload_state(
     state.dead_spans.forget();
     let loaded = state.intents.load(&descriptor.span);
     loaded.map_err(storage_error)?;
+    let loaded = state.claims.load(&*state.engine, &descriptor.span);
+    loaded.map_err(storage_error)?;
     let records = count_records(&*state.engine, &descriptor.span).map_err(storage_error)?;
     state.records.store(records, Ordering::Release);
     let links = StoredLinks::read(&*state.engine, &descriptor.span.start);

@@ -22,7 +22,7 @@ use crate::storage::{Cursor, Space};
 /// A chunk ends with the row that reaches this size.
 const CHUNK_BYTES: usize = 1 << 20;
 // Tags of the rows in a chunk: newest version, older version, intent, transaction record, merge outcome,
-// run of a load, row of a link.
+// run of a load, row of a link, row of claims.
 const KV: u8 = 1;
 const HISTORY: u8 = 2;
 const INTENT: u8 = 3;
@@ -30,13 +30,14 @@ const RECORD: u8 = 4;
 const MERGE_OUTCOME: u8 = 5;
 const LOADED_RUN: u8 = 6;
 const LINK: u8 = 7;
+const CLAIM: u8 = 8;
 /// Bytes before the descriptor.
 const DESCRIPTOR_OFFSET: usize = 24;
 
 /// A view of a replica at one applied position.
 pub(in crate::range) struct ReplicaView {
     /// The scan of each space, with its tag. A transfer takes too long for an engine snapshot to stay open.
-    scans: [(u8, Box<dyn Cursor>); 7],
+    scans: [(u8, Box<dyn Cursor>); 8],
     descriptor: Descriptor,
     window: u64,
     catalog_changed_at: u64,
@@ -77,7 +78,7 @@ pub(in crate::range) fn open(state: &RangeState) -> Result<ReplicaView, Error> {
 }
 
 /// The engine spans that hold a range's data: keyspace, tag in a chunk, start and end.
-pub(crate) fn spaces(span: &Span) -> [(Space, u8, Vec<u8>, Vec<u8>); 7] {
+pub(crate) fn spaces(span: &Span) -> [(Space, u8, Vec<u8>, Vec<u8>); 8] {
     [
         (Space::Newest, KV, span.start.to_vec(), span.end.to_vec()),
         (
@@ -115,6 +116,12 @@ pub(crate) fn spaces(span: &Span) -> [(Space, u8, Vec<u8>, Vec<u8>); 7] {
             LINK,
             meta::link_bound(&span.start),
             meta::link_bound(&span.end),
+        ),
+        (
+            Space::Meta,
+            CLAIM,
+            meta::claim_bound(&span.start),
+            meta::claim_bound(&span.end),
         ),
     ]
 }
@@ -179,7 +186,7 @@ pub(in crate::range) fn take_row(chunk: &mut Bytes) -> Result<(Space, Bytes, Byt
         KV => Space::Newest,
         HISTORY => Space::History,
         INTENT => Space::Intents,
-        RECORD | MERGE_OUTCOME | LOADED_RUN | LINK => Space::Meta,
+        RECORD | MERGE_OUTCOME | LOADED_RUN | LINK | CLAIM => Space::Meta,
         _ => return Err(malformed()),
     };
     let (key_len, value_len) = (chunk.get_u32() as usize, chunk.get_u32() as usize);

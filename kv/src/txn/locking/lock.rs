@@ -416,6 +416,7 @@ impl Txn {
                 return Ok(0);
             };
             let deadline = &txn_context.router.deadline();
+            let (held_before, mut until) = (held.len(), None);
             loop {
                 let locked = match txn_context.router.route(first) {
                     Err(refusal) => Err(refusal),
@@ -426,11 +427,14 @@ impl Txn {
                         Some(replica) => self
                             .lock_local(replica, first, policy, deadline)
                             .await
-                            .map(|locked| {
+                            .and_then(|locked| {
+                                if policy.queues() {
+                                    replica.check_granted_unclaimed(first, policy.strength)?;
+                                }
                                 held.extend(
                                     locked.then(|| (first.clone(), NewestVersion::Unknown)),
                                 );
-                                1
+                                Ok(1)
                             }),
                         None => self.lock_remote(&route, keys, policy, held, deadline).await,
                     },
@@ -439,6 +443,14 @@ impl Txn {
                     Ok(done) => return Ok(done),
                     Err(Refusal::NotServed | Refusal::NotLeader(_)) => {
                         txn_context.router.wait_for_ranges(deadline).await?;
+                    }
+                    Err(Refusal::Error(Error::Conflict {
+                        reason: ConflictReason::Prepared(id),
+                    })) => {
+                        held.truncate(held_before);
+                        until = until.or_else(|| policy.until(txn_context.runtime.monotonic()));
+                        txn_context.wait_for_prepared(id, until).await?;
+                        deadline.reset();
                     }
                     Err(refusal) => return Err(into_error(refusal)),
                 }

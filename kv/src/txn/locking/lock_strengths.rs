@@ -16,6 +16,8 @@ pub(in crate::txn) struct LockStrengths {
     /// In order of acquisition, with repetitions.
     taken: Vec<(Key, LockStrength)>,
     has_overflowed: bool,
+    /// `taken` lacks a lock that no write or foreign key accounts for.
+    lacks_explicit_lock: bool,
     /// The strengths that a rollback has returned to, until the leaders are told.
     weakened: BTreeMap<Key, LockStrength>,
 }
@@ -29,7 +31,14 @@ impl LockStrengths {
         self.has_overflowed |= self.taken.len() + keys.len() > LISTED_MAX;
         if !self.has_overflowed {
             self.taken.extend(keys.map(|key| (key.clone(), strength)));
+        } else if matches!(strength, LockStrength::Share | LockStrength::Exclusive) {
+            self.lacks_explicit_lock = true;
         }
+    }
+
+    /// The locks, with repetitions; `None` if one of `FOR UPDATE` or `FOR SHARE` is missing.
+    pub(in crate::txn) fn listed(&self) -> Option<&[(Key, LockStrength)]> {
+        (!self.lacks_explicit_lock).then_some(&self.taken)
     }
 
     /// The position for [`Self::roll_back_to`].

@@ -49,6 +49,14 @@ const WRITE_OVERHEAD: usize = 64;
 const MERGED_RUNS: usize = if cfg!(test) { 4 } else { 32 };
 
 impl WriteView {
+    /// Whether both are clones of one view.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        let runs = [self, other].map(|view| view.runs.iter().map(Arc::as_ptr));
+        let layers = [self, other].map(|view| view.layers.iter().map(Arc::as_ptr));
+        let ([runs, other_runs], [layers, other_layers]) = (runs, layers);
+        runs.eq(other_runs) && layers.eq(other_layers)
+    }
+
     /// The writes of one file.
     pub(in crate::txn) fn of_run(run: Run) -> Self {
         Self {

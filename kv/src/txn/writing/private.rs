@@ -135,6 +135,13 @@ impl Txn {
         self.inner.state.lock().private.view()
     }
 
+    /// Whether it has written or dropped private rows since it was given these.
+    pub fn has_changed_private_rows(&self, given: &PrivateRows) -> bool {
+        let own = self.private_rows();
+        let mut views = own.0.values().zip(given.0.values());
+        !own.0.keys().eq(given.0.keys()) || views.any(|(own, given)| !own.is_same(given))
+    }
+
     /// Whether a private table has a write, counting deletions.
     #[inline]
     pub fn has_private_rows(&self) -> bool {
