@@ -35,6 +35,7 @@
 //! * `damage` loses stores and changes rows, and tests that the cluster rebuilds them.
 //! * `watcher` checks metadata watches, which deliver the changes of the cluster metadata.
 //! * `written` copies a table by listing the versions that commits have written.
+//! * `prepared` tests that a prepared transaction keeps what it has read, and ends once.
 //! * `events` tests the event log.
 //! * `cached_span` checks span watches, which record the keys written in a span.
 //! * `deadline` tests that a request's retries share one deadline, and `session_locks` advisory locks.
@@ -64,6 +65,7 @@ mod locks;
 mod ordering;
 mod panics;
 mod past;
+mod prepared;
 mod queue;
 mod references;
 mod run;
