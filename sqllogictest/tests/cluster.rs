@@ -42,6 +42,8 @@ mod migrations;
 mod notifications;
 #[path = "cluster/operational_faults.rs"]
 mod operational_faults;
+#[path = "cluster/prepared.rs"]
+mod prepared;
 #[path = "cluster/ranges.rs"]
 mod ranges;
 #[path = "cluster/replica_counts.rs"]

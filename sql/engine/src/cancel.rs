@@ -31,7 +31,7 @@ pub async fn await_commit(
 }
 
 /// The ambiguous-outcome error for a commit that timed out.
-fn ambiguous_commit_error() -> SqlError {
+pub fn ambiguous_commit_error() -> SqlError {
     SqlError::from(pontoon_kv::Error::Ambiguous)
         .with_detail("The statement timeout expired before a majority of replicas responded.")
 }

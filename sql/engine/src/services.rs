@@ -33,7 +33,7 @@ use pontoon_types::context::services::{
 use pontoon_types::context::statistics::{
     StatementConflicts, StatementFilter, StatementStatistics, StatementTraffic,
 };
-use pontoon_types::context::stored::{DroppedTable, StoredObject};
+use pontoon_types::context::stored::{DroppedTable, PreparedTransaction, StoredObject};
 use pontoon_types::defined::user_function::{EventRows, TriggerCall, UserCallee};
 use pontoon_types::kinds::snapshot::Snapshot;
 use pontoon_types::{Datum, Oid, PgType};
@@ -377,6 +377,23 @@ impl ClusterAccess for StatementContext {
         self.shared.prevent_replay();
         let listing = self.shared.engine.dropped_tables(self.catalog.database);
         wait_blocking(self.interrupts.run(listing))
+    }
+
+    fn prepared_transactions(&self) -> Result<Vec<PreparedTransaction>, SqlError> {
+        self.shared.prevent_replay();
+        let listing = async { Ok(self.shared.engine.db.prepared().list().await?) };
+        let describe = |txn: pontoon_kv::PreparedTxn| {
+            let xid = transaction_id(txn.id)? & i64::from(u32::MAX);
+            Ok(PreparedTransaction {
+                xid: Oid(u32::try_from(xid).map_err(SqlError::internal)?),
+                name: txn.name,
+                prepared_at: txn.time_micros,
+                owner: Oid(txn.user),
+                database: Oid(txn.scope),
+            })
+        };
+        let all = wait_blocking(self.interrupts.run(listing))?;
+        all.into_iter().map(describe).collect()
     }
 
     fn reset_statistics(&self, filter: StatementFilter) -> Result<(), SqlError> {

@@ -42,6 +42,11 @@ impl TemporaryObjects {
         }
     }
 
+    /// Whether a transaction has changed temporary objects or their rows.
+    pub fn are_changed_by(&self, txn: &Txn) -> bool {
+        txn.has_changed_private_rows(&self.committed.lock())
+    }
+
     /// Drops all temporary objects, outside of a transaction.
     pub fn discard(&self) {
         *self.committed.lock() = PrivateRows::default();

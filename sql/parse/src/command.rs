@@ -93,8 +93,9 @@ fn explain(p: &mut Parser<'_>) -> Parse<Statement> {
 
 fn prepare(p: &mut Parser<'_>) -> Parse<Statement> {
     p.advance();
-    if p.at(&["transaction"]) {
-        return Ok(skip_unsupported(p, "PREPARE TRANSACTION"));
+    if p.at(&["transaction"]) && !matches!(p.ahead(1), Token::LParen | Token::Word(_)) {
+        p.advance();
+        return Ok(Statement::PrepareTransaction(p.string()?));
     }
     let name = p.column_id()?.value;
     let types = match p.peek().token {
@@ -126,23 +127,15 @@ fn session_statement(p: &mut Parser<'_>, word: &str) -> Parse<Option<Statement>>
             p.expect_words(&["transaction"])?;
             Statement::Begin(utility::modes(p)?, "START TRANSACTION")
         }
+        "commit" if p.eat(&["prepared"]) => Statement::CommitPrepared(p.string()?),
+        "rollback" if p.eat(&["prepared"]) => Statement::RollbackPrepared(p.string()?),
         "commit" | "end" => {
-            if p.at(&["prepared"]) {
-                return Ok(Some(skip_unsupported(p, "COMMIT PREPARED")));
-            }
             utility::skip_work_keyword(p);
             Statement::Commit {
                 chain: utility::chain(p)?,
             }
         }
-        "rollback" | "abort" => {
-            let out = utility::rollback(p)?;
-            if matches!(out, Statement::Unsupported(_)) {
-                skip_unsupported(p, "ROLLBACK PREPARED")
-            } else {
-                out
-            }
-        }
+        "rollback" | "abort" => utility::rollback(p)?,
         "savepoint" => Statement::Savepoint(p.column_id()?.value),
         "release" => {
             p.eat(&["savepoint"]);

@@ -91,6 +91,12 @@ pub enum Statement {
         /// AND CHAIN.
         chain: bool,
     },
+    /// PREPARE TRANSACTION.
+    PrepareTransaction(String),
+    /// COMMIT PREPARED.
+    CommitPrepared(String),
+    /// ROLLBACK PREPARED.
+    RollbackPrepared(String),
     /// SAVEPOINT.
     Savepoint(String),
     /// RELEASE SAVEPOINT.
@@ -186,11 +192,14 @@ impl Statement {
             | Self::Merge(..)
             | Self::WithWrites(..)
             | Self::Call(..) => StatementClass::Bindable,
-            Self::Commit { .. } | Self::Rollback { .. } | Self::RollbackTo(..) => {
-                StatementClass::EndsBlock
-            }
+            Self::Commit { .. }
+            | Self::Rollback { .. }
+            | Self::RollbackTo(..)
+            | Self::PrepareTransaction(..) => StatementClass::EndsBlock,
             Self::Empty
             | Self::Begin(..)
+            | Self::CommitPrepared(..)
+            | Self::RollbackPrepared(..)
             | Self::Savepoint(..)
             | Self::Release(..)
             | Self::SetTransaction { .. }

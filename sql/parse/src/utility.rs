@@ -62,9 +62,6 @@ pub(crate) fn chain(p: &mut Parser<'_>) -> Parse<bool> {
 
 /// Parses the rest of ROLLBACK.
 pub(crate) fn rollback(p: &mut Parser<'_>) -> Parse<Statement> {
-    if p.at(&["prepared"]) {
-        return Ok(crate::command::skip_unsupported(p, "ROLLBACK PREPARED"));
-    }
     skip_work_keyword(p);
     if p.eat(&["to"]) {
         p.eat(&["savepoint"]);

@@ -107,6 +107,9 @@ fn parse(line: &'static str) -> Option<VirtualTable> {
             }
             "pontoon_internal" => VirtualRowSource::Cluster(cluster::rows(name)?),
             "pg_catalog" if name == "pg_locks" => VirtualRowSource::Locks(locks::pg_locks),
+            "pg_catalog" if name == "pg_prepared_xacts" => {
+                VirtualRowSource::Catalog(crate::live::prepared::pg_prepared_xacts)
+            }
             "pg_catalog" if name == "pg_stat_activity" => {
                 VirtualRowSource::Locks(activity::pg_stat_activity)
             }

@@ -14,7 +14,7 @@ use pontoon_types::context::services::{ClusterAccess, SequenceAccess, Services};
 use pontoon_types::context::statistics::{
     StatementConflicts, StatementFilter, StatementStatistics, StatementTraffic,
 };
-use pontoon_types::context::stored::{DroppedTable, StoredObject};
+use pontoon_types::context::stored::{DroppedTable, PreparedTransaction, StoredObject};
 use pontoon_types::defined::domain::CheckDesc;
 use pontoon_types::testing::FixedContext;
 use pontoon_types::{Datum, Oid, PgType};
@@ -79,6 +79,9 @@ impl ClusterAccess for IdleCluster {
         Ok(Vec::new())
     }
     fn dropped_tables(&self) -> Result<Vec<DroppedTable>, SqlError> {
+        Ok(Vec::new())
+    }
+    fn prepared_transactions(&self) -> Result<Vec<PreparedTransaction>, SqlError> {
         Ok(Vec::new())
     }
     fn reset_statistics(&self, _: StatementFilter) -> Result<(), SqlError> {

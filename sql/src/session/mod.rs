@@ -4,6 +4,7 @@
 //! * `activity`: reports statements to `pg_stat_activity`, `pg_stat_statements` and the log.
 //! * `operator`: serves the command `pontoon range`, which has no SQL connection. `salvage`: `pontoon salvage`.
 //! * `past`: reads at a past timestamp.
+//! * `two_phase`: prepared transactions.
 //! * `replay`: runs a transaction's statements again after a conflict.
 //! * `portals`: the extended protocol and cursors. `state`: `Session` itself. `attempts`: the retries of statements.
 //! * `functions`: statements that call functions, and their statements. `utility`: all other statements.
@@ -30,6 +31,7 @@ mod statement;
 #[cfg(test)]
 mod tests;
 mod transaction;
+mod two_phase;
 mod utility;
 
 pub use accounts::{Account, AccountSource, Accounts};

@@ -78,6 +78,9 @@ impl Session {
             }
             Statement::Commit { chain } => done(self.commit_block(*chain).await?),
             Statement::Rollback { chain } => done(self.rollback_block(*chain).await?),
+            Statement::PrepareTransaction(name) => self.prepare_transaction(name).boxed().await,
+            Statement::CommitPrepared(name) => self.commit_prepared(name).await,
+            Statement::RollbackPrepared(name) => self.rollback_prepared(name).await,
             Statement::Savepoint(name) => {
                 self.savepoint(name).await?;
                 done("SAVEPOINT")

@@ -98,6 +98,14 @@ pub(crate) struct Transaction {
     pub(super) is_continued: bool,
 }
 
+/// How a transaction that has succeeded ends.
+#[derive(Clone, Copy)]
+pub(super) enum Ending<'a> {
+    Commit,
+    /// PREPARE TRANSACTION with this identifier.
+    Prepare(&'a str),
+}
+
 /// The modes and AS OF timestamp that AND CHAIN passes to the next transaction.
 type ChainedModes = (TransactionModes, Option<Timestamp>);
 
@@ -341,6 +349,14 @@ impl Session {
 
     /// Commits and closes the open transaction. On a conflict, replays it if the results stay the same.
     pub(crate) fn commit_work(&mut self) -> BoxFuture<'_, Result<(), SqlError>> {
+        self.end_work(Ending::Commit)
+    }
+
+    /// [`Self::commit_work`] for either ending. The session is left in the same state.
+    pub(super) fn end_work<'a>(
+        &'a mut self,
+        ending: Ending<'a>,
+    ) -> BoxFuture<'a, Result<(), SqlError>> {
         Box::pin(async move {
             if let Err(error) = self.replay_if_forced().await {
                 self.rollback_work().await;
@@ -355,6 +371,9 @@ impl Session {
                     .has_triggers()
                     .then(|| Box::new(self.shared.retry_point()));
                 let committed = match &txn {
+                    _ if let Ending::Prepare(name) = ending => {
+                        self.prepare_once(name).boxed().await
+                    }
                     Some(txn) => self.commit_once(txn).await,
                     None if self.shared.channels.is_used() => self.commit_in_store(None).await,
                     None => Ok(()),
@@ -414,16 +433,33 @@ impl Session {
         self.release_advisory().await;
     }
 
-    async fn commit_once(&mut self, txn: &Txn) -> Result<(), SqlError> {
+    /// Runs the deferred checks and triggers, and writes what describes the commit.
+    pub(super) async fn complete_writes(&mut self, txn: &Txn) -> Result<(), SqlError> {
         self.check_deferred(true).await?;
         if let Some(replication) = self.shared.replication.get() {
             replication.before_commit(txn).await?;
         }
+        Ok(())
+    }
+
+    /// Keeps changes of the catalog on which no row depends from failing the commit.
+    pub(super) async fn accept_harmless_changes(&mut self, txn: &Txn) -> Result<(), SqlError> {
+        if txn.is_older_than_catalog() && txn.has_writes() {
+            let database = self.shared.catalog.database;
+            let is_harmless =
+                |key: &[u8], old: &[u8], new: &[u8]| is_harmless_change(database, key, old, new);
+            txn.accept_catalog_changes(&is_harmless).await?;
+        }
+        Ok(())
+    }
+
+    async fn commit_once(&mut self, txn: &Txn) -> Result<(), SqlError> {
+        self.complete_writes(txn).await?;
         if txn.has_private_rows() {
             self.apply_on_commit().boxed().await?;
         }
         let catalog = self.transaction().catalog.as_ref();
-        let _turn = match catalog.and_then(|catalog| catalog.uncommitted.clone()) {
+        let turn = match catalog.and_then(|catalog| catalog.uncommitted.clone()) {
             Some(own) => Some(
                 self.interrupts()
                     .run(ddl::publish(&own, &self.shared, txn).boxed())
@@ -431,13 +467,14 @@ impl Session {
             ),
             None => None,
         };
-        if txn.is_older_than_catalog() && txn.has_writes() {
-            let database = self.shared.catalog.database;
-            let is_harmless =
-                |key: &[u8], old: &[u8], new: &[u8]| is_harmless_change(database, key, old, new);
-            txn.accept_catalog_changes(&is_harmless).await?;
+        self.accept_harmless_changes(txn).await?;
+        let committed = self.commit_in_store(Some(txn)).await;
+        // Other schema changes go on during the wait.
+        drop(turn);
+        if committed.is_err() && txn.has_claimant() {
+            self.wait_for_claimant(txn).await?;
         }
-        self.commit_in_store(Some(txn)).await
+        committed
     }
 
     async fn commit_in_store(&mut self, txn: Option<&Txn>) -> Result<(), SqlError> {

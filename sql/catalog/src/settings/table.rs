@@ -161,7 +161,7 @@ pub static VARIABLES: &[Variable] = &[
     row("max_parallel_maintenance_workers", int(0, 1024), "", "2", Changeable::User, false, "Resource Usage / Asynchronous Behavior", "Sets the maximum number of parallel processes per maintenance operation."),
     row("max_parallel_workers", int(0, 1024), "", "8", Changeable::User, false, "Resource Usage / Asynchronous Behavior", "Sets the maximum number of parallel workers that can be active at one time."),
     row("max_parallel_workers_per_gather", int(0, 1024), "", "2", Changeable::User, false, "Resource Usage / Asynchronous Behavior", "Sets the maximum number of parallel processes per executor node."),
-    row("max_prepared_transactions", int(0, 262143), "", "0", Changeable::Restart, false, "Resource Usage / Memory", "Sets the maximum number of simultaneously prepared transactions."),
+    row("max_prepared_transactions", int(0, 262143), "", "1000", Changeable::Reload, false, "Resource Usage / Memory", "Sets the maximum number of simultaneously prepared transactions."),
     row("max_replication_slots", int(0, 262143), "", "256", Changeable::Restart, false, "Replication / Sending Servers", "Sets the maximum number of simultaneously defined replication slots."),
     row("max_slot_wal_keep_size", int(-1, 2147483647), "MB", "-1", Changeable::Reload, false, "Replication / Sending Servers", "Sets the maximum WAL size that can be reserved by replication slots."),
     row("max_stack_depth", int(100, 2147483647), "kB", "2048", Changeable::User, false, "Resource Usage / Memory", "Sets the maximum stack depth, in kilobytes."),

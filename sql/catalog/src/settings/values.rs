@@ -455,7 +455,7 @@ impl Settings {
                 let hint = "Use ALTER SYSTEM or ALTER DATABASE.";
                 return Err(cannot_be("changed now").with_hint(hint));
             }
-            Changeable::Reload if starting && variable.name == variables::SLOT_LAG_MAX => {}
+            Changeable::Reload if starting && variables::OF_CLUSTER.contains(&variable.name) => {}
             Changeable::Reload => return Err(cannot_be("changed now")),
         }
         let canonical = match value {

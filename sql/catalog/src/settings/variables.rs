@@ -148,6 +148,10 @@ pub fn find(name: &str) -> Option<&'static Variable> {
 pub const DEFAULT_REPLICAS: &str = "pontoon.replicas";
 /// The variable that limits how far a replication slot may lag. Only ALTER SYSTEM sets it.
 pub const SLOT_LAG_MAX: &str = "max_slot_wal_keep_size";
+/// The variable that limits the prepared transactions of the cluster. Only ALTER SYSTEM sets it.
+pub const PREPARED_MAX: &str = "max_prepared_transactions";
+/// The variables whose stored value holds for the cluster, whatever a session has.
+pub const OF_CLUSTER: [&str; 2] = [SLOT_LAG_MAX, PREPARED_MAX];
 
 /// Parses a value of [`DEFAULT_REPLICAS`].
 pub fn parse_replicas(value: &str) -> Result<u8, SqlError> {

@@ -524,14 +524,16 @@ impl Ddl {
         let mut login = self.catalog().roles.login.clone();
         let old = default_replicas(&login.settings);
         match variable {
-            Some((name, values)) if name.eq_ignore_ascii_case(variables::SLOT_LAG_MAX) => {
+            Some((name, values))
+                if let Some(own) = variables::OF_CLUSTER
+                    .into_iter()
+                    .find(|own| name.eq_ignore_ascii_case(own)) =>
+            {
                 self.engine().require_change_stream()?;
                 let value = values.map_or(Ok(None), |values| join_set_values(name, values))?;
-                let setting = value.map(|value| (variables::SLOT_LAG_MAX.to_owned(), value));
+                let setting = value.map(|value| (own.to_owned(), value));
                 Settings::new(setting.as_slice())?;
-                login
-                    .settings
-                    .retain(|(known, _)| known != variables::SLOT_LAG_MAX);
+                login.settings.retain(|(known, _)| known != own);
                 login.settings.extend(setting);
             }
             _ => self.set_variable_or_replicas(&mut login.settings, variable)?,

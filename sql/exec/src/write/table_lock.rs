@@ -245,6 +245,15 @@ impl TransactionLocks {
         state.log.iter().any(writes).then_some(state.serial)
     }
 
+    /// All locks, noted or taken.
+    pub fn all(&self) -> Vec<(Key, LockMode)> {
+        let with_key = |(obtained, mode): &(Obtained, LockMode)| match obtained {
+            Obtained::Noted(table) => (self.key(*table), *mode),
+            Obtained::Requested(key) => (key.clone(), *mode),
+        };
+        self.state.lock().log.iter().map(with_key).collect()
+    }
+
     /// The position for [`Self::roll_back_to`].
     pub fn mark(&self) -> usize {
         self.state.lock().log.len()

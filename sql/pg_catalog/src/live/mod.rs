@@ -14,6 +14,7 @@ pub(crate) mod jobs;
 pub(crate) mod key_text;
 pub(crate) mod large_objects;
 pub(crate) mod locks;
+pub(crate) mod prepared;
 pub(crate) mod progress;
 pub(crate) mod session_views;
 pub(crate) mod sizes;

@@ -229,6 +229,12 @@ impl Session {
         Ok(())
     }
 
+    /// Whether the open transaction has declared a cursor WITH HOLD.
+    pub(in crate::session) fn has_new_held_cursor(&self) -> bool {
+        let cursors = self.named.cursors.lock();
+        (cursors.values()).any(|own| own.with_hold && own.is_declared_after(0))
+    }
+
     /// Follows a commit. A procedure commits only where all cursors are held already.
     pub(in crate::session) fn commit_cursors(&self) {
         let mut cursors = self.named.cursors.lock();

@@ -57,6 +57,8 @@ impl Session {
         if fails_anyway {
             return Ok(());
         }
+        let named = format!("{what} \"{subject}\"");
+        self.check_no_prepared_in(database.oid, &named).await?;
         if terminates && !runner.rights(&catalog).is_superuser() {
             let all = runner.shared.backends(BackendsRequest::default()).await;
             let mut ended = all
@@ -85,7 +87,7 @@ impl Session {
             }
             runner.interrupts.check()?;
         };
-        let message = format!("{what} \"{subject}\" is being accessed by other users");
+        let message = format!("{named} is being accessed by other users");
         Err(SqlError::new(SqlState::OBJECT_IN_USE, message).with_detail(detail))
     }
 }

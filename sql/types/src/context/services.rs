@@ -18,7 +18,7 @@ use crate::context::replication::ReplicationCall;
 use crate::context::statistics::{
     StatementConflicts, StatementFilter, StatementStatistics, StatementTraffic,
 };
-use crate::context::stored::{DroppedTable, StoredObject};
+use crate::context::stored::{DroppedTable, PreparedTransaction, StoredObject};
 use crate::datum::Datum;
 use crate::defined::user_function::{EventRows, TriggerCall, UserCallee};
 use crate::oid::Oid;
@@ -201,6 +201,8 @@ pub trait ClusterAccess: Send + Sync {
     fn statement_conflicts(&self) -> Result<Vec<StatementConflicts>, SqlError>;
     /// The dropped tables of the session's database whose drop is still recorded.
     fn dropped_tables(&self) -> Result<Vec<DroppedTable>, SqlError>;
+    /// The prepared transactions of all databases.
+    fn prepared_transactions(&self) -> Result<Vec<PreparedTransaction>, SqlError>;
     /// Discards statistics of statements on all nodes.
     fn reset_statistics(&self, of: StatementFilter) -> Result<(), SqlError>;
     /// The storage size of an object in one replica.

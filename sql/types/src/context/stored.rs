@@ -1,4 +1,4 @@
-//! [`StoredObject`]: the objects whose size the catalog reports, and [`DroppedTable`].
+//! [`StoredObject`]: the objects whose size the catalog reports, [`DroppedTable`] and [`PreparedTransaction`].
 
 use crate::oid::Oid;
 
@@ -11,6 +11,21 @@ pub struct DroppedTable {
     pub name: String,
     /// The commit of the drop, in microseconds since 1970-01-01 UTC.
     pub dropped_at: i64,
+}
+
+/// A transaction that awaits `COMMIT PREPARED` or `ROLLBACK PREPARED`.
+#[derive(Clone, Debug)]
+pub struct PreparedTransaction {
+    /// The low 32 bits of its transaction id.
+    pub xid: Oid,
+    /// Its identifier.
+    pub name: String,
+    /// In microseconds since 1970-01-01 UTC.
+    pub prepared_at: i64,
+    /// The role that has prepared it.
+    pub owner: Oid,
+    /// Its database.
+    pub database: Oid,
 }
 
 /// An object that occupies disk space.
