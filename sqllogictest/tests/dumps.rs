@@ -193,6 +193,8 @@ fn a_database_can_report_postgresql_18() {
         ALTER TABLE named RENAME TO renamed; ALTER TABLE renamed DROP CONSTRAINT named_b_not_null;
         ALTER TABLE renamed RENAME CONSTRAINT named_c_not_null TO wanted; GRANT ALL ON renamed TO PUBLIC";
     later.query_all(changes).unwrap();
+    let repeated = later.query("ALTER TABLE renamed ADD CONSTRAINT needed CHECK (a > 0)");
+    assert_eq!(repeated.unwrap_err().code(), Some("42710"));
     // Under 15, the name is no constraint's.
     let skipped = "ALTER TABLE renamed DROP CONSTRAINT IF EXISTS needed";
     earlier.query(skipped).unwrap();

@@ -729,6 +729,11 @@ fn concurrent_changes_leave_no_name_twice_and_no_missing_object() {
         ),
         ("DROP ROLE r", "ALTER TABLE u OWNER TO r", "42704"),
         ("GRANT r TO q", "GRANT q TO r", "0LP01"),
+        (
+            "SET LOCAL ROLE r; SELECT lo_create(0)",
+            "DROP ROLE r",
+            "2BP01",
+        ),
     ] {
         run(&mut first, SCHEMA);
         run(&mut first, &format!("BEGIN; {held}"));

@@ -62,6 +62,7 @@ impl ClusterVersion {
             Feature::RangeTypes => Self(4),
             Feature::NondeterministicCollations => Self(4),
             Feature::TemporalKeys => Self(4),
+            Feature::ShownProperties => Self(4),
             Feature::EventTriggers => Self(4),
             Feature::ExtendedStatistics => Self(4),
             Feature::PreparedTransactions => Self(4),
@@ -186,6 +187,8 @@ pub enum Feature {
     NondeterministicCollations,
     /// A key can be WITHOUT OVERLAPS.
     TemporalKeys,
+    /// The catalog holds the comments on the checks of domains, and the parameters of operator classes.
+    ShownProperties,
     /// The catalog holds event triggers and their functions.
     EventTriggers,
     /// The catalog holds the objects of CREATE STATISTICS.

@@ -1,5 +1,6 @@
 //! The tables that hold the large objects of a database. They are ordinary tables in `pg_toast`, which the first
 //! write creates and no catalog lists. So transactions, backups and copies of the database need no case for them.
+//! Only a superuser has privileges on them.
 
 use std::sync::Arc;
 

@@ -243,6 +243,12 @@ impl LockSet {
         )
     }
 
+    /// One mode on roles. Whoever makes an object name a role shares its lock, which DROP ROLE takes alone.
+    pub fn of_roles(roles: impl IntoIterator<Item = Oid>, mode: LockMode) -> Self {
+        let roles = roles.into_iter().filter(|role| role.0 >= FIRST_USER_OID);
+        Self::of_objects(SHARED, roles, mode)
+    }
+
     /// The locks for changing `objects` from their state in `old` to that in `new`.
     pub fn of_change(
         old: &CatalogSnapshot,

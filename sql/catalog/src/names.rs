@@ -219,7 +219,15 @@ pub fn not_null_name(catalog: &CatalogSnapshot, table: &TableDesc, column: &Colu
             taken.contains(&name)
         })
     };
-    column.tuning.not_null_name.clone().unwrap_or_else(chosen)
+    // A session of PostgreSQL 15 may have repeated a name.
+    let earlier = table
+        .columns
+        .iter()
+        .take_while(|own| own.attnum != column.attnum);
+    let earlier = Vec::from_iter(earlier.filter_map(|own| own.tuning.not_null_name.as_deref()));
+    let stored = column.tuning.not_null_name.as_deref();
+    let stored = stored.filter(|name| !taken.contains(name) && !earlier.contains(name));
+    stored.map_or_else(chosen, str::to_owned)
 }
 
 /// A schema-qualified name, always quoted, for internal statements.

@@ -272,6 +272,11 @@ impl CatalogChange {
         Ok(Some(self.snapshot_so_far()))
     }
 
+    /// The tables that the statement has written.
+    pub(super) fn changed_tables(&self) -> impl Iterator<Item = &Arc<TableDesc>> {
+        (self.changed.iter()).filter_map(|(_, oid)| self.snapshot.tables.get(oid))
+    }
+
     /// The catalog before the statement.
     pub(super) fn before(&self) -> &Arc<CatalogSnapshot> {
         &self.before

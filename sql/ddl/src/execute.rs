@@ -174,6 +174,7 @@ impl Ddl {
         tag: CommandTag,
         queueing: Queueing,
     ) -> Result<DdlResult, SqlError> {
+        self.check_not_null_names()?;
         self.store_large_objects().await?;
         self.drop_orphaned_statistics()?;
         self.follow_row_types().await?;

@@ -472,7 +472,8 @@ impl SettingSource for StatementContext {
     }
 
     fn is_applying(&self) -> bool {
-        self.values.is_applying
+        let functions = self.functions.as_ref();
+        self.values.is_applying && functions.is_none_or(|own| own.trigger_depth() == 0)
     }
 }
 

@@ -69,6 +69,14 @@ impl StatementContext {
         self.catalog.rights(self.current_role())
     }
 
+    /// A read-only transaction may change a temporary sequence.
+    fn check_sequence_writable(&self, sequence: Oid, function: &str) -> Result<(), SqlError> {
+        match self.catalog.sequences.get(&sequence) {
+            Some(own) if own.schema == TEMPORARY => Ok(()),
+            _ => self.check_writable(function),
+        }
+    }
+
     /// A sequence on which the current role has one of the privileges.
     fn sequence(&self, oid: Oid, any_of: Privileges) -> Result<Arc<SequenceDesc>, SqlError> {
         let rights = self.rights();
@@ -229,7 +237,7 @@ impl TransactionAccess for StatementContext {
 
 impl SequenceAccess for StatementContext {
     fn sequence_next(&self, sequence: Oid) -> Result<i64, SqlError> {
-        self.check_writable("nextval")?;
+        self.check_sequence_writable(sequence, "nextval")?;
         let desc = self.lock_sequence(self.sequence(sequence, DRAWING)?)?;
         let engine = &self.shared.engine;
         let position = self.shared.call_sequence(&desc, SequenceCall::Next, || {
@@ -263,7 +271,7 @@ impl SequenceAccess for StatementContext {
     }
 
     fn sequence_set(&self, sequence: Oid, last: i64, called: bool) -> Result<i64, SqlError> {
-        self.check_writable("setval")?;
+        self.check_sequence_writable(sequence, "setval")?;
         self.txn.iter().try_for_each(Txn::require_fresh_start)?;
         let (shared, desc) = (
             &self.shared,

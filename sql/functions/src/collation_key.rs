@@ -9,6 +9,7 @@
 //!
 //! Under a nondeterministic collation, a text becomes a `citext` that compares by the sort key alone. Indexes store that.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
@@ -113,11 +114,25 @@ fn key(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     })
 }
 
-/// A text, or those of an array, as values that are equal where the locale finds no difference.
+/// A text, or those of an array or a row, as values that are equal where the locale finds no difference. For a row,
+/// each line of the second argument is the locale of a field, or empty.
 fn equated(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    let collator = collator(a.text(1)?)?;
-    let is_padded = matches!(a.datum(0), Datum::Array(array) if array.element == Oid::BPCHAR);
-    each_element(a.datum(0), CITEXT.oid, &|value| {
+    let Datum::Record(fields) = a.datum(0) else {
+        return equated_texts(a.datum(0), a.text(1)?);
+    };
+    let fields = fields.iter().zip(a.text(1)?.split('\n'));
+    let fields = fields.map(|((ty, value), locale)| match value {
+        _ if locale.is_empty() || value.is_null() => Ok((*ty, value.clone())),
+        Datum::Array(_) => Ok((Oid::ANYARRAY, equated_texts(value, locale)?)),
+        _ => Ok((CITEXT.oid, equated_texts(value, locale)?)),
+    });
+    Ok(Datum::record(fields.collect::<Result<_, SqlError>>()?))
+}
+
+fn equated_texts(texts: &Datum, locale: &str) -> DatumResult {
+    let collator = collator(locale)?;
+    let is_padded = matches!(texts, Datum::Array(array) if array.element == Oid::BPCHAR);
+    each_element(texts, CITEXT.oid, &|value| {
         let text = std::slice::from_ref(value).text(0)?;
         let compared = if is_padded {
             text.trim_end_matches(' ')
@@ -139,6 +154,17 @@ fn equated_like(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let offsets = Vec::from_iter(text.char_indices().map(|(at, _)| at).chain([text.len()]));
     // For each offset, whether the pattern so far matches the text before it.
     let mut is_end = Vec::from_iter(offsets.iter().map(|at| *at == 0));
+    // For each offset, how many characters before it have a weight. Leading zeros of a number have none.
+    let mut weighed = vec![0];
+    for own in text.chars() {
+        let counts =
+            !own.is_numeric() && collator.compare(own.encode_utf8(&mut [0; 4]), "").is_ne();
+        weighed.push(
+            weighed
+                .last()
+                .map_or(0, |sum: &usize| sum + usize::from(counts)),
+        );
+    }
     let mut steps = InterruptCounter::default();
     while let Some(first) = is_end.iter().position(|own| *own)
         && let Some(next) = pattern.peek().copied()
@@ -163,11 +189,20 @@ fn equated_like(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
                 own => own,
             });
         }
-        let starts = offsets.iter().zip(&is_end).filter(|(_, own)| **own);
-        let starts = Vec::from_iter(starts.map(|(at, _)| *at));
-        for (end, is_end) in offsets.iter().zip(&mut is_end) {
+        // A byte of a key stands for at most four characters, which bounds the parts that can equal the literal.
+        let mut key = Vec::new();
+        let Ok(()) = collator.write_sort_key_to(&literal, &mut key);
+        let mut starts = VecDeque::new();
+        for ((end, weighed), is_end) in offsets.iter().zip(&weighed).zip(&mut is_end) {
+            starts.extend(is_end.then_some((*end, *weighed)));
+            while starts
+                .pop_front_if(|(_, own)| weighed - *own > 4 * key.len())
+                .is_some()
+            {}
             steps.steps(starts.len())?;
-            let mut parts = starts.iter().map_while(|start| text.get(*start..*end));
+            let mut parts = starts
+                .iter()
+                .filter_map(|(start, _)| text.get(*start..*end));
             *is_end = (pattern.peek().is_some() || *end == text.len())
                 && parts.any(|part| collator.compare(part, &literal).is_eq());
         }

@@ -34,6 +34,7 @@ const CLASSES: &[(&str, &str, &str)] = &[
     ("pg_foreign_data_wrapper", "foreign-data wrapper", "fdw"),
     ("pg_foreign_server", "server", "srv"),
     ("pg_language", "language", "lan"),
+    ("pg_largeobject", "large object", "lo"),
     ("pg_namespace", "schema", "nsp"),
     ("pg_opclass", "operator class", "opc"),
     ("pg_operator", "operator", "opr"),
@@ -164,6 +165,14 @@ impl NameLookup<'_> {
 
     fn names(&self, catalog: &str, oid: Oid) -> Option<ObjectNames> {
         let (_, kind, prefix) = CLASSES.iter().find(|(own, ..)| *own == catalog)?;
+        if catalog == "pg_largeobject" {
+            let number = oid.0.to_string();
+            return Some(ObjectNames::nameless(
+                kind,
+                number.clone(),
+                format!("{kind} {number}"),
+            ));
+        }
         // pg_roles has the names of pg_authid, and no secret.
         let source = if catalog == "pg_authid" {
             "pg_roles"

@@ -375,7 +375,9 @@ fn a_subscriber_leaves_out_no_update_that_matters() {
     wait_for(&mut copy, CONTENT, &text(&mut source, CONTENT));
     text(
         &mut copy,
-        "CREATE FUNCTION see() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN INSERT INTO public.seen VALUES (NEW.n); RETURN NULL; END$$;
+        "CREATE FUNCTION see() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN INSERT INTO public.relay VALUES (NEW.n); RETURN NULL; END$$;
+         CREATE TABLE relay (n int); CREATE RULE pass AS ON INSERT TO relay DO INSTEAD INSERT INTO seen VALUES (NEW.n);
+         ALTER TABLE relay ENABLE ALWAYS RULE pass;
          CREATE TRIGGER see AFTER UPDATE ON hot FOR EACH ROW EXECUTE FUNCTION see(); ALTER TABLE hot ENABLE REPLICA TRIGGER see",
     );
     text(

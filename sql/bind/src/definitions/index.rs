@@ -15,12 +15,14 @@ use pontoon_catalog::relations::index::IndexSql;
 use pontoon_types::context::fixed_settings::FixedSettings;
 use pontoon_types::geometry::is_geometric;
 use pontoon_types::registry::Volatility;
-use pontoon_types::{Oid, RangeType, Representation};
+use pontoon_types::{Datum, Oid, RangeType, Representation};
 
 use super::stored::{bind_stored_expression, table_columns};
 use crate::analysis::immutable::{concatenated_type, depends_on_session};
 use crate::analysis::walk::every_node_mut;
 use crate::context::{BindContext, Binder};
+use crate::expressions::collation::is_collatable;
+use crate::expressions::equated::not_for_nondeterministic;
 use crate::tree::{CastKind, ColId, Expr};
 
 /// The expressions of a partial or expression index. Their column ids are positions in `TableDesc::columns`,
@@ -106,6 +108,13 @@ pub fn equating_locale(
 ) -> Result<Option<String>, SqlError> {
     let locale = match (key.collation, &key.expression) {
         _ if !cx.catalog.has_nondeterministic_collations() => None,
+        _ if let Some(ty) = key.ty(table).filter(|ty| !is_collatable(ty.oid)) => {
+            let (binder, value) = (Binder::new(cx), Expr::Const(Datum::Null, ty));
+            if !matches!(binder.equating_locale_of([&value]), Ok(None)) {
+                return Err(not_for_nondeterministic("keys of composite types"));
+            }
+            None
+        }
         (None, Some(expression)) => {
             let (ast, mut binder) = (
                 pontoon_parse::expression(&expression.sql.text)?,

@@ -300,7 +300,7 @@ impl Binder<'_> {
     }
 
     /// The attributes of a composite type, or of the elements of an array type.
-    fn fields_of_composite(&self, ty: Oid) -> Option<impl Iterator<Item = &ColumnDesc>> {
+    pub(super) fn fields_of_composite(&self, ty: Oid) -> Option<impl Iterator<Item = &ColumnDesc>> {
         let relation = ty.underlying_user_type()?.relation_of_row_type()?;
         let columns = self.cx.catalog.tables.get(&relation)?.live_columns();
         Some(columns.map(|(_, column)| column))

@@ -7,7 +7,7 @@
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_types::extension::citext::CITEXT;
 use pontoon_types::registry::{Function, Operator, registry};
-use pontoon_types::{Oid, PgType, format_type};
+use pontoon_types::{Datum, Oid, PgType, format_type};
 
 use super::coerce::element_of;
 use super::collated::{is_text, locale_argument};
@@ -21,7 +21,12 @@ pub(crate) const LIKE: &str = "pontoon_equated_like";
 /// Functions that compare their first two arguments, and return neither.
 const COMPARING: [&str; 2] = ["array_position", "array_positions"];
 /// Functions that compare bytes where PostgreSQL applies the collation.
-const BYTEWISE: [&str; 10] = [
+const BYTEWISE: [&str; 15] = [
+    "array_eq",
+    "array_ne",
+    "arraycontained",
+    "arraycontains",
+    "arrayoverlap",
     "array_remove",
     "array_replace",
     "bpchareq",
@@ -151,11 +156,39 @@ impl<'a> Binder<'a> {
         self.internal_call(EQUATED, vec![value, locale_argument(locale)], ty)
     }
 
+    /// For a composite type with a nondeterministic collation, a line for each field, which has that locale or is empty.
+    fn locales_of_fields(&self, ty: Oid) -> Result<Option<String>, SqlError> {
+        let catalog = self.cx.catalog;
+        let fields = self.fields_of_composite(ty);
+        let Some(fields) =
+            fields.filter(|_| ty.is_composite() && catalog.has_nondeterministic_collations())
+        else {
+            return Ok(None);
+        };
+        let mut locales = Vec::new();
+        for field in fields {
+            let locale = catalog.equating_locale(field.collation);
+            let value = Expr::Const(Datum::Null, field.ty);
+            if let Some(locale) = locale.or(self.equating_locale_of([&value])?) {
+                self.equated_by(value, locale)?;
+            }
+            locales.push(locale.unwrap_or_default());
+        }
+        Ok(locales
+            .iter()
+            .any(|own| !own.is_empty())
+            .then(|| locales.join("\n")))
+    }
+
     /// An expression whose values are equal where those of `value` are under its collation.
     pub(crate) fn equated(&self, value: Expr) -> Result<Expr, SqlError> {
         if let Expr::Row(fields, names) = value {
             let fields = fields.into_iter().map(|field| self.equated(field));
             return Ok(Expr::Row(fields.collect::<Result<_, _>>()?, names));
+        }
+        if let Some(locales) = self.locales_of_fields(value.ty().oid)? {
+            let ty = PgType::new(Oid::RECORD);
+            return self.internal_call(EQUATED, vec![value, locale_argument(&locales)], ty);
         }
         match self.equating_locale_of([&value])? {
             Some(locale) => self.equated_by(value, locale),
@@ -176,8 +209,10 @@ impl<'a> Binder<'a> {
         if !is_collated(op) {
             return self.check_ruled_out(op.function, operands).map(|()| None);
         }
+        let are_of_one_composite =
+            matches!(&*operands, [a, b] if a.ty().oid == b.ty().oid && a.ty().oid.is_composite());
         let take = |operand: &mut Expr| std::mem::replace(operand, Expr::And(Vec::new()));
-        if operands.iter().all(|own| matches!(own, Expr::Row(..)))
+        if (operands.iter().all(|own| matches!(own, Expr::Row(..))) || are_of_one_composite)
             && !super::collated::is_ordering(op)
         {
             for operand in operands {

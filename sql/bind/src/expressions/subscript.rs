@@ -151,6 +151,15 @@ impl Binder<'_> {
                         ),
                     }
                 }
+                Expr::Subscript {
+                    bounds,
+                    slice: false,
+                    ty: part,
+                    ..
+                } if is_geometric(ty.oid) => {
+                    let path = bounds.into_iter().filter_map(|(_, index)| index).collect();
+                    ("pontoon_set_coordinate", Datum::Null, path, part)
+                }
                 _ => {
                     return Err(SqlError::unsupported(format!(
                         "assignment to a part of type {}",

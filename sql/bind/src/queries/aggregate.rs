@@ -11,6 +11,7 @@ use crate::analysis::walk::{is_volatile, used_columns};
 use crate::context::Binder;
 use crate::expressions::call::CallParts;
 use crate::expressions::collation::{Derivation, marked};
+use crate::expressions::equated::not_for_nondeterministic;
 use crate::expressions::resolve::{ResolvedCall, no_function};
 use crate::position_of;
 use crate::scope::names::{Clause, Level};
@@ -241,6 +242,9 @@ impl Binder<'_> {
             }
         }
         self.resolve_key_types(&mut order)?;
+        if parts.name == "mode" && self.equating_locale_of(&args)?.is_some() {
+            return Err(not_for_nondeterministic("mode()"));
+        }
         if parts.distinct {
             self.equate_distinct(&parts.name, &mut args)?;
         }

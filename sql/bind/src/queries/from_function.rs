@@ -151,9 +151,6 @@ impl Binder<'_> {
                 self.recording.take_layout();
                 return self.record_item(&reader, &[json], (ordinality, alias), outer);
             }
-            return Err(
-                SqlError::unsupported("a column definition list for this function").at(position),
-            );
         }
         if let Some(&(_, view, omitted)) = VIEW_FUNCTIONS
             .iter()
@@ -161,10 +158,11 @@ impl Binder<'_> {
             && let Some(view) = (self.cx.virtual_table)("pg_catalog", view)
             && asts.is_empty()
             && !ordinality
+            && !has_column_list(alias)
         {
             return self.view_function_item(label, (view, omitted), alias);
         }
-        if function_name == "unnest" && asts.len() > 1 {
+        if function_name == "unnest" && asts.len() > 1 && !has_column_list(alias) {
             return self.unnest_all(&asts, ordinality, alias, outer, position);
         }
         let is_set = self
@@ -179,6 +177,9 @@ impl Binder<'_> {
             let call = Ast::Function(plain_call(name, &function_name, args));
             let bound = self.expr(&call, outer)?;
             let bound = self.resolve_unknown(bound)?;
+            if has_column_list(alias) {
+                return self.fields_item(&[bound], (ordinality, alias), (&label, position));
+            }
             return self.scalar_item(bound, &label, ordinality, alias);
         }
         let positions: Vec<usize> = asts.iter().map(|e| position_of(e)).collect();
@@ -193,6 +194,23 @@ impl Binder<'_> {
         )?;
         if let Rel::FunctionScan { args, .. } = &rel {
             self.record_arguments(asts.into_iter(), args);
+        }
+        if has_column_list(alias) {
+            if ordinality {
+                let what = "a column definition list for this function with ORDINALITY";
+                return Err(SqlError::unsupported(what).at(position));
+            }
+            self.recording.take_layout();
+            let results = Vec::from_iter(columns.into_iter().map(|own| own.expr));
+            let (fields, ns) = self.fields_item(&results, (false, alias), (&label, position))?;
+            let rel = Rel::Join {
+                kind: JoinKind::Inner,
+                left: Box::new(rel),
+                right: Box::new(fields),
+                on: None,
+                lateral: true,
+            };
+            return Ok((rel, ns));
         }
         let ns = aliased_namespace(label, None, columns, alias, scalar && !ordinality)?;
         Ok((rel, ns))

@@ -76,6 +76,38 @@ impl Binder<'_> {
         self.record_scan((function, args), columns, parsed, (ordinality, alias), name)
     }
 
+    /// The fields of the `results` of a built-in function, which must be one record, as the defined columns.
+    pub(crate) fn fields_item(
+        &mut self,
+        results: &[Expr],
+        (ordinality, alias): (bool, Option<&TableAlias>),
+        (name, position): (&str, usize),
+    ) -> Result<BoundFromItem, SqlError> {
+        let problem = match results {
+            [record] if record.ty().oid == Oid::RECORD => {
+                let columns = self.defined_columns(alias)?;
+                let types = columns.iter().map(|own| Datum::Oid(own.ty.oid));
+                let types = types.map(|ty| Expr::Const(ty, PgType::new(Oid::OID)));
+                let args = results.iter().cloned().chain(types).collect();
+                let call = (registry().sole_function("pontoon_fields_of")?, args);
+                return self.record_scan(
+                    call,
+                    columns,
+                    |ty| PgType::new(ty.oid),
+                    (ordinality, alias),
+                    name,
+                );
+            }
+            [one] if !one.ty().oid.is_composite() => {
+                "is only allowed for functions returning \"record\""
+            }
+            [_] => "is redundant for a function returning a named composite type",
+            _ => "is redundant for a function with OUT parameters",
+        };
+        let message = format!("a column definition list {problem}");
+        Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(position))
+    }
+
     /// The entries of a column definition list, which the alias must have.
     pub(crate) fn defined_columns(
         &mut self,

@@ -30,7 +30,15 @@ impl Binder<'_> {
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(position));
             }
         };
-        let direct = self.bind_all(&parts.args, level)?;
+        let mut direct = self.bind_all(&parts.args, level)?;
+        let mut columns = Vec::new();
+        direct
+            .iter_mut()
+            .for_each(|own| used_columns(own, &mut columns));
+        if level.collected.borrow().has_aggregate_among(&columns) {
+            let message = "aggregate function calls cannot be nested";
+            return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(position));
+        }
         let within = Self::clause_of_arguments(level);
         let order = level.within(within, || self.unresolved_order(parts.within_group, level))?;
         let filter = level.within(Clause::Plain("FILTER"), || self.call_filter(parts, level))?;

@@ -295,6 +295,13 @@ impl Binder<'_> {
     }
 
     fn is_in_path(&self, fields: Vec<Expr>, path: &Column) -> Result<Expr, SqlError> {
+        for field in &fields {
+            if self.equating_locale_of([field])?.is_some() {
+                return Err(crate::expressions::equated::not_for_nondeterministic(
+                    "CYCLE",
+                ));
+            }
+        }
         Ok(Expr::ArrayCompare {
             left: Box::new(Expr::Row(fields, None)),
             function: self.type_operator("=", Oid::RECORD, 0)?.function,

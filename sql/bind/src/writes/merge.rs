@@ -255,6 +255,15 @@ impl Binder<'_> {
                 .chain(row.into_iter().map(|(_, own)| own))
                 .collect(),
         };
+        // Without an action, the statement runs as a whole, and writes no row.
+        let writes = merge.clauses.iter().any(|own| own.action.is_some());
+        let input = match writes {
+            true => input,
+            false => Rel::Values {
+                rows: Vec::new(),
+                columns: input.output(),
+            },
+        };
         let rel = Rel::Project {
             input: Box::new(input),
             exprs: exprs.into_iter().zip(columns.clone()).collect(),

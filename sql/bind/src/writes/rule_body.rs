@@ -5,6 +5,7 @@
 //! assigns, by the names of the definition.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
@@ -14,17 +15,18 @@ use pontoon_parse::ddl::trigger::TriggerEvent;
 use pontoon_parse::statement::{Insert, InsertTarget, SetClause};
 use pontoon_parse::{Statement, SyntaxNode};
 use pontoon_types::{Datum, Oid, PgType, format_type};
-use sqlparser::ast::{Ident, Query, Select, SetExpr, TableAlias};
+use sqlparser::ast::{AccessExpr, Ident, Query, Select, SetExpr, TableAlias};
 
 use super::steps::output_of;
 use super::write::{column, column_position, scope_entry};
+use crate::analysis::walk::every_node_mut;
 use crate::context::{BindContext, Binder};
 use crate::definitions::deparse::identifier;
 use crate::definitions::name_uses::span_of;
 use crate::position_of;
 use crate::queries::from::{BoundFromItem, Relation};
 use crate::scope::names::{Clause, Level, NamedColumn, NamedTable, Namespace};
-use crate::tree::{BoundQuery, BoundStatement, Column, Expr, JoinKind, OutputColumn, Rel};
+use crate::tree::{BoundQuery, BoundStatement, ColId, Column, Expr, JoinKind, OutputColumn, Rel};
 
 /// The rows of a write, as the command of a rule reads them.
 #[derive(Clone)]
@@ -63,6 +65,15 @@ fn outermost_select(query: &Query) -> Option<&Select> {
         SetExpr::Select(select) => Some(select),
         SetExpr::Query(inner) => outermost_select(inner),
         _ => None,
+    }
+}
+
+/// The stored text would not follow a renamed attribute.
+fn refuse_fields(path: &[AccessExpr]) -> Result<(), SqlError> {
+    match path.iter().any(|step| matches!(step, AccessExpr::Dot(_))) {
+        true => Err(SqlError::unsupported("an assignment to a field in a rule")
+            .with_hint("Assign the whole column.")),
+        false => Ok(()),
     }
 }
 
@@ -164,7 +175,7 @@ impl Binder<'_> {
                 rows: Vec::new(),
                 columns,
             },
-            tables: self.rule_tables(&table, body.event, [&old, &new])?,
+            tables: self.rule_tables(&table, body.event, [&old, &new], &BTreeMap::new())?,
         };
         if let Some(predicate) = self.rule_condition(body, &rows.tables)? {
             let input = Box::new(rows.rel);
@@ -192,12 +203,13 @@ impl Binder<'_> {
         })
     }
 
-    /// Those of `old` and `new` that the event has.
+    /// Those of `old` and `new` that the event has. The `computed` columns stand for their expressions.
     pub(super) fn rule_tables(
         &mut self,
         table: &Arc<TableDesc>,
         event: TriggerEvent,
         [old, new]: [&[(usize, Column)]; 2],
+        computed: &BTreeMap<ColId, Expr>,
     ) -> Result<Vec<NamedTable>, SqlError> {
         let mut tables = Vec::new();
         for (name, row, lacking) in [
@@ -217,6 +229,15 @@ impl Binder<'_> {
                         generated.expr = value;
                     }
                 }
+            }
+            for column in &mut named.columns {
+                every_node_mut(&mut column.expr, &mut |node| {
+                    if let Expr::Column(id, _) = node
+                        && let Some(value) = computed.get(id)
+                    {
+                        node.clone_from(value);
+                    }
+                });
             }
             tables.push(self.with_defined_names(table, named)?);
         }
@@ -263,7 +284,9 @@ impl Binder<'_> {
         if self.rules.is_definition || self.text.names().is_some() {
             for clause in set.to_mut() {
                 let names = match clause {
-                    SetClause::One(name, _) | SetClause::Part(name, ..) => {
+                    SetClause::One(name, _) => std::slice::from_mut(name),
+                    SetClause::Part(name, path, _) => {
+                        refuse_fields(path)?;
                         std::slice::from_mut(name)
                     }
                     SetClause::Many(names, _) => names,
@@ -285,6 +308,7 @@ impl Binder<'_> {
         let mut listed = Cow::Borrowed(listed);
         if self.rules.is_definition || self.text.names().is_some() {
             for target in listed.to_mut() {
+                refuse_fields(&target.path)?;
                 self.assigned_name(relation, &mut target.name)?;
             }
         }

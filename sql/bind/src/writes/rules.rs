@@ -11,12 +11,13 @@ use pontoon_catalog::desc::TableDesc;
 use pontoon_catalog::relations::rule::RuleDesc;
 use pontoon_parse::ddl::trigger::{TriggerEvent, TriggerTiming};
 use pontoon_parse::{NodeId, Statement, stored_rule};
-use pontoon_types::Oid;
+use pontoon_types::{Datum, Oid};
 
 use super::rule_body::RuleRows;
 use super::steps::Step;
 use super::view_write::Write;
-use crate::analysis::walk::{any_expr, every_expr_mut};
+use crate::analysis::same::same;
+use crate::analysis::walk::{any_expr, every_expr_mut, is_volatile};
 use crate::context::Binder;
 use crate::tree::{BoundStatement, ColId, Column, Expr, Rel, Returning};
 
@@ -54,7 +55,9 @@ pub(super) struct Product {
 struct Wanted {
     list: Returning,
     /// The columns that stand in the list for the written row, in the order of the relation.
-    row: Vec<ColId>,
+    row: Vec<Column>,
+    /// No column of the relation is dropped, so the entries of a rule's list still have their places.
+    is_aligned: bool,
     /// All columns that the write provides to the list.
     provided: BTreeSet<ColId>,
 }
@@ -75,6 +78,8 @@ struct Event {
     source: Rel,
     old: Vec<(usize, Column)>,
     new: Vec<(usize, Column)>,
+    /// The new values that `source` lacks, see [`take_volatile`].
+    volatile: BTreeMap<ColId, Expr>,
 }
 
 fn refusal(message: impl Into<String>) -> SqlError {
@@ -121,8 +126,47 @@ fn without_target(source: &Rel, old: &BTreeSet<ColId>) -> Option<Rel> {
     })
 }
 
+/// Takes the volatile values of the `new` columns out of the source of a write. As in PostgreSQL, a rule then computes
+/// one only where it names the column, so that it draws no default that it does not use.
+fn take_volatile(
+    source: &mut Rel,
+    new: &BTreeSet<ColId>,
+    fresh: &mut dyn FnMut() -> ColId,
+) -> BTreeMap<ColId, Expr> {
+    let is_taken = |value: &Expr, column: &Column| {
+        new.contains(&column.id) && is_volatile(value) && !value.has_subquery()
+    };
+    let mut taken = BTreeMap::new();
+    match source {
+        Rel::Project { input, exprs } => {
+            let values = exprs.extract_if(.., |(value, column)| is_taken(value, column));
+            taken.extend(values.map(|(value, column)| (column.id, value)));
+            let passed = ids(exprs.iter().map(|(_, own)| own));
+            let read = input.output().into_iter();
+            let read = read.filter(|own| !taken.is_empty() && !passed.contains(&own.id));
+            exprs.extend(read.map(|own| (Expr::Column(own.id, own.ty), own)));
+        }
+        Rel::Values { rows, columns } => {
+            for (at, column) in columns.iter_mut().enumerate() {
+                let mut values = rows.iter().filter_map(|row| row.get(at));
+                if let Some(first) = values.next().filter(|own| is_taken(own, column))
+                    && values.all(|other| same(first, other))
+                {
+                    // A constant keeps the place, since a row needs a column.
+                    let null = Expr::Const(Datum::Null, column.ty);
+                    taken.insert(std::mem::replace(&mut column.id, fresh()), first.clone());
+                    let places = rows.iter_mut().filter_map(|row| row.get_mut(at));
+                    places.for_each(|place| place.clone_from(&null));
+                }
+            }
+        }
+        _ => {}
+    }
+    taken
+}
+
 impl Event {
-    fn of(statement: &BoundStatement) -> Option<Self> {
+    fn of(statement: &BoundStatement, fresh: &mut dyn FnMut() -> ColId) -> Option<Self> {
         let (table, write, source) = match statement {
             BoundStatement::Insert(own) => (&own.table, Write::Insert, &own.source),
             BoundStatement::Update(own) => (&own.table, Write::Update, &own.source),
@@ -136,13 +180,39 @@ impl Event {
             BoundStatement::Delete(own) => (own.old.clone(), Vec::new()),
             BoundStatement::Query(_) | BoundStatement::Steps(_) => return None,
         };
+        let mut source = source.clone();
         Some(Self {
             table: Arc::clone(table),
             write,
-            source: source.clone(),
+            volatile: take_volatile(&mut source, &ids(new.iter().map(|(_, own)| own)), fresh),
+            source,
             old,
             new,
         })
+    }
+
+    /// The source of the write, whose output is `columns`, without the rows for which one of the conditions holds.
+    fn source_unless(&self, conditions: Vec<Expr>, columns: Vec<Column>) -> Rel {
+        let unless = conditions.into_iter().map(|condition| Expr::IsBool {
+            arg: Box::new(condition),
+            value: Some(true),
+            negated: true,
+        });
+        let kept = unless.fold(self.source.clone(), |input, predicate| Rel::Filter {
+            input: Box::new(input),
+            predicate,
+        });
+        let value = |own: Column| match self.volatile.get(&own.id) {
+            Some(value) => (value.clone(), own),
+            None => (Expr::Column(own.id, own.ty), own),
+        };
+        match self.volatile.is_empty() {
+            true => kept,
+            false => Rel::Project {
+                input: Box::new(kept),
+                exprs: columns.into_iter().map(value).collect(),
+            },
+        }
     }
 }
 
@@ -163,10 +233,11 @@ impl Wanted {
             BoundStatement::Query(_) | BoundStatement::Steps(_) => return None,
         };
         provided.extend(ids(row.iter().map(|(_, own)| own)));
-        let at = |(position, _)| Some(row.iter().find(|(own, _)| *own == position)?.1.id);
+        let at = |(position, _)| Some(row.iter().find(|(own, _)| *own == position)?.1.clone());
         Some(Self {
             list,
             row: table.live_columns().filter_map(at).collect(),
+            is_aligned: table.columns.iter().all(|own| !own.dropped),
             provided,
         })
     }
@@ -227,26 +298,20 @@ impl Binder<'_> {
         let mut passed = std::mem::take(&mut self.rules.passed);
         let mut bound = bound?;
         self.apply_listing(&mut bound, listing)?;
-        let event = Event::of(&bound).filter(|_| self.policies.are_applied());
+        let event = Event::of(&bound, &mut || self.ids.column());
+        let event = event.filter(|_| self.policies.are_applied());
         let Some(event) = event else {
             return Ok(vec![self.product(bound, origin)]);
         };
         let (table, write) = (&event.table, event.write);
         let rules = self.checked_rules(&mut bound, &event)?;
         let wanted = Wanted::of(&mut bound);
-        let mut products = Vec::new();
+        let (mut products, mut unless) = (Vec::new(), Vec::new());
         for rule in &rules {
-            let unless = self.apply_rule(rule, &event, wanted.as_ref(), &mut products)?;
-            if let Some((condition, source)) = unless.zip(bound.source_mut()) {
-                *source = Rel::Filter {
-                    input: Box::new(std::mem::replace(source, Rel::Unit)),
-                    predicate: Expr::IsBool {
-                        arg: Box::new(condition),
-                        value: Some(true),
-                        negated: true,
-                    },
-                };
-            }
+            unless.extend(self.apply_rule(rule, &event, wanted.as_ref(), &mut products)?);
+        }
+        if let Some(source) = bound.source_mut().filter(|_| !unless.is_empty()) {
+            *source = event.source_unless(unless, source.output());
         }
         if rules.iter().any(|own| own.replaces_write()) {
             return Ok(products);
@@ -332,7 +397,8 @@ impl Binder<'_> {
         };
         let role = (origin, wanted.map_or(Listing::Dropped, Listing::Feeds));
         let bind = |binder: &mut Self| {
-            let tables = binder.rule_tables(table, rule.event, [&event.old, &event.new])?;
+            let tables =
+                binder.rule_tables(table, rule.event, [&event.old, &event.new], &event.volatile)?;
             let condition = binder.rule_condition(&body, &tables)?;
             for command in &body.commands {
                 let old = ids(event.old.iter().map(|(_, own)| own));
@@ -375,9 +441,16 @@ impl Binder<'_> {
         let Some((own, wanted)) = own.zip(wanted) else {
             return Ok(());
         };
+        let mut pairs = wanted.row.iter().zip(&own.exprs);
+        if !(wanted.is_aligned && pairs.all(|(column, value)| column.ty.oid == value.ty().oid)) {
+            return Err(SqlError::unsupported(
+                "RETURNING by a rule of a table whose columns have changed",
+            ));
+        }
         // The values may use the columns that they replace, so those get other ids first.
         let renamed = BTreeMap::from_iter(
-            (wanted.row.iter().zip(own.exprs)).map(|(id, value)| (*id, (self.ids.column(), value))),
+            (wanted.row.iter().zip(own.exprs))
+                .map(|(column, value)| (column.id, (self.ids.column(), value))),
         );
         let mut list = as_rel(wanted.list.exprs.clone());
         every_expr_mut(&mut list, &mut |e| {

@@ -17,7 +17,7 @@ use super::role::{
     MONITOR, READ_ALL_DATA, READ_ALL_STATS, RoleDesc, Roles, SIGNAL_BACKEND, WRITE_ALL_DATA,
 };
 use super::securable::Securable;
-use crate::desc::{CatalogSnapshot, PONTOON_INTERNAL, SequenceDesc, TableDesc};
+use crate::desc::{CatalogSnapshot, PG_TOAST, PONTOON_INTERNAL, SequenceDesc, TableDesc};
 use crate::names;
 use crate::relations::temporary::TEMPORARY;
 use crate::types::type_scope::user_types_in;
@@ -168,7 +168,8 @@ impl<'a> Rights<'a> {
             return HeldPrivileges::new(class.privileges(), true);
         }
         let mut held = grants.held((class, object.owner()), |role| self.is_counted(role));
-        if held.usable == class.privileges() {
+        // The tables of large objects are reached only through their functions.
+        if held.usable == class.privileges() || object.schema() == Some(PG_TOAST) {
             return held;
         }
         let writes = Privileges::INSERT | Privileges::UPDATE | Privileges::DELETE;

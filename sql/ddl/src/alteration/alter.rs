@@ -83,6 +83,8 @@ impl Ddl {
         };
         if let Some(expected) = expected
             && relation.kind_name() != expected
+            // PostgreSQL renames any relation by ALTER INDEX.
+            && !(alter.kind == ObjectKind::Index && matches!(alter.actions[..], [AlterAction::Rename(_)]))
         {
             let article = if expected == "index" { "an" } else { "a" };
             return Err(SqlError::new(
@@ -196,9 +198,7 @@ impl Ddl {
             }
             AlterAction::SetDefault(name, expr) => self.set_default(&table, name, Some(expr)),
             AlterAction::DropDefault(name) => self.set_default(&table, name, None),
-            AlterAction::SetNotNull(name, constraint) => {
-                self.set_not_null(&table, name, constraint.as_ref()).await
-            }
+            AlterAction::SetNotNull(at, own) => self.set_not_null(&table, at, own.as_ref()).await,
             AlterAction::DropNotNull(name) => self.drop_not_null(&table, name),
             AlterAction::SetType {
                 name,

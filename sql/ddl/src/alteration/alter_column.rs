@@ -198,6 +198,20 @@ impl Ddl {
                 format!("column \"{}\" is in a primary key", name.value),
             ));
         }
+        let is_identity =
+            |index: &&Arc<IndexDesc>| table.tuning.replica_identity_index == Some(index.oid);
+        if table
+            .indexes
+            .iter()
+            .find(is_identity)
+            .is_some_and(|own| own.depends_on(position))
+        {
+            let message = format!(
+                "column \"{}\" is in index used as replica identity",
+                name.value
+            );
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        }
         self.change_column(table, name, |table, column| {
             if column.identity.is_some() {
                 return Err(column_error(
@@ -254,6 +268,16 @@ impl Ddl {
         self.check_default_cast(old, ty)?;
         let source = self.conversion(&original, old, ty, using)?;
         let is_equated = self.catalog().equating_locale(collation).is_some();
+        if is_equated
+            && table
+                .foreign_keys
+                .iter()
+                .any(|key| key.columns.contains(&position))
+        {
+            return Err(
+                pontoon_bind::expressions::equated::not_for_nondeterministic("foreign keys"),
+            );
+        }
         let is_in_index_sql = |index: &Arc<IndexDesc>| {
             (index.is_partial_or_has_expressions() || is_equated) && index.depends_on(position)
         };

@@ -184,6 +184,9 @@ impl Ddl {
                 .map(|name| self.class_named(method, name));
             key.class = self.key_class(method, key_type(table, &key), class.transpose()?)?;
             key.signature_bytes = signature_bytes(method, &key, &element.class_options)?;
+            if key.signature_bytes.is_some() {
+                self.require_feature(Feature::ShownProperties)?;
+            }
             key.descending = element.descending;
             key.nulls_first = element.nulls_first.unwrap_or(element.descending);
             keys.push(key);

@@ -10,6 +10,8 @@ use pontoon_catalog::access::role::RoleDesc;
 use pontoon_catalog::access::role_use::{Dependent, RoleUse};
 use pontoon_catalog::access::securable::{DefaultAclDesc, Securable};
 use pontoon_catalog::desc::{CatalogSnapshot, FIRST_USER_OID, Relation, TableDesc};
+use pontoon_catalog::locks::LockSet;
+use pontoon_kv::LockMode;
 use pontoon_parse::ddl::access::RoleName;
 use pontoon_parse::statement::{Drop, Name, ObjectKind};
 use pontoon_types::Oid;
@@ -292,6 +294,15 @@ impl Ddl {
 
     /// Fails if an object in any database belongs to the role or grants it something.
     pub(crate) async fn check_role_unused(&mut self, role: &RoleDesc) -> Result<(), SqlError> {
+        // Large objects are rows, whose changes show in no catalog. So their writers have to end first.
+        let locks = LockSet::of_roles([role.oid], LockMode::AccessExclusive);
+        let (runner, before) = (&self.runner, self.change.before());
+        if runner
+            .lock_objects(&locks, before, runner.blocking())
+            .await?
+        {
+            return Err(pontoon_exec::rerun());
+        }
         let large_objects = self.large_objects_of(&[role.oid]).await?;
         let mut uses = self.catalog().shared_role_uses();
         uses.extend(self.catalog().role_uses());

@@ -8,6 +8,7 @@ use pontoon_kv::RowChanges;
 use pontoon_parse::ddl::catalog_update::{CatalogUpdate, CatalogValue};
 use pontoon_plan::result::CommandTag;
 use pontoon_types::{Datum, Oid};
+use sqlparser::ast::Ident;
 
 use crate::execute::Ddl;
 
@@ -18,9 +19,17 @@ impl Ddl {
     ) -> Result<CommandTag, SqlError> {
         let columns = match &update.value {
             CatalogValue::NotValidated => "conrelid, oid".to_owned(),
-            CatalogValue::EstimatedRows(rows) => format!("oid, ({rows})::pg_catalog.float8"),
+            CatalogValue::EstimatedRows(rows) => {
+                format!("oid, ({rows})::pg_catalog.float4::pg_catalog.float8")
+            }
         };
         let (table, condition) = (update.table(), &update.condition);
+        if !update.is_qualified && self.find(&Ident::new(table).into())?.is_some() {
+            return Err(SqlError::unsupported(
+                "this update of a table that has the name of a system catalog",
+            )
+            .with_hint("Add the schema to its name."));
+        }
         let sql = format!("SELECT {columns} FROM pg_catalog.{table} WHERE {condition}");
         let rows = self.runner.query(self.change.before(), &sql).await?;
         for row in &rows {

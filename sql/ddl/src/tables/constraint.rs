@@ -519,6 +519,18 @@ impl Ddl {
             return Err(SqlError::internal("an index vanished"));
         };
         check_adoptable(index)?;
+        let of_column = |key: &IndexColumn| table.columns.get(key.column)?.collation;
+        let equates_otherwise = |key: &IndexColumn| {
+            self.catalog().equating_locale(of_column(key)) != key.equating_locale.as_deref()
+        };
+        if let Some(at) = index.columns.iter().position(equates_otherwise) {
+            let message = format!(
+                "index \"{}\" column number {} does not have default sorting behavior",
+                index.name,
+                at + 1
+            );
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
         if primary && table.declared_primary_key().is_some() {
             return Err(multiple_primary_keys(&table.name));
         }

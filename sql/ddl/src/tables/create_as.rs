@@ -252,7 +252,7 @@ fn check_concurrent(view: &TableDesc, with_data: bool) -> Result<(), SqlError> {
     if view
         .indexes
         .iter()
-        .any(|index| index.is_unique() && !index.is_partial_or_has_expressions())
+        .any(|index| index.is_unique() && index.all_sql().next().is_none())
     {
         return Ok(());
     }

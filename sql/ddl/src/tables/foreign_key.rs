@@ -110,6 +110,8 @@ fn referenced_key(parent: &TableDesc, named: &[Ident]) -> Result<(Vec<usize>, Oi
         index.is_unique()
             && parent.is_valid_index(index)
             && index.all_sql().next().is_none()
+            // With the collation of its column, such a key is refused later.
+            && (index.columns.iter()).all(|key| key.equating_locale.as_ref().and(key.collation).is_none())
             && sorted(index.positions()) == wanted
     };
     let fitting = parent.indexes.iter().filter(fits);

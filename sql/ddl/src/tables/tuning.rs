@@ -30,11 +30,11 @@ fn index_named<'a>(table: &'a TableDesc, name: &Ident) -> Result<&'a IndexDesc, 
 
 fn replica_identity_index(table: &TableDesc, name: &Ident) -> Result<Oid, SqlError> {
     let (index, name) = (index_named(table, name)?, &name.value);
-    let (state, kind) = if !index.is_unique() {
+    let (state, kind) = if !index.is_unique() && index.temporal.is_none() {
         (SqlState::WRONG_OBJECT_TYPE, "non-unique")
     } else if index.deferral.is_deferrable() {
         (SqlState::FEATURE_NOT_SUPPORTED, "non-immediate")
-    } else if index.is_partial_or_has_expressions() {
+    } else if index.all_sql().next().is_some() {
         (
             SqlState::FEATURE_NOT_SUPPORTED,
             index.predicate.as_ref().map_or("expression", |_| "partial"),

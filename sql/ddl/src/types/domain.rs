@@ -275,6 +275,7 @@ impl Ddl {
         (constraint, domain): (&str, &Name),
         text: Option<String>,
     ) -> Result<(), SqlError> {
+        self.require_feature(pontoon_kv::Feature::ShownProperties)?;
         let (mut ty, mut domain) = self.named_domain(domain)?;
         let Some(check) = domain.checks.iter().find(|own| own.name == constraint) else {
             let message = format!(

@@ -106,9 +106,14 @@ impl Ddl {
     /// The subtype and the other properties of a new type.
     fn range_definition(&self, def: &RangeDef) -> Result<(Oid, RangeDesc), SqlError> {
         let (ty, domain) = resolve_with_domain(&def.subtype, self)?;
-        if domain.is_some() || !RangeType::can_have_subtype(ty.oid) || is_oid_alias(ty.oid) {
+        let ignores_blanks = matches!(ty.oid, Oid::BPCHAR | Oid::BPCHAR_ARRAY);
+        if ignores_blanks
+            || domain.is_some()
+            || !RangeType::can_have_subtype(ty.oid)
+            || is_oid_alias(ty.oid)
+        {
             return Err(SqlError::unsupported("a range of this subtype")
-                .with_hint("Use a built-in type, or an array of one."));
+                .with_hint("Use a built-in type other than char(n), or an array of one."));
         }
         let written = def
             .class

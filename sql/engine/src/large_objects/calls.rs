@@ -119,7 +119,9 @@ impl StatementContext {
             }
             Call::Put(oid, offset, bytes) => {
                 let store = self.writing_store("lo_put", oid).await?;
-                self.check_large_object(store.lock(oid).await?, Privileges::UPDATE)?;
+                let object = store.lock(oid).await?;
+                self.check_large_object(object.clone(), Privileges::SELECT)?;
+                self.check_large_object(object, Privileges::UPDATE)?;
                 Self::put(&store, oid, checked(offset, "seek offset")?, bytes).await?;
                 Datum::Null
             }
@@ -176,8 +178,9 @@ impl StatementContext {
         functions.check_may_write(function)?;
         let mut store = self.store(None)?;
         if store.is_none() && oid == Oid::INVALID {
-            store = LargeObjectStore::new(
+            store = LargeObjectStore::beside(
                 &self.runner()?,
+                &self.catalog,
                 &functions.add_large_object_tables(self).await?,
             );
         }

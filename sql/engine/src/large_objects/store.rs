@@ -9,8 +9,10 @@ use std::sync::Arc;
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::memory_limit;
 use pontoon_base::privileges::Privileges;
-use pontoon_catalog::desc::CatalogSnapshot;
+use pontoon_catalog::desc::{CatalogSnapshot, FIRST_USER_OID};
 use pontoon_catalog::large_objects::{LargeObjectDesc, ROLE_ARRAY};
+use pontoon_catalog::locks::LockSet;
+use pontoon_kv::LockMode;
 use pontoon_types::acl::{Acl, AclItem, HeldPrivileges};
 use pontoon_types::body::{Args, array_of};
 use pontoon_types::{Datum, Oid};
@@ -33,6 +35,8 @@ pub struct LargeObjectStore {
     runner: Runner,
     /// A catalog that has the tables. It may be newer than the transaction's, since they never change.
     catalog: Arc<CatalogSnapshot>,
+    /// The transaction's.
+    own_catalog: Arc<CatalogSnapshot>,
 }
 
 fn id(oid: Oid) -> Parameter {
@@ -119,12 +123,26 @@ impl LargeObjectStore {
         catalog.has_large_objects().then(|| Self {
             runner: runner.clone(),
             catalog: Arc::clone(catalog),
+            own_catalog: Arc::clone(catalog),
         })
     }
 
     /// That of a transaction whose own `catalog` may be older than the tables.
     pub fn of_transaction(runner: &Runner, catalog: &Arc<CatalogSnapshot>) -> Option<Self> {
-        Self::new(runner, catalog).or_else(|| Self::new(runner, &runner.shared.catalog.latest()))
+        Self::new(runner, catalog)
+            .or_else(|| Self::beside(runner, catalog, &runner.shared.catalog.latest()))
+    }
+
+    /// That of a transaction whose `own` catalog is older than the tables, which `newer` may have.
+    pub(super) fn beside(
+        runner: &Runner,
+        own: &Arc<CatalogSnapshot>,
+        newer: &Arc<CatalogSnapshot>,
+    ) -> Option<Self> {
+        Some(Self {
+            own_catalog: Arc::clone(own),
+            ..Self::new(runner, newer)?
+        })
     }
 
     /// The store, or the error that an object is missing without one.
@@ -191,8 +209,33 @@ impl LargeObjectStore {
         rows.iter().map(|row| described(row)).collect()
     }
 
+    /// Keeps roles that an object is to name from being dropped.
+    async fn use_roles(&self, roles: Vec<Oid>) -> Result<(), SqlError> {
+        let (runner, locks) = (
+            &self.runner,
+            LockSet::of_roles(roles.clone(), LockMode::AccessShare),
+        );
+        if !Box::pin(runner.lock_objects(&locks, &self.catalog, runner.blocking())).await? {
+            return Ok(());
+        }
+        let (_, newest) = runner.shared.refresh_catalog().await?;
+        // The transaction's own new roles are in no committed catalog.
+        let own = &self.own_catalog;
+        let is_new =
+            |role| own.roles.get(role).is_some() && own.committed().roles.get(role).is_none();
+        let mut dropped = roles.into_iter().filter(|role| role.0 >= FIRST_USER_OID);
+        match dropped.find(|role| newest.roles.get(*role).is_none() && !is_new(*role)) {
+            Some(role) => {
+                let message = format!("role {} was concurrently dropped", role.0);
+                Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
+            }
+            None => Ok(()),
+        }
+    }
+
     /// Adds an empty object; false if its OID is taken.
     pub(super) async fn create(&self, oid: Oid, owner: Oid) -> Result<bool, SqlError> {
+        self.use_roles(vec![owner]).await?;
         let sql =
             format!("INSERT INTO {OBJECTS} VALUES ($1, $2) ON CONFLICT DO NOTHING RETURNING id");
         let values = vec![id(oid), (Oid::REGROLE, Datum::Oid(owner))];
@@ -201,6 +244,10 @@ impl LargeObjectStore {
 
     /// Writes the owner and the grants of a locked object.
     pub async fn put(&self, object: &LargeObjectDesc) -> Result<(), SqlError> {
+        let items = object.grants.acl.iter().flat_map(Acl::items);
+        let named = items.flat_map(|item| [item.grantee, item.grantor]);
+        self.use_roles(named.chain([object.owner]).collect())
+            .await?;
         let sql = format!(
             "UPDATE {OBJECTS} SET (owner, grantees, grantors, held) = ($2, $3, $4, $5) WHERE id = $1"
         );

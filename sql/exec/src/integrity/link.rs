@@ -182,6 +182,7 @@ impl<'a> Link<'a> {
             .indexes
             .iter()
             .filter(|index| index.predicate.is_none() && !index.is_inverted() && !index.is_building)
+            .filter(|index| !index.has_equated_keys())
             .map(|index| IndexPath::new(index, &desc.columns, is_usable))
             .filter(|path| !path.key_positions.is_empty())
             .max_by_key(|path| (path.key_positions.len(), key::is_primary(path.index)));

@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::memory_limit;
+use pontoon_types::Oid;
 use pontoon_types::array::{ARRAY_FILL_ITEMS_MAX, ArrayValue, check_bounds};
 use pontoon_types::body::{Args, DatumResult, Scalar};
 use pontoon_types::datum::Datum;
+use pontoon_types::io::binary::{receive, send};
 use pontoon_types::json::{Json, compare_object_keys, parse_value};
 use pontoon_types::registry::EvalContext;
 
@@ -133,6 +135,24 @@ fn set_element(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     assigned(old_array(a)?, &target, std::slice::from_ref(a.datum(1)))
 }
 
+/// Replaces a coordinate of a point or a line, or a point of a segment or a box. A NULL changes nothing.
+fn set_coordinate(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let (Datum::Other(shape), false) = (a.datum(0), a.datum(1).is_null()) else {
+        return Ok(a.datum(0).clone());
+    };
+    let (mut whole, mut part) = (Vec::new(), Vec::new());
+    send(a.datum(0), shape.ty(), cx.types(), &mut whole);
+    send(a.datum(1), Oid::INVALID, cx.types(), &mut part);
+    let [index] = subscripts(a, "array")?[..] else {
+        return Err(subscript_error("wrong number of array subscripts"));
+    };
+    let index = index.as_i64().and_then(|own| usize::try_from(own).ok());
+    let place = index.and_then(|own| whole.chunks_exact_mut(part.len().max(1)).nth(own));
+    let place = place.ok_or_else(|| subscript_error("array subscript out of range"))?;
+    place.iter_mut().zip(part).for_each(|(old, new)| *old = new);
+    receive(&whole, shape.ty(), cx)
+}
+
 /// The subscripts are pairs of a lower and an upper bound. The binder passes an omitted bound, as in `a[:2]`,
 /// as a boolean; the array's current bound takes its place.
 fn set_slice(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
@@ -232,6 +252,7 @@ fn set_member(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 }
 
 pub(crate) const SCALARS: &[Scalar] = &[
+    ("pontoon_set_coordinate", set_coordinate),
     ("pontoon_set_element", set_element),
     ("pontoon_set_slice", set_slice),
     ("pontoon_set_member", set_member),

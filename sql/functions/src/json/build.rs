@@ -267,6 +267,10 @@ fn pairs(a: &[Datum]) -> Result<Vec<(String, Option<String>)>, SqlError> {
     let first = a.array(0)?;
     let list: Vec<(Option<String>, Option<String>)> = if a.len() > 1 {
         let second = a.array(1)?;
+        if first.dims.len().max(second.dims.len()) > 1 {
+            let message = "wrong number of array subscripts";
+            return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
+        }
         if first.items.len() != second.items.len() {
             return Err(SqlError::new(
                 SqlState::ARRAY_SUBSCRIPT_ERROR,

@@ -15,7 +15,7 @@ use pontoon_types::oid::Oid;
 use pontoon_types::registry::EvalContext;
 
 use super::field::{field, plain_string};
-use super::record::{populate, populate_one, to_records};
+use super::record::{fields_of, populate, populate_one, to_records};
 
 fn jsonb(value: Json) -> Datum {
     Datum::Json(value.to_text().into())
@@ -641,6 +641,7 @@ pub(crate) const SCALARS: &[Scalar] = &[
 /// Set-returning functions: `pg_proc.prosrc`, implementation, and the named result columns, if any.
 pub(crate) const SET_FUNCTIONS: &[SetReturning] = &[
     ("json_to_recordset", to_records, &[]),
+    ("pontoon_fields_of", fields_of, &[]),
     (
         "json_populate_recordset",
         |cx, a| populate(cx, a, "json_populate_recordset"),

@@ -9,7 +9,7 @@ use pontoon_types::defined::composite;
 use pontoon_types::errors::invalid_parameter;
 use pontoon_types::json::parse::{Raw, RawKind, parse_raw};
 use pontoon_types::registry::{EvalContext, registry};
-use pontoon_types::{ArrayValue, Datum, Oid, PgType, io};
+use pontoon_types::{ArrayValue, Datum, Oid, PgType, format_type, io};
 
 use super::ops::member;
 
@@ -35,6 +35,38 @@ pub(super) fn to_records(
         });
         row.collect()
     })
+}
+
+/// The fields of a record as a row. The further arguments are the types that a column definition list gives them.
+pub(super) fn fields_of(cx: &dyn EvalContext, args: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlError> {
+    let wanted = args.get(1..).unwrap_or_default();
+    let Datum::Record(fields) = args.datum(0) else {
+        return Ok(vec![vec![Datum::Null; wanted.len()]]);
+    };
+    let mismatch = |detail| {
+        let message = "function return row and query-specified return row do not match";
+        SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_detail(detail)
+    };
+    if fields.len() != wanted.len() {
+        let (own, plural) = (fields.len(), if fields.len() == 1 { "" } else { "s" });
+        return Err(mismatch(format!(
+            "Returned row contains {own} attribute{plural}, but query expects {}.",
+            wanted.len()
+        )));
+    }
+    for (at, (ty, _)) in fields.iter().enumerate() {
+        if *ty != wanted.oid(at)? && (*ty, wanted.oid(at)?) != (Oid::UNKNOWN, Oid::TEXT) {
+            let [own, wanted] =
+                [*ty, wanted.oid(at)?].map(|ty| format_type(PgType::new(ty), cx.types()));
+            return Err(mismatch(format!(
+                "Returned type {own} at ordinal position {}, but query expects {wanted}.",
+                at + 1
+            )));
+        }
+    }
+    Ok(vec![
+        fields.iter().map(|(_, value)| value.clone()).collect(),
+    ])
 }
 
 /// Implements `json_populate_record`, `json_populate_recordset` and their `jsonb` variants, which `function`
@@ -171,8 +203,15 @@ pub(super) fn field(value: &Raw<'_>, key: &str, ty: PgType, cx: &dyn EvalContext
             Ok(Datum::Array(ArrayValue::vector(element, items).into()))
         }
         (RawKind::Array(_), Some(element)) => {
-            let mut literal = String::new();
-            append_literal(value, element, &mut literal);
+            // The first item at each depth decides the dimensions. Deeper arrays are elements.
+            let (mut dimensions, mut inner, mut literal) = (0, Some(value), String::new());
+            while let Some(RawKind::Array(items)) = inner.map(|own| &own.kind) {
+                (dimensions, inner) = (dimensions + 1, items.first());
+            }
+            append_literal(value, (element, dimensions), &mut literal);
+            if inner.is_none() && !literal.contains(['"', 'N']) {
+                literal = "{}".to_owned();
+            }
             io::input(&literal, PgType::new(ty), cx)
         }
         (_, Some(_)) => Err(SqlError::new(
@@ -192,14 +231,14 @@ fn input_text<'a>(value: &'a Raw<'_>, ty: Oid) -> &'a str {
 }
 
 /// Writes a JSON array, or a part of it, in the text format of SQL arrays.
-fn append_literal(value: &Raw<'_>, element: Oid, out: &mut String) {
+fn append_literal(value: &Raw<'_>, (element, dimensions): (Oid, usize), out: &mut String) {
     match &value.kind {
         RawKind::Null => out.push_str("NULL"),
-        RawKind::Array(items) => {
+        RawKind::Array(items) if dimensions > 0 => {
             out.push('{');
             for (n, item) in items.iter().enumerate() {
                 out.extend((n > 0).then_some(','));
-                with_stack(|| append_literal(item, element, out));
+                with_stack(|| append_literal(item, (element, dimensions - 1), out));
             }
             out.push('}');
         }

@@ -17,6 +17,7 @@ pub enum CatalogValue {
 
 #[derive(Debug, Clone)]
 pub struct CatalogUpdate {
+    pub is_qualified: bool,
     pub value: CatalogValue,
     /// The text of WHERE.
     pub condition: String,
@@ -41,7 +42,8 @@ fn expression_text(p: &mut Parser<'_>) -> Parse<String> {
 /// Fails for any other UPDATE.
 pub(crate) fn catalog_update(p: &mut Parser<'_>) -> Parse<Statement> {
     p.expect_words(&["update"])?;
-    if p.eat(&["pg_catalog"]) && !p.eat_token(&Token::Period) {
+    let is_qualified = p.eat(&["pg_catalog"]);
+    if is_qualified && !p.eat_token(&Token::Period) {
         return p.unexpected();
     }
     let value = if p.eat(&["pg_constraint", "set", "convalidated"]) && p.eat_token(&Token::Eq) {
@@ -56,7 +58,11 @@ pub(crate) fn catalog_update(p: &mut Parser<'_>) -> Parse<Statement> {
     let condition = expression_text(p)?;
     match p.finished() {
         true => Ok(Statement::Ddl(SchemaChange::UpdateCatalog(Box::new(
-            CatalogUpdate { value, condition },
+            CatalogUpdate {
+                is_qualified,
+                value,
+                condition,
+            },
         )))),
         false => p.unexpected(),
     }

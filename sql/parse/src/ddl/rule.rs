@@ -69,10 +69,18 @@ fn statement(name: String, table: Name, action: RuleAction) -> Statement {
     })))
 }
 
+/// Whether the command from the token `start` on names `old` or `new`, other than as a column that it assigns or
+/// qualifies.
 fn names_rows(p: &Parser<'_>, start: usize) -> bool {
-    (start..p.index()).any(
-        |index| matches!(&p.token_at(index).token, Token::Word(word) if matches!(&*word.value, "old" | "new")),
-    )
+    let is_word =
+        |index, words: &[&str]| text_of(p.token_at(index)).is_some_and(|own| words.contains(&own));
+    let is_target =
+        |index: &usize| is_word(start, &["insert"]) && !is_word(*index, &["values", "select"]);
+    (start..p.index()).skip_while(is_target).any(|index| {
+        matches!(&p.token_at(index).token, Token::Word(word) if matches!(&*word.value, "old" | "new"))
+            && p.token_at(index + 1).token != Token::Eq
+            && p.token_at(index.saturating_sub(1)).token != Token::Period
+    })
 }
 
 /// A command with its text.

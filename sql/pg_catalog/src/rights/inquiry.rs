@@ -212,8 +212,16 @@ impl Inquiry<'_> {
         let (s, usage) = (self.s, Privileges::USAGE);
         match kind {
             PrivilegeObject::Table => (
-                self.of_relation(|table| Ok(Some(self.rights.held(table)))),
-                AclClass::Relation.privileges(),
+                self.of_relation(|table| {
+                    let maintains = match self.rights.has_privileges_of(table.owner()) {
+                        true => Privileges::MAINTAIN,
+                        false => Privileges::NONE,
+                    };
+                    Ok(Some(
+                        self.rights.held(table) | HeldPrivileges::new(maintains, true),
+                    ))
+                }),
+                AclClass::Relation.nameable(),
             ),
             PrivilegeObject::Column | PrivilegeObject::AnyColumn => {
                 (self.of_column(column), AclClass::Column.privileges())
