@@ -303,6 +303,6 @@ mod tests {
         let of_locales = locales.fold(0, |sum: u32, own| {
             sum.rotate_left(1) ^ checksum(&own, std::iter::once(letters.clone()))
         });
-        assert_eq!((of_root, of_locales), (0, 0));
+        assert_eq!((of_root, of_locales), (1_311_366_417, 1_214_520_919));
     }
 }

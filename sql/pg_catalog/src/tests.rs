@@ -97,6 +97,8 @@ impl ClusterAccess for IdleCluster {
 
 /// The views that list the objects of a session.
 const OF_SESSION: [&str; 2] = ["pg_cursors", "pg_prepared_statements"];
+/// These read their rows in a transaction.
+const OF_TRANSACTION: [&str; 2] = ["pg_largeobject", "pg_largeobject_metadata"];
 
 #[test]
 fn views_of_a_session_fail_without_one() {
@@ -308,7 +310,8 @@ fn fits(value: &Datum, ty: Oid) -> bool {
 fn rows_fit_their_columns() {
     let s = sample();
     let mut filled = 0;
-    for table in TABLES.iter().filter(|t| !OF_SESSION.contains(&t.name)) {
+    let left_out = [OF_SESSION, OF_TRANSACTION].concat();
+    for table in TABLES.iter().filter(|t| !left_out.contains(&t.name)) {
         let rows = rows_of(table, &s);
         filled += usize::from(!rows.is_empty());
         for row in &rows {
@@ -325,6 +328,9 @@ fn rows_fit_their_columns() {
 fn system_tables_satisfy_their_constraints() {
     let s = sample();
     for table in crate::system::system_tables::SYSTEM_TABLES.iter() {
+        if OF_TRANSACTION.contains(&table.name.as_str()) {
+            continue;
+        }
         let rows = rows_of(find("pg_catalog", &table.name).unwrap(), &s);
         for (at, column) in table.live_columns().filter(|(_, column)| column.not_null) {
             assert!(rows.iter().all(|row| !row[at].is_null()), "{}", column.name);

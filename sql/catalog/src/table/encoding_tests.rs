@@ -54,6 +54,8 @@ const VALUES: &[(&str, &str)] = &[
     ("varbit", "0111111"),
     ("money", "-2.58"),
     ("pg_lsn", "1/A0B"),
+    ("txid_snapshot", "3:9:4,5"),
+    ("pg_snapshot", "3:9:"),
     ("xid8", "4294969867"),
     ("point", "(1,-2.5)"),
     ("line", "{1,2,3}"),

@@ -162,8 +162,8 @@ fn statements_are_recognised() {
         let _ = one(sql);
     }
     assert!(matches!(
-        one("create rule r as on insert to t do nothing"),
-        Statement::Unsupported("CREATE RULE")
+        one("create conversion c for 'LATIN1' to 'UTF8' from f"),
+        Statement::Unsupported("CREATE CONVERSION")
     ));
     assert!(matches!(
         one("select 1 into t"),

@@ -15,7 +15,8 @@ const SCHEMA: &str = "CREATE SCHEMA s; CREATE TYPE mood AS ENUM ('a'); CREATE TY
     COMMENT ON COLUMN t.n IS 'c'; COMMENT ON INDEX t_pkey IS 'c'; COMMENT ON TYPE mood IS 'c'; \
     COMMENT ON CONSTRAINT t_n_check ON t IS 'c'; CREATE TEMP TABLE tmp (id serial UNIQUE); \
     CREATE TRIGGER same BEFORE UPDATE ON s.t FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger(); \
-    CREATE POLICY p ON t USING (n > 0); INSERT INTO t DEFAULT VALUES; ANALYZE t";
+    CREATE POLICY p ON t USING (n > 0); INSERT INTO t DEFAULT VALUES; ANALYZE t; \
+    SELECT lo_from_bytea(7, 'a'), lo_from_bytea(8, 'b')";
 
 /// Of a column's values, this many at each end are tried: some built-in objects, and all of the user's OIDs.
 const TRIED: usize = 40;
