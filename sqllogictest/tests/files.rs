@@ -378,7 +378,9 @@ fn a_folder_of_parquet_files_is_one_table() {
 
 #[test]
 fn copy_leaves_out_only_the_rows_that_on_error_covers() {
-    let mut site = Site::start("CREATE TABLE t (id int PRIMARY KEY, day date)");
+    let mut site = Site::start(
+        "CREATE DOMAIN past AS date CHECK (VALUE < '2100-01-01'); CREATE TABLE t (id int PRIMARY KEY, day past)",
+    );
     let mut copy = |options: &str, rows: &str| {
         let sql = format!("COPY t FROM STDIN (FORMAT csv, {options})");
         match site.client.simple_with_copy(&sql, Some(rows.as_bytes())) {
@@ -391,6 +393,7 @@ fn copy_leaves_out_only_the_rows_that_on_error_covers() {
     assert_eq!(copy("REJECT_LIMIT 1", rows), "22023");
     assert_eq!(copy("ON_ERROR ignore, REJECT_LIMIT 1", rows), "22P02");
     assert_eq!(copy("ON_ERROR ignore, REJECT_LIMIT 2", rows), "2");
+    assert_eq!(copy("ON_ERROR ignore", "5,2999-01-01\n"), "0");
     assert_eq!(copy("ON_ERROR ignore", "5,\n1,\n"), "23505");
     assert_eq!(copy("ON_ERROR ignore", "5,,\n"), "22P04");
     assert_eq!(site.rows("t"), "1\t2024-01-31\n4\t\\N\n");

@@ -524,6 +524,9 @@ pub(crate) fn maintenance(p: &mut Parser<'_>, is_vacuum: bool) -> Parse<Statemen
     }
     if !p.finished() {
         tables = p.commas(|p| {
+            if p.at(&["only"]) {
+                return crate::ddl::table::refuse(p, "ONLY in VACUUM or ANALYZE");
+            }
             let name = p.qualified()?;
             match p.peek().token {
                 Token::LParen => Ok((name, p.column_list()?)),

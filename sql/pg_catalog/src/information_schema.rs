@@ -483,7 +483,10 @@ fn table_constraints(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
                 yes_or_no(deferral.is_deferrable()),
                 deferred,
             ]);
-            row.extend([yes_or_no(true), distinct]);
+            let is_unenforced = (table.checks.iter())
+                .any(|own| own.name == name && own.is_unenforced)
+                || (table.foreign_keys.iter()).any(|own| own.name == name && own.is_unenforced);
+            row.extend([yes_or_no(!is_unenforced), distinct]);
             rows.push(row);
         };
         for (index, _) in key_constraints(table) {

@@ -201,7 +201,25 @@ impl RowConverter {
                 }
             }
         }
+        if self.options.skipping.is_some() && self.skips_for_domain(&row, record)? {
+            self.skipped += 1;
+            return Ok(None);
+        }
         self.complete(row, record.line)
+    }
+
+    /// Whether ON_ERROR leaves out a row because a domain refuses one of its values.
+    fn skips_for_domain(&self, row: &[Datum], record: &Record<'_>) -> Result<bool, SqlError> {
+        for (field, position) in record.values().zip(&self.columns) {
+            if let Some(column) = self.table.columns.get(*position)
+                && let (Some(domain), Some(value)) = (column.domain, row.get(*position..=*position))
+                && let Err(error) = self.eval.user_code()?.check_domains(value, domain)
+            {
+                self.skip_or_fail(error, record, (&column.name, field.unwrap_or_default()))?;
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Succeeds if ON_ERROR leaves out the record, in which the `text` of a column has caused the error.
@@ -213,7 +231,7 @@ impl RowConverter {
     ) -> Result<(), SqlError> {
         let (table, line, text) = (&self.table.name, record.line, shown(text));
         let context = format!("COPY {table}, line {line}, column {column}: \"{text}\"");
-        let is_of_value = matches!(&error.state.0, [b'2', b'2', ..] | [b'4', b'2', ..]);
+        let is_of_value = matches!(&error.state.0, [b'2', b'2' | b'3', ..] | [b'4', b'2', ..]);
         let Some(skipping) = self.options.skipping.filter(|_| is_of_value) else {
             return Err(self.with_cause(error, record).with_context(context));
         };

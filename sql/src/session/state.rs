@@ -421,6 +421,9 @@ impl Session {
     fn transaction_time_left(&self) -> Option<Duration> {
         let ms = Some(self.shared.values().transaction_timeout_ms).filter(|ms| *ms > 0)?;
         let block = self.transaction.as_ref().filter(|tx| tx.block);
+        if block.is_some_and(|tx| tx.failed) {
+            return None;
+        }
         let spent = now_micros() - block.map_or(self.statement_time, |tx| tx.start_time);
         let spent = Duration::from_micros(spent.try_into().unwrap_or_default());
         Some(Duration::from_millis(ms).saturating_sub(spent))

@@ -47,6 +47,10 @@ fn the_dialect_follows_from_all_lines() {
         ),
         ("id,v\n1,\"C:\\\"\n", "id bigint, v text\n1|C:\\\\\n"),
     ]);
+    assert_mentions(
+        &created("id\tv\n1\t\\\\nas\\reports\n", ""),
+        &["--dialect csv", "--dialect copy"],
+    );
     let late = format!("id\tv\n{}2\t\"a\n3\tb\"\n", "1\tx\n".repeat(500));
     assert!(created(late, "").ends_with("2|\"a\n3|b\"\n"));
     assert_mentions(
@@ -83,6 +87,10 @@ fn a_header_is_told_from_titles_and_data() {
         ),
         ("image,xmin\na,4\n", "image text, xmin_ bigint\na|4\n"),
     ]);
+    for header in ["Name, Age", "# of name,age"] {
+        let text = format!("{header}\nAnn,unknown\nBob,30\nCy,40\n");
+        assert_mentions(&created(text, ""), &["line 2", "--keep-odd-rows"]);
+    }
     assert_mentions(
         &created("East,2021,2022\nWest,2019,2023\n", ""),
         &["--no-header"],

@@ -1,6 +1,7 @@
 //! Binds RETURNING, in which `old` and `new` name the row before and after the write.
 
 use pontoon_base::error::SqlError;
+use pontoon_catalog::settings::variables::reports_later_version;
 use pontoon_parse::lexer::char_position;
 use pontoon_parse::statement::ReturningList;
 use pontoon_types::{Datum, Oid, PgType};
@@ -38,7 +39,12 @@ impl Binder<'_> {
                 let Some(alias) = alias else { continue };
                 let (name, position) = (&alias.name.value, char_position(alias.name.span.start));
                 let is_taken = ns.tables.iter().any(|table| table.alias == *name);
-                if alias.is_declared || !is_taken && self.variable_at(position, name).is_none() {
+                // In PostgreSQL 15, the name can only be the variable's.
+                let is_variable = self.variable_at(position, name).is_some() && {
+                    self.depend_on_session();
+                    !reports_later_version(self.cx.eval)
+                };
+                if alias.is_declared || !is_taken && !is_variable {
                     let (tables, columns) = (vec![self.named_image(name, image)], Vec::new());
                     ns.add(Namespace { tables, columns })
                         .map_err(|error| error.at(position))?;

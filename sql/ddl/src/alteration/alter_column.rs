@@ -241,6 +241,11 @@ impl Ddl {
         let Some(old) = table.columns.get(position) else {
             return Err(SqlError::internal("column position out of range"));
         };
+        if (self.catalog().statistics_of(table.oid))
+            .any(|(_, own)| own.columns.contains(&old.attnum))
+        {
+            self.check_sampled_type(&old.name, ty.oid)?;
+        }
         let original = self.column_changes()?.original(table.oid)?;
         check_not_retyped(&original, position, old)?;
         if let Some(sequence) = old.identity.and(old.sequence) {

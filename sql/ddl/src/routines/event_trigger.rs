@@ -75,6 +75,7 @@ impl Ddl {
         }
         match &*event {
             "ddl_command_start" | "ddl_command_end" | "sql_drop" => {}
+            "login" => return Err(SqlError::unsupported("an event trigger on login")),
             "table_rewrite" => {
                 return Err(SqlError::unsupported("an event trigger on table_rewrite"));
             }

@@ -117,13 +117,7 @@ impl Ddl {
         });
         let (positions, mut attnums) = (positions.collect::<Result<Vec<_>, _>>()?, Vec::new());
         for own in table.columns_at(&positions) {
-            if is_unordered(own.ty.oid) {
-                let (name, ty) = (&own.name, without_typmod(own.ty.oid, self));
-                let message = format!(
-                    "column \"{name}\" cannot be used in statistics because its type {ty} has no default btree operator class"
-                );
-                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
-            }
+            self.check_sampled_type(&own.name, own.ty.oid)?;
             attnums.push(own.attnum);
         }
         attnums.sort_unstable();
@@ -140,6 +134,18 @@ impl Ddl {
         } else {
             Ok(attnums)
         }
+    }
+
+    /// Fails unless a column of a statistics object may have this type.
+    pub(crate) fn check_sampled_type(&self, name: &str, ty: Oid) -> Result<(), SqlError> {
+        if !is_unordered(ty) {
+            return Ok(());
+        }
+        let ty = without_typmod(ty, self);
+        let message = format!(
+            "column \"{name}\" cannot be used in statistics because its type {ty} has no default btree operator class"
+        );
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
     }
 
     /// Without a name, it gets one in the schema of its table.

@@ -50,6 +50,8 @@ pub(crate) fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
         AlterDomain::NotNull(true)
     } else if p.eat(&["drop", "not", "null"]) {
         AlterDomain::NotNull(false)
+    } else if p.attempt(added_not_null).is_some() {
+        AlterDomain::NotNull(true)
     } else if p.eat(&["add"]) {
         AlterDomain::AddConstraint(Box::new(table_constraint(p)?))
     } else if p.eat(&["drop", "constraint"]) {
@@ -69,4 +71,11 @@ pub(crate) fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
         return p.unexpected();
     };
     Ok(Statement::Ddl(SchemaChange::AlterDomain(name, action)))
+}
+
+/// `ADD [CONSTRAINT name] NOT NULL`. As in CREATE DOMAIN, the name is not kept.
+fn added_not_null(p: &mut Parser<'_>) -> Parse<()> {
+    p.expect_words(&["add"])?;
+    p.eat(&["constraint"]).then(|| p.column_id()).transpose()?;
+    p.expect_words(&["not", "null"])
 }

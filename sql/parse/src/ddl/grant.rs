@@ -188,6 +188,9 @@ fn grant_or_revoke(
     }
     let of_grant_option = !is_grant && p.eat(&["grant", "option", "for"]);
     let of_admin_option = !is_grant && !of_grant_option && p.eat(&["admin", "option", "for"]);
+    if !is_grant && (p.at(&["inherit", "option", "for"]) || p.at(&["set", "option", "for"])) {
+        return refuse(p, "REVOKE of the option INHERIT or SET");
+    }
     let privileges = p.commas(privilege)?;
     if !of_admin_option && p.eat(&["on"]) {
         let (target, mode) = (target(p)?, mode(p, is_grant, ("grant", of_grant_option))?);

@@ -108,6 +108,7 @@ fn untyped_elements(p: &mut Parser<'_>) -> Parse<Vec<TableElement>> {
 /// A constraint, or a column without a type.
 fn untyped_element(p: &mut Parser<'_>) -> Parse<TableElement> {
     if let Some((column, name)) = p.attempt(not_null_constraint) {
+        refuse_not_null_attributes(p)?;
         return Ok(TableElement::NotNull(column, name));
     }
     if starts_constraint(p) {
@@ -126,8 +127,16 @@ fn not_null_constraint(p: &mut Parser<'_>) -> Parse<(Ident, Option<Ident>)> {
     Ok((p.column_id()?, name))
 }
 
+fn refuse_not_null_attributes(p: &Parser<'_>) -> Parse<()> {
+    match p.at(&["not", "valid"]) || p.at(&["no", "inherit"]) {
+        true => refuse(p, "NOT NULL with NOT VALID or NO INHERIT"),
+        false => Ok(()),
+    }
+}
+
 fn element(p: &mut Parser<'_>) -> Parse<TableElement> {
     if let Some((column, name)) = p.attempt(not_null_constraint) {
+        refuse_not_null_attributes(p)?;
         return Ok(TableElement::NotNull(column, name));
     }
     match p.word() {
@@ -276,6 +285,7 @@ fn column_constraint(p: &mut Parser<'_>, out: &mut ColumnDef) -> Parse<bool> {
                 &out.name,
             ));
         }
+        refuse_not_null_attributes(p)?;
         out.not_null = Some(true);
         out.not_null_name = out.not_null_name.take().or(name);
     } else if p.eat(&["null"]) {
@@ -297,6 +307,8 @@ fn column_constraint(p: &mut Parser<'_>, out: &mut ColumnDef) -> Parse<bool> {
         out.constraints.push(constraint);
     } else if p.eat(&["collate"]) {
         out.collation = Some(p.qualified()?);
+    } else if p.at(&["storage"]) {
+        return refuse(p, "STORAGE in the definition of a column");
     } else if name.is_some() {
         return p.unexpected();
     } else {
@@ -493,6 +505,9 @@ fn alter_column(p: &mut Parser<'_>, name: Ident) -> Parse<AlterAction> {
     if p.eat(&["drop", "identity"]) {
         return Ok(AlterAction::DropIdentity(name, p.eat(&["if", "exists"])));
     }
+    if p.at(&["set", "expression"]) {
+        return refuse(p, "SET EXPRESSION");
+    }
     if p.eat(&["drop", "expression"]) {
         return Ok(AlterAction::DropExpression(name, p.eat(&["if", "exists"])));
     }
@@ -601,6 +616,7 @@ pub(crate) fn select_into(mut q: Tree<sqlparser::ast::Query>) -> Parse<Statement
 fn add_action(p: &mut Parser<'_>) -> Parse<AlterAction> {
     p.advance();
     if let Some((column, name)) = p.attempt(not_null_constraint) {
+        refuse_not_null_attributes(p)?;
         return Ok(AlterAction::SetNotNull(column, name));
     }
     if starts_constraint(p) {

@@ -152,6 +152,9 @@ pub(in crate::session) fn explain_options(explain: &Explain) -> Result<ExplainOp
             "buffers" => options.buffers = on()?,
             "generic_plan" => options.is_generic = on()?,
             "wal" => options.wal = on()?,
+            "memory" | "serialize" => {
+                return Err(SqlError::unsupported("EXPLAIN with MEMORY or SERIALIZE"));
+            }
             "format" => match value.as_deref().map(str::to_ascii_lowercase).as_deref() {
                 Some(format @ ("text" | "json")) => options.is_json = format == "json",
                 Some("xml" | "yaml") => {

@@ -198,7 +198,9 @@ fn check_options(statement: &Maintenance) -> Result<MaintenanceOptions, SqlError
             ("analyze", true) => options.analyze = option_flag(name, value)?,
             ("parallel", true) => check_workers(value)?,
             ("index_cleanup", true) if value.is_some_and(|v| v.eq_ignore_ascii_case("auto")) => {}
+            ("buffer_usage_limit", _) if value.is_some() => {}
             ("skip_locked", _)
+            | ("process_main" | "skip_database_stats" | "only_database_stats", true)
             | ("full" | "freeze" | "disable_page_skipping", true)
             | ("index_cleanup" | "process_toast" | "truncate", true) => {
                 option_flag(name, value)?;

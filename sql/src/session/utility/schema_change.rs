@@ -12,7 +12,7 @@ use pontoon_catalog::store::uncommitted::schema_conflict;
 use pontoon_ddl as ddl;
 use pontoon_engine::catalog_view::is_ahead;
 use pontoon_engine::run::Runner;
-use pontoon_engine::state::SessionState;
+use pontoon_engine::state::{RetryPoint, SessionState};
 use pontoon_exec::write::fire_truncate_triggers;
 use pontoon_exec::{is_rerun, rerun};
 use pontoon_parse::ddl::trigger::TriggerTiming;
@@ -60,21 +60,23 @@ impl Session {
         is_whole_txn: bool,
     ) -> Result<CommandTag, SqlError> {
         let point = Box::new(self.shared.retry_point());
-        let changes = self.named.changes_by_functions();
+        let (changes, mut started) = (self.named.changes_by_functions(), None);
         for run in 0..RUNS_MAX {
             if self.named.changes_by_functions() != changes {
                 break;
             }
-            let result =
-                Box::pin(self.execute_ddl((statement, &point.state), is_whole_txn, run > 0)).await;
-            if result
-                .as_ref()
-                .is_err_and(|error| is_rerun(error) || self.may_retry_after(error))
-            {
-                self.shared.rewind(&point);
-            }
-            if !result.as_ref().is_err_and(is_rerun) {
-                return result;
+            let points = (&point.state, &mut started);
+            let result = Box::pin(self.execute_ddl(statement, points, is_whole_txn, run > 0)).await;
+            match &result {
+                // The triggers of the start do not fire again, so their effects stay with their writes.
+                Err(error) if is_rerun(error) => {
+                    self.shared.rewind(started.as_ref().unwrap_or(&point))
+                }
+                Err(error) if self.may_retry_after(error) => {
+                    self.shared.rewind(&point);
+                    return result;
+                }
+                _ => return result,
             }
         }
         Err(schema_conflict())
@@ -106,19 +108,22 @@ impl Session {
         Ok((self.runner(txn), catalog))
     }
 
+    /// `started` is the session after the triggers of `ddl_command_start`, once they have fired.
     async fn execute_ddl(
         &mut self,
-        (statement, before): (&SchemaChange, &SessionState),
+        statement: &SchemaChange,
+        (before, started): (&SessionState, &mut Option<Box<RetryPoint>>),
         is_whole_txn: bool,
         is_repeated: bool,
     ) -> Result<CommandTag, SqlError> {
         let interrupts = self.interrupts();
         let beginning = async {
             let (runner, catalog) = self.begin_ddl(statement, is_repeated).await?;
-            match !is_repeated && self.fire_start_event(statement, &catalog).await? {
-                true => self.begin_ddl(statement, false).await,
-                false => Ok((runner, catalog)),
+            if started.is_some() || !self.fire_start_event(statement, &catalog).await? {
+                return Ok((runner, catalog));
             }
+            *started = Some(Box::new(self.shared.retry_point()));
+            self.begin_ddl(statement, false).await
         };
         let (mut runner, catalog) = interrupts.run(beginning.boxed()).await?;
         let earlier = self

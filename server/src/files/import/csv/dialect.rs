@@ -26,6 +26,8 @@ struct Marks {
     escape: Option<String>,
     /// A backslash that COPY does not write.
     has_stray_backslash: bool,
+    /// A field is `\N`.
+    has_null: bool,
 }
 
 impl Marks {
@@ -59,6 +61,7 @@ impl Marks {
             // An export puts each value with a backslash in quotes.
             return keep(&mut self.opening_quote);
         } else if field == "\\N" {
+            self.has_null = true;
             return keep(&mut self.sign_of_copy);
         }
         let mut characters = field.chars();
@@ -124,6 +127,13 @@ pub(super) fn detect(
     if let Some(sign) = marks.sign_of_copy.as_ref().filter(|_| may_be_copy)
         && tried(Dialect::Copy)?.uneven_rows == 0
     {
+        // A path or a formula has doubled backslashes too.
+        if !marks.has_null {
+            return Err(FileError::Invalid(format!(
+                "the backslashes of {sign} may be text, or escapes as COPY writes them\n\
+                 Add --dialect csv to keep them, or --dialect copy to read \\\\ as one and \\t as a tab."
+            )));
+        }
         let note = format!(
             "backslashes are read as COPY writes them, with \\N for NULL, since the file has {sign} (--dialect)"
         );

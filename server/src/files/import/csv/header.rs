@@ -121,7 +121,12 @@ fn title_signs(sample: &Sample, row: &Row, below: &[&Row], options: &ImportOptio
     let has_spaces =
         |row: &Row| (row.fields.iter().skip(1)).any(|field| field.text.starts_with(' '));
     let has_sentence = row.filled().any(|text| text.split(' ').count() > 3);
-    let is_prose = (has_spaces(row) && !has_spaces(next)) || (is_comment(row) && has_sentence);
+    // Spaces also follow the commas of a header that someone has typed.
+    let has_only_names =
+        (row.filled()).all(|text| text.split(' ').count() < 3 && !text.contains(char::is_numeric));
+    let is_prose =
+        (has_spaces(row) && !has_spaces(next) && (!has_only_names || follows_blank(sample, next)))
+            || (is_comment(row) && has_sentence);
     let is_apart =
         follows_blank(sample, next) && !data.iter().any(|row| follows_blank(sample, row));
     // `#` alone or before a word is often the name of a column.
@@ -129,7 +134,7 @@ fn title_signs(sample: &Sample, row: &Row, below: &[&Row], options: &ImportOptio
         && row
             .texts()
             .next()
-            .is_some_and(|text| text.starts_with("# "));
+            .is_some_and(|text| text.starts_with("# ") && !text.starts_with("# of "));
     match usize::from(is_remark) + usize::from(is_prose) + usize::from(is_apart) {
         0 => 0,
         signs => signs + usize::from(is_above_values(next, data, options)),

@@ -63,6 +63,11 @@ impl<'a> FolderSource<'a> {
     pub(in crate::files::import) fn open(options: &'a ImportOptions) -> Result<Self, FileError> {
         options.check(Format::Parquet)?;
         let (folder, mut files) = (&options.file, Vec::new());
+        if folder.join("_delta_log").is_dir() {
+            return Err(FileError::Invalid(
+                "the folder is a Delta Lake table, whose files also hold removed rows\nExport it as Parquet first.".to_owned(),
+            ));
+        }
         list(folder, 0, &mut files)
             .map_err(|error| FileError::Io(format!("read {}", folder.display()), error))?;
         if files.is_empty() {
