@@ -124,9 +124,9 @@ fn title_signs(sample: &Sample, row: &Row, below: &[&Row], options: &ImportOptio
     // Spaces also follow the commas of a header that someone has typed.
     let has_only_names =
         (row.filled()).all(|text| text.split(' ').count() < 3 && !text.contains(char::is_numeric));
-    let is_prose =
-        (has_spaces(row) && !has_spaces(next) && (!has_only_names || follows_blank(sample, next)))
-            || (is_comment(row) && has_sentence);
+    let is_typed_header = has_only_names && !is_comment(row) && !follows_blank(sample, next);
+    let is_prose = (has_spaces(row) && !has_spaces(next) && !is_typed_header)
+        || (is_comment(row) && has_sentence);
     let is_apart =
         follows_blank(sample, next) && !data.iter().any(|row| follows_blank(sample, row));
     // `#` alone or before a word is often the name of a column.
