@@ -239,24 +239,42 @@ impl CopySink for CopyIn {
     }
 }
 
-/// Positions of the columns that a COPY names; without a list, of all but the generated ones.
+/// Positions of the columns that a COPY names; without a list, of all but the generated ones. Checks that they
+/// include those of the FORCE options.
 pub(crate) fn copy_columns(
     table: &TableDesc,
     names: &[sqlparser::ast::Ident],
+    options: &CopyOptions,
 ) -> Result<Vec<usize>, SqlError> {
-    if names.is_empty() {
+    let positions = if names.is_empty() {
         let plain = table.live_columns().filter(|(_, c)| c.generated.is_none());
-        return Ok(plain.map(|(p, _)| p).collect());
+        plain.map(|(p, _)| p).collect()
+    } else {
+        positions_of(table, names.iter().map(|name| &name.value))?
+    };
+    for (option, names) in options.forced() {
+        let forced = positions_of(table, names.iter())?;
+        if let Some((name, _)) = (names.iter().zip(forced)).find(|(_, p)| !positions.contains(p)) {
+            let message = format!("{option} column \"{name}\" not referenced by COPY");
+            return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+        }
     }
-    let mut positions = Vec::with_capacity(names.len());
+    Ok(positions)
+}
+
+/// Resolves a list of columns, that of the statement or of an option.
+fn positions_of<'a>(
+    table: &TableDesc,
+    names: impl Iterator<Item = &'a String>,
+) -> Result<Vec<usize>, SqlError> {
+    let mut positions = Vec::new();
     for name in names {
-        let Some((position, column)) = table.live_columns().find(|(_, c)| c.name == name.value)
-        else {
+        let Some((position, column)) = table.live_columns().find(|(_, c)| c.name == *name) else {
             return Err(SqlError::new(
                 SqlState::UNDEFINED_COLUMN,
                 format!(
-                    "column \"{}\" of relation \"{}\" does not exist",
-                    name.value, table.name
+                    "column \"{name}\" of relation \"{}\" does not exist",
+                    table.name
                 ),
             ));
         };
@@ -339,7 +357,7 @@ pub(crate) fn copy_in(
     filter: Option<&sqlparser::ast::Expr>,
 ) -> Result<Outcome, SqlError> {
     let table = copied_table(catalog, runner, name, "to")?;
-    let positions = copy_columns(&table, columns)?;
+    let positions = copy_columns(&table, columns, &options)?;
     let attnums = Vec::from_iter(table.columns_at(&positions).map(|column| column.attnum));
     runner
         .rights(catalog)

@@ -317,6 +317,19 @@ impl GivenOptions {
 }
 
 impl CopyOptions {
+    /// The FORCE options that list columns, each with its name.
+    pub(crate) fn forced(&self) -> impl Iterator<Item = (&'static str, &[String])> {
+        let options = [
+            ("FORCE_QUOTE", &self.force_quote),
+            ("FORCE_NOT_NULL", &self.force_not_null),
+            ("FORCE_NULL", &self.force_null),
+        ];
+        (options.into_iter()).filter_map(|(option, columns)| match columns {
+            Columns::These(names) => Some((option, names.as_slice())),
+            Columns::None | Columns::All => None,
+        })
+    }
+
     /// Parses the options of a statement. `client` is the session's encoding, the default of the option ENCODING.
     pub(crate) fn read(
         given: &[(String, CopyOption)],

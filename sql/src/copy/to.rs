@@ -31,14 +31,26 @@ pub(crate) struct CopyOut {
 }
 
 impl CopyOut {
-    /// Encodes the rows of `source`.
+    /// Encodes the rows of `source`. Fails if FORCE_QUOTE names a column that they lack, or one twice.
     pub(crate) fn new(
         source: Box<dyn RowSource>,
         columns: Arc<[OutputColumn]>,
         options: CopyOptions,
         eval: Arc<dyn EvalContext>,
-    ) -> Self {
-        Self {
+    ) -> Result<Self, SqlError> {
+        for (_, names) in options.forced() {
+            for (i, name) in names.iter().enumerate() {
+                if !columns.iter().any(|column| *column.name == **name) {
+                    let message = format!("column \"{name}\" does not exist");
+                    return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
+                }
+                if names.iter().take(i).any(|earlier| earlier == name) {
+                    let message = format!("column \"{name}\" specified more than once");
+                    return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+                }
+            }
+        }
+        Ok(Self {
             pending: Vec::new().into_iter(),
             source,
             columns,
@@ -47,7 +59,7 @@ impl CopyOut {
             count: 0,
             header_sent: false,
             source_exhausted: false,
-        }
+        })
     }
 }
 

@@ -68,7 +68,7 @@ impl Session {
                 let (mut runner, mut catalog) = self.catalog_for_lookup().await?;
                 self.choose_catalog(&mut runner, &mut catalog, &|runner, catalog| {
                     let table = copied_table(catalog, runner, name, "from")?;
-                    copy_columns(&table, columns)?;
+                    copy_columns(&table, columns, &options)?;
                     Ok(Arc::new(Dependencies::of_scan(catalog, table.oid)))
                 })
                 .await?;
@@ -78,7 +78,7 @@ impl Session {
                     return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
                         .with_hint("Try the COPY (SELECT ...) TO variant."));
                 }
-                let positions = copy_columns(&table, columns)?;
+                let positions = copy_columns(&table, columns, &options)?;
                 let list: Vec<String> = positions
                     .iter()
                     .filter_map(|p| table.columns.get(*p))
@@ -123,7 +123,7 @@ impl Session {
                 "COPY query must have a RETURNING clause",
             ));
         };
-        let out = CopyOut::new(source, columns, options, self.output_context());
+        let out = CopyOut::new(source, columns, options, self.output_context())?;
         Ok(Outcome::CopyOut(Box::new(out)))
     }
 
