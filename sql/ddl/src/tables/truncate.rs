@@ -112,7 +112,7 @@ impl Ddl {
     }
 
     /// Adds the tables whose foreign keys reference `tables`, transitively. Without `cascade`, fails if there
-    /// is one to add.
+    /// is one to add for an enforced key.
     fn add_referencing_tables(
         &mut self,
         tables: &mut Vec<Arc<TableDesc>>,
@@ -121,7 +121,8 @@ impl Ddl {
         let mut next = 0;
         while let Some(parent) = tables.get(next).map(Arc::clone) {
             next += 1;
-            let references = self.catalog().references_to_rows(&parent);
+            let references = (self.catalog().references_to_rows(&parent))
+                .filter(|(_, key)| cascade || !key.is_unenforced);
             for oid in &Vec::from_iter(references.map(|(child, _)| child.oid)) {
                 if tables.iter().any(|table| table.oid == *oid) {
                     continue;
