@@ -25,6 +25,7 @@ use super::write::scope_entry;
 use crate::analysis::walk::{is_volatile, is_volatile_rel};
 use crate::context::Binder;
 use crate::position_of;
+use crate::queries::match_marker::MatchMarker;
 use crate::rights::access::{assigned_names, attnums};
 use crate::rights::policy::{GuardedTable, TestedRow};
 use crate::routines::user_function::FunctionCalls;
@@ -208,6 +209,12 @@ impl Binder<'_> {
         );
         self.require_scan(table).watch(&mut written.columns);
         let mut names = scope.source.ns.clone();
+        if let Some(column) = &scope.source_marker {
+            let marker = MatchMarker::computed(column.clone(), Expr::Column(column.id, column.ty));
+            for table in &mut names.tables {
+                table.match_marker.get_or_insert_with(|| marker.clone());
+            }
+        }
         names.add(Namespace::of_table(written.clone()))?;
         let (text, mut whens) = (PgType::new(Oid::TEXT), Vec::new());
         for ((own, clause), chosen) in (1..)
