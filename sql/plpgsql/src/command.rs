@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use pontoon_base::error::{SqlError, SqlState};
-use pontoon_bind::routines::variable::DeclaredType;
+use pontoon_bind::routines::variable::{DeclaredType, Variables};
 use pontoon_bind::tree::OutputColumn;
 use pontoon_engine::binding::EmbeddedBinding;
 use pontoon_engine::run::{BoundExecutable, output_of};
@@ -213,7 +213,11 @@ impl Frame<'_> {
             let types = parameters(sql, &given)
                 .map(|own| own.actual.clone())
                 .collect();
-            let binding = EmbeddedBinding::new(self.routine.variables(sql, types));
+            // The values of USING carry no collation, also not that of the call.
+            let binding = EmbeddedBinding::new(Variables {
+                collation: None,
+                ..self.routine.variables(sql, types)
+            });
             let demand = match position + 1 == statements.len() {
                 true => demand,
                 false => RowDemand::All,

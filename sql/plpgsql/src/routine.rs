@@ -168,7 +168,7 @@ impl Routine {
             tables: self.tables.clone(),
             constants: None,
             is_in_bound_body: self.function.bound_body.is_some(),
-            collation: self.collation,
+            collation: (self.collation).filter(|_| self.function.bound_body.is_none()),
         }
     }
 

@@ -18,6 +18,7 @@ use super::user_function::FunctionCalls;
 use crate::analysis::walk::{any_expr, is_volatile, is_volatile_rel};
 use crate::context::Binder;
 use crate::expressions::coerce::{Context, is_polymorphic};
+use crate::expressions::collation::{is_collatable, marked};
 use crate::queries::from::VIEW_DEPTH_MAX;
 use crate::tree::{CastKind, Column, Derivation, Expr, Rel, SubqueryKind};
 
@@ -280,10 +281,19 @@ impl Binder<'_> {
     fn in_function_body<T>(
         &mut self,
         function: &Arc<FunctionDesc>,
-        arguments: Vec<Expr>,
+        mut arguments: Vec<Expr>,
         bind: impl FnOnce(&mut Self) -> Result<Option<T>, SqlError>,
     ) -> Result<Option<T>, SqlError> {
         self.count_view()?;
+        // A body that is bound at its creation has the collations of the parameters' types, not those of a call.
+        if function.bound_body.is_some() {
+            for (argument, ty) in arguments.iter_mut().zip(&function.parameter_types) {
+                let declared = Derivation::declared(self.collation_of_type(*ty));
+                if is_collatable(argument.ty().oid) && self.derivation(argument) != declared {
+                    *argument = marked(self.clone_within_limit(argument)?, declared, false);
+                }
+            }
+        }
         let (depth, earlier) = (self.text.depth() + 1, self.requirements.count());
         self.inlining.calls.push(CallFrame {
             function: Arc::clone(function),
