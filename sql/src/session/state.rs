@@ -129,6 +129,8 @@ pub struct Session {
     pub(super) source_as_of: Option<Timestamp>,
     /// When `statement_timeout` expires.
     deadline: Option<Instant>,
+    /// When `transaction_timeout` passes, as of the start of the last statement.
+    transaction_deadline: Option<Instant>,
     /// The running statement and its `log_min_duration_statement`, if enabled.
     pub(super) duration_log: Option<(Arc<str>, Duration)>,
     /// The query id and the text under which the running statement counts in `pg_stat_statements`.
@@ -202,6 +204,7 @@ impl Session {
             statement_time: now_micros(),
             source_as_of: None,
             deadline: None,
+            transaction_deadline: None,
             duration_log: None,
             statistics_key: None,
             conflicts_id: None,
@@ -432,14 +435,18 @@ impl Session {
     /// The error that ends the session if `transaction_timeout` has passed.
     pub fn transaction_timeout_error(&self) -> Option<SqlError> {
         // The timers use another clock than the start of a transaction.
-        let has_passed = self.transaction_time_left()? < Duration::from_millis(2);
+        let is_spent = |left: Duration| left < Duration::from_millis(2);
+        // The statement that it cancels has already failed the block, which then has no timeout.
+        let has_passed = self.transaction_time_left().is_some_and(is_spent)
+            || (self.transaction_deadline).is_some_and(|at| at <= Instant::now());
         let message = "terminating connection due to transaction timeout";
         has_passed.then(|| SqlError::new(SqlState::TRANSACTION_TIMEOUT, message))
     }
 
     /// The error that ends a session after [`Self::idle_timeout`].
     pub fn idle_error(&self) -> SqlError {
-        if let Some(error) = self.transaction_timeout_error().filter(|_| self.in_block()) {
+        let is_timed = self.in_block() && self.transaction_time_left().is_some();
+        if let Some(error) = self.transaction_timeout_error().filter(|_| is_timed) {
             return error;
         }
         let (state, kind) = match self.in_block() {
@@ -470,9 +477,10 @@ impl Session {
             self.shared.cancel.cancel();
         }
         let ms = self.shared.values().statement_timeout_ms;
-        let limits = (ms > 0).then(|| Duration::from_millis(ms)).into_iter();
-        let limit = limits.chain(self.transaction_time_left()).min();
-        self.deadline = limit.map(|limit| Instant::now() + limit);
+        let own = (ms > 0).then(|| Instant::now() + Duration::from_millis(ms));
+        self.transaction_deadline =
+            (self.transaction_time_left()).map(|left| Instant::now() + left);
+        self.deadline = own.into_iter().chain(self.transaction_deadline).min();
     }
 
     /// The query of a cursor has none: its rows are subject to the timeouts of the statements that fetch them.
