@@ -243,7 +243,7 @@ impl LockSet {
         )
     }
 
-    /// One mode on roles. Whoever makes an object name a role shares its lock, which DROP ROLE takes alone.
+    /// One mode on roles. A transaction that makes an object name a role shares its lock; DROP ROLE excludes it.
     pub fn of_roles(roles: impl IntoIterator<Item = Oid>, mode: LockMode) -> Self {
         let roles = roles.into_iter().filter(|role| role.0 >= FIRST_USER_OID);
         Self::of_objects(SHARED, roles, mode)

@@ -244,13 +244,18 @@ impl Binder<'_> {
         Ok(tables)
     }
 
+    /// Whether the text that is being bound is stored, or is the body of a rule that will be.
+    fn is_in_stored_text(&self) -> bool {
+        self.rules.is_definition || self.text.names().is_some()
+    }
+
     /// In a stored text, gives the row of a written relation the column names of the definition.
     pub(super) fn with_defined_names(
         &mut self,
         relation: &TableDesc,
         mut row: NamedTable,
     ) -> Result<NamedTable, SqlError> {
-        if self.rules.is_definition || self.text.names().is_some() {
+        if self.is_in_stored_text() {
             let columns = std::mem::take(&mut row.columns);
             self.note_written_columns(&columns);
             let ns = self.relation_namespace(relation, columns, Some(&alias(&row.alias)))?;
@@ -281,7 +286,7 @@ impl Binder<'_> {
         set: &'s [SetClause],
     ) -> Result<Cow<'s, [SetClause]>, SqlError> {
         let mut set = Cow::Borrowed(set);
-        if self.rules.is_definition || self.text.names().is_some() {
+        if self.is_in_stored_text() {
             for clause in set.to_mut() {
                 let names = match clause {
                     SetClause::One(name, _) => std::slice::from_mut(name),
@@ -306,7 +311,7 @@ impl Binder<'_> {
         listed: &'s [InsertTarget],
     ) -> Result<Cow<'s, [InsertTarget]>, SqlError> {
         let mut listed = Cow::Borrowed(listed);
-        if self.rules.is_definition || self.text.names().is_some() {
+        if self.is_in_stored_text() {
             for target in listed.to_mut() {
                 refuse_fields(&target.path)?;
                 self.assigned_name(relation, &mut target.name)?;

@@ -7,7 +7,6 @@
 use std::collections::BTreeSet;
 
 use pontoon_base::error::{SqlError, SqlState};
-use pontoon_base::privileges::AclClass;
 use pontoon_bind::expressions::collation::is_collatable;
 use pontoon_bind::expressions::domain::VALUE;
 use pontoon_bind::tree::{ColId, Column, Derivation};
@@ -123,15 +122,7 @@ impl Ddl {
         }
         let oid = self.new_type_oid().await?;
         let definition = self.checked_definition(oid, domain)?;
-        self.change.put(TypeDesc {
-            oid,
-            name,
-            schema,
-            owner: self.user(),
-            grants: self.grants_of_new(schema, AclClass::Type),
-            comment: None,
-            definition,
-        })?;
+        self.add_type(oid, (schema, name), definition)?;
         Ok("CREATE DOMAIN")
     }
 

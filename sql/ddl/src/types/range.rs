@@ -2,7 +2,6 @@
 
 use pontoon_base::error::{SqlError, SqlState};
 use pontoon_base::parameter_mode::ParameterMode;
-use pontoon_base::privileges::AclClass;
 use pontoon_bind::resolve_with_domain;
 use pontoon_catalog::names::NAME_BYTES_MAX;
 use pontoon_catalog::types::collation::user_defined;
@@ -86,15 +85,7 @@ impl Ddl {
             ),
         ] {
             self.check_free_type(schema, &name)?;
-            let ty = self.change.put(TypeDesc {
-                oid,
-                name,
-                schema,
-                owner: self.user(),
-                grants: self.grants_of_new(schema, AclClass::Type),
-                comment: None,
-                definition,
-            })?;
+            let ty = self.add_type(oid, (schema, name), definition)?;
             for (_, parameters, value) in constructors(types).into_iter().filter(|own| own.0 == oid)
             {
                 self.add_constructor(&ty, parameters, &value).await?;

@@ -114,6 +114,17 @@ impl Ddl {
             values.check_new(label)?;
             values.insert(position, self.new_oid().await?, label);
         }
+        self.add_type(oid, (schema, name), TypeDefinition::Enum(values))?;
+        Ok("CREATE TYPE")
+    }
+
+    /// Stores a new type, with the current role as its owner and that role's default privileges.
+    pub(super) fn add_type(
+        &mut self,
+        oid: Oid,
+        (schema, name): (Oid, String),
+        definition: TypeDefinition,
+    ) -> Result<Arc<TypeDesc>, SqlError> {
         self.change.put(TypeDesc {
             oid,
             name,
@@ -121,9 +132,8 @@ impl Ddl {
             owner: self.user(),
             grants: self.grants_of_new(schema, AclClass::Type),
             comment: None,
-            definition: TypeDefinition::Enum(values),
-        })?;
-        Ok("CREATE TYPE")
+            definition,
+        })
     }
 
     pub(crate) async fn alter_type(

@@ -27,7 +27,7 @@ pub struct RuleBody {
 pub struct RuleCommand {
     /// A query, INSERT, UPDATE, DELETE or NOTIFY.
     pub statement: Statement,
-    /// It or the condition has the word `old` or `new`.
+    /// It has the word `old` or `new`, or the rule has a condition.
     pub names_rows: bool,
 }
 
@@ -143,11 +143,10 @@ pub(crate) fn body(p: &mut Parser<'_>) -> Parse<RuleBody> {
     p.expect_words(&["to"])?;
     let (start, table) = (p.index(), p.qualified()?);
     let mut text = format!("ON {} TO {}", event.keyword(), p.text_since(start));
-    let (mut condition, mut condition_names_rows) = (None, false);
+    let mut condition = None;
     if p.eat(&["where"]) {
         let start = p.index();
         condition = Some(expr(p).map(|root| p.tree(Box::new(root)))?);
-        condition_names_rows = true;
         text += &format!("\n   WHERE {}", p.definition_since(start));
     }
     p.expect_words(&["do"])?;
@@ -160,7 +159,7 @@ pub(crate) fn body(p: &mut Parser<'_>) -> Parse<RuleBody> {
         all => format!("( {};\n)", all.join(";\n ")),
     };
     for command in &mut commands {
-        command.names_rows |= condition_names_rows;
+        command.names_rows |= condition.is_some();
         if condition.is_some() && matches!(command.statement, Statement::Notify(..)) {
             let message = "rules with WHERE conditions can only have SELECT, INSERT, UPDATE, or DELETE actions";
             return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message).into());

@@ -121,7 +121,7 @@ fn title_signs(sample: &Sample, row: &Row, below: &[&Row], options: &ImportOptio
     let has_spaces =
         |row: &Row| (row.fields.iter().skip(1)).any(|field| field.text.starts_with(' '));
     let has_sentence = row.filled().any(|text| text.split(' ').count() > 3);
-    // Spaces also follow the commas of a header that someone has typed.
+    // Spaces also follow the commas of a typed header.
     let has_only_names =
         (row.filled()).all(|text| text.split(' ').count() < 3 && !text.contains(char::is_numeric));
     let is_typed_header = has_only_names && !is_comment(row) && !follows_blank(sample, next);
